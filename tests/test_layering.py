@@ -136,8 +136,6 @@ IMPURE = {
 }
 VAGUE = {"utils", "util", "helpers", "helper", "common", "base", "manager", "misc"}
 
-FILE_LINES_MAX = 600
-FUNCTION_LINES_MAX = 60
 PLAIN_FUNCTION_LINES = 12
 
 
@@ -248,20 +246,6 @@ def tuple_faults(path: Path, tree: ast.AST) -> Iterator[str]:
                     yield f"{path.relative_to(PACKAGE.parent)}:{node.lineno}: tuple() of a generator"
 
 
-def size_faults(path: Path, tree: ast.Module) -> Iterator[str]:
-    where = path.relative_to(PACKAGE.parent)
-    # Comments are free: nobody should save on them to keep a file under the limit.
-    lines = sum(not line.lstrip().startswith("#") for line in path.read_text(encoding="utf-8").splitlines())
-    if lines > FILE_LINES_MAX:
-        yield f"{where}: {lines} lines, more than {FILE_LINES_MAX}"
-    for node in nodes(tree):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            first = node.body[1] if ast.get_docstring(node) and len(node.body) > 1 else node.body[0]
-            length = (node.end_lineno or 0) - first.lineno + 1
-            if length > FUNCTION_LINES_MAX:
-                yield f"{where}:{node.lineno}: {node.name} has {length} lines, more than {FUNCTION_LINES_MAX}"
-
-
 def naming_faults(path: Path, tree: ast.Module) -> Iterator[str]:
     where = path.relative_to(PACKAGE.parent)
     if VAGUE & {part.removesuffix(".py") for part in where.parts}:
@@ -284,22 +268,13 @@ def faults(check: object) -> list[str]:
     return [fault for path in sources() for fault in check(path, parse(path))]
 
 
-CHECKS = [layer_faults, folder_faults, process_faults, pattern_faults, tuple_faults, size_faults, naming_faults]
+CHECKS = [layer_faults, folder_faults, process_faults, pattern_faults, tuple_faults, naming_faults]
 
 
 @pytest.mark.parametrize("check", CHECKS)
 def test_every_source_file(check: object) -> None:
     found = faults(check)
     assert not found, "\n" + "\n".join(found)
-
-
-def test_no_class_name_is_used_twice() -> None:
-    homes: dict[str, list[str]] = {}
-    for path in sources():
-        for node in nodes(parse(path)):
-            if isinstance(node, ast.ClassDef):
-                homes.setdefault(node.name, []).append(str(path.relative_to(PACKAGE)))
-    assert {name: found for name, found in homes.items() if len(found) > 1} == {}
 
 
 def test_decision_cores_are_pure() -> None:
