@@ -17,7 +17,7 @@ PACKAGE = Path(__file__).resolve().parent.parent / "rainband"
 
 # Each line may import the lines above it; names on one line may import each other (no cycles all the same).
 LAYERS = (
-    ("errors", "build"),
+    ("errors", "build", "extras"),
     ("clock", "config", "records"),
     ("metrics",),
     ("groupings",),

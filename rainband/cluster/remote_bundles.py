@@ -12,6 +12,7 @@ from typing import Any
 
 from rainband.cluster.blobs import DIGEST, check_digest
 from rainband.errors import StoreError, UsageError
+from rainband.extras import missing_extra
 
 PART = ".part"
 
@@ -27,7 +28,7 @@ class RemoteBundles:
         try:
             from fsspec.core import url_to_fs
         except ImportError:
-            raise UsageError("nimbus.bundles.url needs fsspec", "pip install 'rainband[bundles]'") from None
+            raise missing_extra("nimbus.bundles.url", "fsspec", "bundles") from None
         try:
             self._files, self._root = url_to_fs(url)
         except Exception as error:  # unknown scheme, missing driver, wrong credentials

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from rainband.errors import StoreError, UsageError
+from rainband.extras import missing_extra
 
 PART = ".part"
 
@@ -92,7 +93,7 @@ class RemoteStateFiles(WrittenBeside):
         try:
             from fsspec.core import url_to_fs
         except ImportError:
-            raise UsageError("topology.state.url needs fsspec", "pip install 'rainband[bundles]'") from None
+            raise missing_extra("topology.state.url", "fsspec", "bundles") from None
         try:
             self._files, root = url_to_fs(url)
         except Exception as error:  # unknown scheme, missing driver, wrong credentials
