@@ -56,9 +56,10 @@ Metric = Union[Counter, Gauge, Observations]
 
 
 class UserMetrics:
-    """The metrics of one task, by name."""
+    """The metrics of one task, by name. `outage` is the reason why it cannot work at the moment, or ''."""
 
     def __init__(self) -> None:
+        self.outage = ""
         self.metrics: dict[str, Metric] = {}
 
     def counter(self, name: str) -> Counter:

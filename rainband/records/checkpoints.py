@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from rainband.records.record import Record
+from rainband.records.tallies import Tally
 
 FILES_MAX: Final = 32
 FORMAT: Final = 2
@@ -18,7 +19,7 @@ class CheckpointPart(Record, frozen=True):
     `under_way` counts the in-flight tuples that were saved with the state. `took_s` is the time from the cut to the
     last file. `paused`: after the cut, the spouts here emitted nothing until they were told to continue. `positions`
     contains the spout tasks with a position, and whether it is stored by partition, so that other tasks can share it.
-    `format` is the `FORMAT` of the version that wrote the files.
+    `format` is the `FORMAT` of the version that wrote the files. `tallies` count from the start of the generation.
     """
 
     number: int
@@ -31,6 +32,7 @@ class CheckpointPart(Record, frozen=True):
     paused: bool = False
     positions: dict[int, bool] = {}
     format: int = 1
+    tallies: dict[str, Tally] = {}
 
 
 class CheckpointSummary(Record, frozen=True):
@@ -55,6 +57,7 @@ class Checkpoint(Record, frozen=True):
     `renamed` say what a new topology does with the state: they name components, or `component.state`.
 
     `before` is the newest checkpoint that shares no file with this one. It is used when a file is damaged.
+    `tallies` count all rows that were given up before this moment, by component.
     """
 
     number: int
@@ -65,6 +68,7 @@ class Checkpoint(Record, frozen=True):
     dropped: tuple[str, ...] = ()
     renamed: dict[str, str] = {}
     before: Checkpoint | None = None
+    tallies: dict[str, Tally] = {}
 
     @property
     def is_still(self) -> bool:

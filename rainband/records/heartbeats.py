@@ -91,6 +91,9 @@ class TaskCount(Record, frozen=True):
     frequent keys of a fields grouping, each with its share of the latest tuples. `counters`, `gauges` and `histograms`
     are the user's. `awaits_end`: the `on_end` of this bolt has not been called yet. `raising`: the last
     `next_tuple` of this spout raised, so it pauses. `event_clock` and `state` are None for tasks that have none.
+
+    The latest of the `late` rows was `late_by_s` behind the task's clock. `outage` says why the task cannot work at
+    the moment. `call_s` is the age of a sink's `write` that has not returned yet.
     """
 
     task: int
@@ -123,6 +126,10 @@ class TaskCount(Record, frozen=True):
     event_clock: EventClock | None = None
     state: StateSize | None = None
     raising: bool = False
+    late: int = 0
+    late_by_s: float = 0.0
+    outage: str = ""
+    call_s: float = 0.0
 
 
 class LinkCount(Record, frozen=True):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 
 from rainband.config.settings import Config
-from rainband.errors import UsageError, did_you_mean
+from rainband.errors import UsageError, describe_error, did_you_mean
 from rainband.metrics.user import Counter, Gauge, Observations, UserMetrics
 from rainband.topology.plan import Plan
 from rainband.topology.secrets import Secrets
@@ -74,6 +74,13 @@ class TopologyContext:
             )
         if self._report_error is not None:
             self._report_error(error)
+
+    def report_outage(self, reason: str | BaseException | None) -> None:
+        """Say that this task cannot work, for example because its server is down. Pass None once it works again.
+
+        In between, the topology counts as failing, and the page and `rainband health` show the reason.
+        """
+        self.metrics.outage = describe_error(reason) if isinstance(reason, BaseException) else str(reason or "")
 
     def counter(self, name: str) -> Counter:
         """A number that only grows: `self.orders = context.counter("orders")`, then `self.orders.inc()`.
