@@ -21,15 +21,16 @@ from rainband.config.settings import validated
 from rainband.config.sources import read_file
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`(rainband [^`\n]+)`")
-LINK = re.compile(r"\]\((?!https?:)([^)#\s]+)")
+LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)#?([^)\s]*)\)")
+CONTINUES = re.compile(r"The examples continue those of \[[^]]+\]\(([^)]+)\)")
 SETTING = re.compile(r"`((?:topology|nimbus|supervisor|worker|state|keys)\.[a-z.]+)[`=\s]")
 NO_SETTINGS = {"state.db", "supervisor.json", "nimbus.log"}
 PLACEHOLDERS = {"COMMAND": "list"}
 
-pages = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+pages = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
 
 def blocks(page: Path, language: str) -> Iterator[tuple[int, str]]:
@@ -95,8 +96,10 @@ def module(page: Path) -> Iterator[ModuleType]:
 @pages
 def test_programs_run(page: Path, module: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    for line, text in blocks(page, "python"):
-        exec(compile("\n" * line + text, page, "exec"), vars(module))
+    earlier = [page.parent / link for link in CONTINUES.findall(page.read_text())]
+    for part in [*earlier, page]:
+        for line, text in blocks(part, "python"):
+            exec(compile("\n" * line + text, part, "exec"), vars(module))
 
 
 @pages
@@ -152,8 +155,18 @@ def test_defaults_are_as_they_are_told(page: Path) -> None:
 
 @pages
 def test_links_lead_somewhere(page: Path) -> None:
-    missing = [link for link in LINK.findall(page.read_text()) if not (page.parent / link).exists()]
-    assert set(missing) <= {"docs/benchmarks.md"}
+    for path, anchor in LINK.findall(BLOCK.sub("", page.read_text())):
+        target = page.parent / path if path else page
+        assert target.exists(), path
+        if anchor:
+            headings = re.findall(r"^#+ (.*)", target.read_text().lower(), re.MULTILINE)
+            assert anchor in [re.sub(r"[^\w -]", "", heading).replace(" ", "-") for heading in headings], path
+
+
+def test_the_index_names_every_page() -> None:
+    index = ROOT / "docs" / "index.md"
+    named = {(index.parent / path).resolve() for path, _ in LINK.findall(index.read_text())}
+    assert set(PAGES) - named == {index}
 
 
 def test_every_command_is_shown() -> None:
