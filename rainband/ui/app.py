@@ -147,7 +147,7 @@ async def _given(request: Request, endpoint: Endpoint) -> object:
     except msgspec.DecodeError as error:
         message = f"invalid request to {request.url.path}: {error}"
         # It quotes the request, which may contain newlines.
-        raise UsageError(" ".join(message.split()), "See docs/rest.md") from None
+        raise UsageError(" ".join(message.split()), "See docs/reference/rest.md") from None
 
 
 def _answer(endpoint: Endpoint, served: Served, question: Question, found: object) -> Response:
@@ -202,7 +202,7 @@ def _refusal(error: RainbandError) -> Response:
 def _http(_: Request, error: Exception) -> Response:
     """Answer errors that Starlette detects itself, such as an unknown path or a wrong method."""
     assert isinstance(error, HTTPException)
-    response = _json(Problem("http", error.detail, "See docs/rest.md"), error.status_code)
+    response = _json(Problem("http", error.detail, "See docs/reference/rest.md"), error.status_code)
     response.headers.update(error.headers or {})
     return response
 

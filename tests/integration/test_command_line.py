@@ -22,7 +22,7 @@ from rainband import Client
 
 COMMAND = [sys.executable, *(["-P"] if sys.flags.safe_path else []), "-m", "rainband"]
 ROOT = Path(__file__).resolve().parents[2]
-MONITORING = ROOT / "docs" / "monitoring.md"
+MONITORING = ROOT / "docs" / "running" / "monitoring.md"
 
 HELPER = "def word(number):\n    return f'w{number % 10}'\n"
 TOPOLOGY = """
