@@ -1,32 +1,75 @@
 """Compiles the files on the hot path by mypyc when a C compiler is there; all else is in setup.cfg.
 
 RAINBAND_COMPILE=0 leaves them as they are; RAINBAND_COMPILE=1 fails the build when they cannot be compiled.
+RAINBAND_OPT is the C compiler's optimisation level. 3, for wheels and benchmarks, compiles all files as one, so that
+calls between them are inlined. The default, 1, compiles them side by side, several times as fast.
 """
 
+import contextlib
 import os
 import runpy
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 from setuptools import setup
+from setuptools.command.build_ext import build_ext
 
 ROOT = Path(__file__).resolve().parent
+BUILD = runpy.run_path(str(ROOT / "rainband" / "build.py"))
 WISH = os.environ.get("RAINBAND_COMPILE", "")
+LEVEL = os.environ.get("RAINBAND_OPT") or "1"
 MYPY = ["--config-file=", "--follow-imports=silent", "--ignore-missing-imports", "--python-version=3.11"]
+
+
+def progress(text: str) -> None:
+    """pip hides what a build prints, so write to the terminal too, if there is one."""
+    print(f"rainband: {text}", flush=True)
+    if "MAKELEVEL" not in os.environ:  # the Makefile shows the line above
+        with contextlib.suppress(OSError), open("/dev/tty", "w") as terminal:
+            terminal.write(f"\r\x1b[K  rainband: {text} ")
+
+
+class ParallelBuild(build_ext):
+    """Uses all cores. setuptools does that only across extensions, and nearly all of our code is in one."""
+
+    def build_extensions(self) -> None:
+        compiler: Any = self.compiler
+        compile_files = compiler.compile
+
+        def compile_side_by_side(sources: list[str], **options: Any) -> list[str]:
+            objects: list[str] = []
+            largest_first = sorted(sources, key=os.path.getsize, reverse=True)
+            for made in pool.map(lambda source: compile_files([source], **options), largest_first):
+                objects += made
+                if len(objects) % 10 == 0:
+                    progress(f"compiled {len(objects)} of {len(sources)} files")
+            return objects
+
+        compiler.compile = compile_side_by_side
+        self.parallel = os.cpu_count()
+        with ThreadPoolExecutor(self.parallel) as pool:
+            super().build_extensions()
+        package = Path(self.build_lib, "rainband")
+        package.mkdir(parents=True, exist_ok=True)
+        (package / BUILD["LEVEL_FILE"]).write_text(LEVEL)
 
 
 def extensions() -> list[Any]:
     """The compiled modules; rainband works without any of them, slower."""
-    hot = [name for name in runpy.run_path(str(ROOT / "rainband" / "build.py"))["HOT"] if (ROOT / name).exists()]
+    hot = [name for name in BUILD["HOT"] if (ROOT / name).exists()]
     if WISH == "0" or not hot or not {"bdist_wheel", "build", "build_ext", "editable_wheel"} & set(sys.argv):
         return []
     os.chdir(ROOT)
     sys.path.insert(0, str(ROOT))
     from mypyc.build import mypycify
 
+    progress(f"translating {len(hot)} files to C")
     try:
-        built: list[Any] = mypycify([*MYPY, *hot], opt_level="3", debug_level="0", group_name="rainband")
+        built: list[Any] = mypycify(
+            [*MYPY, *hot], opt_level=LEVEL, debug_level="0", group_name="rainband", multi_file=LEVEL != "3"
+        )
     except SystemExit:
         if WISH == "1":
             raise
@@ -34,7 +77,10 @@ def extensions() -> list[Any]:
         return []
     for extension in built:
         extension.optional = WISH != "1"  # without a C compiler the build goes on
+        # Calls from one of our C files to another then need no detour through the dynamic linker's table.
+        extension.extra_compile_args = [*extension.extra_compile_args, "-fvisibility=hidden"]
+    progress(f"compiling with -O{LEVEL}")
     return built
 
 
-setup(ext_modules=extensions())
+setup(ext_modules=extensions(), cmdclass={"build_ext": ParallelBuild})

@@ -9,6 +9,7 @@ from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
 
 VERSION = "0.1.0"
+LEVEL_FILE = "optimisation.txt"
 
 HOT = (
     "rainband/metrics/histogram.py",
@@ -76,6 +77,14 @@ def describe() -> str:
     if compiled():
         return "compiled"
     return "not compiled, runs slower (install a C compiler, then reinstall rainband)"
+
+
+def optimisation() -> str:
+    """The build as a benchmark names it: "compiled with -O3", or "not compiled"."""
+    if not compiled():
+        return "not compiled"
+    level = Path(__file__).with_name(LEVEL_FILE)
+    return f"compiled with -O{level.read_text()}" if level.exists() else "compiled in place"
 
 
 def _exists(name: str) -> bool:
