@@ -13,6 +13,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
+import select
 import signal
 import site
 import subprocess
@@ -36,6 +37,7 @@ KEPT_VARIABLES = frozenset(
 KEPT_PREFIXES = ("LC_", "PYTHON", "RAINBAND_", "SSL_CERT_", "OMP_", "COVERAGE_")
 DROPPED_VARIABLES = frozenset({"PYTHONSTARTUP", "PYTHONINSPECT", "PYTHONBREAKPOINT"})
 SECRET_WORDS = ("TOKEN", "SECRET", "PASSWORD", "KEY")
+WATCH_MS = 50
 LINUX = sys.platform.startswith("linux")
 SENDER_UNKNOWN = ", sent from outside, or by the kernel because memory ran out"
 
@@ -113,7 +115,7 @@ class WatchedProcess:
         self.identity = identity
         self._child = child
         self._signalled = 0
-        self._watch = _watch(identity, child)
+        self._watch = _watch(identity)
 
     @property
     def pid(self) -> int:
@@ -159,19 +161,19 @@ class WatchedProcess:
             self._child.returncode = self._child.returncode if self._child.returncode is not None else 0
 
 
-def _watch(identity: ProcessIdentity, child: subprocess.Popen[bytes] | None) -> int:
+def _watch(identity: ProcessIdentity) -> int:
     """A file descriptor that becomes readable when the process ends."""
     if hasattr(os, "pidfd_open"):
-        with contextlib.suppress(ProcessLookupError):
+        with contextlib.suppress(OSError):  # it has ended, or the kernel is too old
             return os.pidfd_open(identity.pid)
     reader, writer = os.pipe()
 
     def wait() -> None:
-        if child is not None:
-            os.waitid(os.P_PID, identity.pid, os.WEXITED | os.WNOWAIT)
-        else:
-            with contextlib.suppress(psutil.Error):
-                psutil.Process(identity.pid).wait()
+        # Polls, because a call that waits would race with `reap` for the exit code.
+        closed = select.poll()
+        closed.register(writer, select.POLLHUP)
+        while identify(identity.pid) == identity and not closed.poll(WATCH_MS):
+            pass
         os.close(writer)
 
     threading.Thread(target=wait, name=f"wait-{identity.pid}", daemon=True).start()

@@ -226,3 +226,12 @@ os._exit(0)
     assert wait_end(process)
     process.reap()
     assert (tmp_path / "log").read_text() == "dropped 5\n"
+
+
+def test_an_exit_is_seen_without_pidfd_open_and_waitid(tmp_path, monkeypatch):
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
+    monkeypatch.delattr(os, "waitid", raising=False)
+    child = processes.start_process([sys.executable, "-c", "raise SystemExit(7)"], cwd=tmp_path, log=None, env={})
+    assert select.select([child], [], [], 60)[0] == [child]
+    assert child.reap().code == 7
+    child.close()
