@@ -10,7 +10,6 @@ import shutil
 import sys
 import tempfile
 from dataclasses import dataclass, field
-from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -21,7 +20,7 @@ from rainband.cli import options
 from rainband.cli.daemons import daemon_config, stopped_by_signals
 from rainband.cli.output import print_json, print_note, print_text
 from rainband.clock import Clock, SystemClock
-from rainband.errors import NotReached, UsageError
+from rainband.errors import NotReached
 
 if TYPE_CHECKING:
     from rainband.cli.display import Display
@@ -36,6 +35,7 @@ KILL_FROM, KILL_TO = 0.05, 0.8  # as shares of the lines
 WATCH_S = 0.05  # poll often while a kill is due, because the work may be finished soon
 STANDSTILL_S = 120.0
 TOP = 8
+TOP_S = 2.0  # finding the most frequent words scans the whole table
 
 
 @dataclass
@@ -105,8 +105,6 @@ def demo_command(kill_worker: str | None, limit: int | None, keep: bool, as_json
     from rainband.demo.topology import library_files
     from rainband.supervisor.embedded import EmbeddedCluster
 
-    if find_spec("sqlalchemy") is None:
-        raise UsageError("the demo needs SQLAlchemy, which is not installed", "pip install 'rainband[sql]'")
     directory = Path(tempfile.mkdtemp(prefix="rainband-demo-"))
     display = Display(quiet=as_json)
     code = 1
@@ -171,12 +169,14 @@ def _watch(running: Running, demo: DemoRun, counts: Path, kill: str | None, disp
 
     moved_at, last = clock.now(), -1
     top: list[tuple[str, int]] = []
+    top_at = moved_at
     with display.watching(demo.total_lines):
         while True:
             statistics = running.statistics()
             demo.update(statistics)
             done = demo.total_lines if statistics.drained else min(statistics.acked, demo.total_lines)
-            top = read_counts(counts, TOP, wait_s=0.1) or top
+            if not top or statistics.drained or clock.now() - top_at >= TOP_S:
+                top, top_at = read_counts(counts, TOP, wait_s=0.1) or top, clock.now()
             display.progress(done, top)
             if statistics.drained:
                 return

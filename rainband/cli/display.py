@@ -9,14 +9,13 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from rainband.cli.output import escape_controls, print_text
-from rainband.clock import SystemClock
 
 if TYPE_CHECKING:
     from rich.live import Live
     from rich.progress import Progress
 
 REFRESH_S = 0.4
-PLAIN_S = 2.0
+PLAIN_LINES = 4
 
 
 class Display:
@@ -27,8 +26,6 @@ class Display:
         self.live: Live | None = None
         self.bar: Progress | None = None
         self.total = 0
-        self._clock = SystemClock()
-        self._reported_at = 0.0
         self._reported = 0
 
     def line(self, label: str, text: str) -> None:
@@ -63,8 +60,8 @@ class Display:
         if self.live is not None and self.bar is not None:
             self.bar.update(self.bar.task_ids[0], completed=done)
             self.live.update(_picture(self.bar, words))
-        elif done > self._reported and (self._clock.now() - self._reported_at >= PLAIN_S or done == self.total):
-            self._reported, self._reported_at = done, self._clock.now()
+        elif (step := PLAIN_LINES * done // max(1, self.total)) > self._reported:
+            self._reported = step
             top = "  ".join(f"{word} {count:,}" for word, count in words[:5])
             print_text(f"{'lines':<9} {done:,} of {self.total:,} acked; top words: {top}")
 
