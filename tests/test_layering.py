@@ -30,6 +30,7 @@ LAYERS = (
     ("host",),
     ("worker", "supervisor", "nimbus", "client"),
     ("local", "testing"),
+    ("formats",),
     ("windows", "joins", "sinks", "sources"),
     ("",),  # the names users import
     ("demo",),
@@ -37,8 +38,8 @@ LAYERS = (
     ("__main__",),
 )
 RANK = {room: rank for rank, line in enumerate(LAYERS) for room in line}
-# Written as a user would: they know the names users import, and no other room.
-LIBRARIES = {"windows", "joins", "sinks", "sources"}
+# Written as a user would: they know the names users import and the formats, and no other room.
+LIBRARIES = {"formats", "windows", "joins", "sinks", "sources"}
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary
 
 # Each folder of the worker may import those before it; "" are the files beside the folders.
@@ -46,10 +47,10 @@ WORKER_FOLDERS = ("flow", "trees", "tasks", "offloop", "reporting", "", "process
 
 HOMES = {
     "sqlalchemy": {"sinks"},
-    "confluent_kafka": {"sinks", "sources"},
+    "confluent_kafka": {"formats", "sinks", "sources"},
     "zmq": {"messaging", "host"},  # host: the channel between a supervisor and its workers
     "kazoo": {"cluster"},
-    "fsspec": {"cluster"},
+    "fsspec": {"cluster", "sinks", "sources"},
     "pathspec": {"packaging"},
     "sqlite3": {"cluster", "demo"},  # demo: its bolts stand for a user's own, with the user's own database
     "psutil": {"supervisor"},

@@ -1,0 +1,102 @@
+"""The formats and their options. They are plain values, which travel in the pickle of a component."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import KW_ONLY, dataclass, field
+from typing import Any, ClassVar
+
+from rainband import UsageError
+
+
+class Format:
+    """The common base of all formats. `suffix` ends the names of their files."""
+
+    suffix: ClassVar[str] = ""
+
+    def _check_choice(self, option: str, *allowed: object) -> None:
+        value = getattr(self, option)
+        if value is not None and value not in allowed:
+            fix = f"Write {' or '.join(map(repr, allowed))}"
+            raise UsageError(f"{type(self).__name__}: {option} is {value!r:.80}", fix)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Json(Format):
+    """One JSON object for each row. A file has one on each line, or an array of them.
+
+    `times` is "iso" for RFC 3339, or "ms" for milliseconds since 1970. `registry` is the URL of a schema registry, and
+    `schema` the JSON Schema that a sink registers there.
+    """
+
+    suffix = ".jsonl"
+    times: str | None = None
+    registry: str = field(default="", repr=False)
+    schema: str | Mapping[str, Any] | None = None
+
+    def __post_init__(self) -> None:
+        self._check_choice("times", "iso", "ms")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Csv(Format):
+    """Delimited text. A source finds out from the file what is left as None.
+
+    `decimal` is "." or ",". `day_first` settles dates such as 03/04/2026, and `time_format` is a strptime format for
+    all others. With `header=False`, the columns are the fields in their order. With `escape_formulas`, a sink escapes
+    text that a spreadsheet would run.
+    """
+
+    suffix = ".csv"
+    delimiter: str | None = None
+    header: bool = True
+    decimal: str | None = None
+    day_first: bool | None = None
+    time_format: str | None = None
+    escape_formulas: bool = True
+
+    def __post_init__(self) -> None:
+        self._check_choice("decimal", ".", ",")
+        if self.delimiter is not None and (len(self.delimiter) != 1 or self.delimiter in '"\r\n'):
+            raise UsageError(f"Csv: delimiter is {self.delimiter!r:.80}", 'Write one character, such as ";" or "\\t"')
+
+
+@dataclass(frozen=True)
+class Lines(Format):
+    """Text in one field: a line of a file without its line break, or a whole message."""
+
+    suffix = ".txt"
+
+
+@dataclass(frozen=True)
+class Raw(Format):
+    """Bytes in one field: a whole file, or a whole message."""
+
+    suffix = ".bin"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Parquet(Format):
+    """Parquet files. `compression` is the codec that a sink uses."""
+
+    suffix = ".parquet"
+    compression: str = "zstd"
+
+
+@dataclass(frozen=True)
+class Avro(Format):
+    """Avro records. Files carry their schema. Messages need `schema`, or the URL of a schema `registry`."""
+
+    suffix = ".avro"
+    schema: str | Mapping[str, Any] | None = None
+    _: KW_ONLY
+    registry: str = field(default="", repr=False)
+
+
+@dataclass(frozen=True)
+class Protobuf(Format):
+    """Protocol Buffers messages of the generated class `message`. `registry` is the URL of a schema registry."""
+
+    message: Any = None
+    _: KW_ONLY
+    registry: str = field(default="", repr=False)
