@@ -1,17 +1,16 @@
 """Many seeds on all cores, one seed in detail, planted bugs: the command line of the simulation.
 
     python -m tests.simulation --seed N [--trace] [--shrink]     one seed; its record, and all that happened
-    python -m tests.simulation --seeds N [--first N] [--log]     many seeds; the failing ones shrunk
+    python -m tests.simulation --seeds N [--first N]             many seeds; the failing ones shrunk
     python -m tests.simulation --seeds N --stateful              the same with state only, and each for longer
     python -m tests.simulation --checkpoints N [--first N]       workers without daemons, until N were judged
-    python -m tests.simulation --bugs [--only NAME] [--log]      is each planted bug found?
+    python -m tests.simulation --bugs [--only NAME]              is each planted bug found?
     python -m tests.simulation --speed                           virtual seconds per second, under load only
 """
 
 from __future__ import annotations
 
 import argparse
-import datetime
 import os
 import sys
 import time
@@ -26,8 +25,8 @@ from simulation.faults import draw_faults
 from simulation.hunt import check_the_checker
 from simulation.options import EDITION, Options, draw, with_state
 from simulation.planted_state import BUGS
-from simulation.reports import commit, describe, report
-from simulation.totals import LOG, Totals, entry
+from simulation.reports import describe, report
+from simulation.totals import Totals
 from simulation.twice import again, steady
 from simulation.world import START_S, Outcome, World, run
 
@@ -75,7 +74,7 @@ def campaign(seeds: range, jobs: int, stateful: bool = False) -> Totals:
 
 
 def many_checkpoints(wanted: int, first: int, jobs: int) -> tuple[str, bool]:
-    """Run dense seeds until `wanted` checkpoints were judged. Returns the line for the log, and whether any was bad."""
+    """Run dense seeds until `wanted` checkpoints were judged. Returns a summary, and whether any was bad."""
     begin = time.monotonic()
     seeds = bad = checkpoints = restores = 0
     with Pool(jobs) as pool:
@@ -87,9 +86,8 @@ def many_checkpoints(wanted: int, first: int, jobs: int) -> tuple[str, bool]:
                     bad += 1
                     print(f"dense seed {outcome.seed}: {outcome.violation}", flush=True)
             seeds += DENSE_SEEDS
-    day = datetime.datetime.now(datetime.UTC).date().isoformat()
     told = f"{seeds} seeds, {bad} bad, {checkpoints} checkpoints, {restores} restores"
-    return f"{day} {commit()} dense from {first}: {told}, {time.monotonic() - begin:.0f} s\n", bad > 0
+    return f"dense from {first}: {told}, {time.monotonic() - begin:.0f} s", bad > 0
 
 
 def speed() -> int:
@@ -126,7 +124,6 @@ def parse(words: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--stateful", action="store_true", help="only topologies with state, and for longer")
     parser.add_argument("--checkpoints", type=int, help="run workers without daemons until so many were judged")
     parser.add_argument("--shrink", action="store_true", help="make a failing seed small")
-    parser.add_argument("--log", action="store_true", help="append the totals to seeds.log, or write planted.log")
     parser.add_argument("--bugs", action="store_true", help="plant bugs and see each found")
     parser.add_argument("--speed", action="store_true", help="measure the speed of the simulation")
     parser.add_argument("--only", help="only this planted bug")
@@ -138,7 +135,7 @@ def main(words: Sequence[str]) -> int:
     given = parse(words)
     if given.bugs:
         names = [given.only] if given.only else sorted(BUGS)
-        return check_the_checker(names, given.jobs, commit(), given.log)
+        return check_the_checker(names, given.jobs)
     if given.speed:
         return speed()
     if given.seed is not None:
@@ -150,14 +147,10 @@ def main(words: Sequence[str]) -> int:
     if given.checkpoints:
         told, is_bad = many_checkpoints(given.checkpoints, given.first, given.jobs)
     else:
-        begin = time.monotonic()
         totals = campaign(range(given.first, given.first + given.seeds), given.jobs, given.stateful)
-        told = entry(LOG.read_text(encoding="utf-8"), totals, given.first, time.monotonic() - begin, commit())
+        told = f"{totals}; bad: {totals.named() or 'none'}"
         is_bad = bool(totals.bad)
-    print(told, end="")
-    if given.log:
-        with LOG.open("a", encoding="utf-8") as log:
-            log.write(told)
+    print(told)
     return is_bad
 
 

@@ -1,12 +1,10 @@
-"""A checker must be checked: each planted bug is hunted seed by seed; planted.log tells how many seeds each took."""
+"""A checker must be checked: each planted bug is hunted seed by seed."""
 
 from __future__ import annotations
 
-import datetime
 import time
 from dataclasses import dataclass, replace
 from multiprocessing import Pool
-from pathlib import Path
 
 from simulation.faults import draw_faults
 from simulation.options import draw
@@ -15,9 +13,7 @@ from simulation.shrink import law_of
 from simulation.twice import steady
 from simulation.world import Outcome, run
 
-LOG = Path(__file__).resolve().parent / "planted.log"
 SEEDS_PER_BUG = 200
-WALL_MAX_S = 900
 
 
 @dataclass(frozen=True)
@@ -75,27 +71,8 @@ def hunt_all(names: list[str], jobs: int) -> list[Hunt]:
     return ended
 
 
-def table(ended: list[Hunt], commit: str, wall_s: float, jobs: int) -> str:
-    """All of it for the log, in order of names; the wall time is what it took on `jobs` processes."""
-    day = datetime.datetime.now(datetime.UTC).date().isoformat()
-    found = [one for one in ended if one.seed]
-    worst = max((one.seed for one in found), default=0)
-    cpu_s = sum(one.cpu_s for one in ended)
-    sums = f"{len(found)} of {len(ended)} planted bugs found, each within {worst} seeds (at most {SEEDS_PER_BUG})"
-    lines = [
-        f"{day} {commit}: {sums}, in {cpu_s:.0f} CPU s, {wall_s:.0f} s on {jobs} processes (at most {WALL_MAX_S})",
-        f"{'bug':52} {'seeds':>5} {'law':4} {'CPU s':>7}",
-        *(one.row() for one in sorted(ended, key=lambda one: one.name)),
-    ]
-    return "".join(f"{line}\n" for line in lines)
-
-
-def check_the_checker(names: list[str], jobs: int, commit: str, log: bool) -> int:
-    """Hunt them all and tell; how many were not found. `log`: planted.log becomes what was found now."""
-    begin = time.monotonic()
-    ended = hunt_all(names, jobs)
-    told = table(ended, commit, time.monotonic() - begin, jobs)
-    print(told.partition("\n")[0])
-    if log:
-        LOG.write_text(told, encoding="utf-8")
-    return sum(not one.seed for one in ended)
+def check_the_checker(names: list[str], jobs: int) -> int:
+    """Hunt them all, and return how many were not found."""
+    found = [one.seed for one in hunt_all(names, jobs) if one.seed]
+    print(f"{len(found)} of {len(names)} planted bugs found, each within {max(found, default=0)} seeds")
+    return len(names) - len(found)
