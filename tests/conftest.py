@@ -6,6 +6,7 @@ compiled or not). Without it anything goes.
 
 from __future__ import annotations
 
+import ctypes
 import os
 from pathlib import Path
 
@@ -16,8 +17,8 @@ import rainband.build
 
 ROOT = Path(__file__).resolve().parent.parent
 
-# How long a machine takes that has other work says nothing of the code.
-settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+# How long a machine takes that has other work says nothing of the code. Examples are the same in each run.
+settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
 settings.load_profile("any machine")
 
 
@@ -37,3 +38,31 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     }[expected]
     if wrong:
         pytest.exit(f"RAINBAND_EXPECT={expected}, but this is {pytest_report_header()}", returncode=2)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport():
+    """In CI a missing library is a failure, not a skip."""
+    report = yield
+    if os.environ.get("CI") and report.skipped and "could not import" in str(report.longrepr):
+        report.outcome, report.longrepr = "failed", report.longrepr[2]
+    return report
+
+
+pytest_make_collect_report = pytest_runtest_makereport
+
+
+@pytest.fixture
+def unprivileged():
+    """Permissions of files hold during this test, even for root."""
+    if os.geteuid():
+        yield
+        return
+    libc = ctypes.CDLL(None)
+    header, sets = (ctypes.c_uint32 * 2)(0x20080522, 0), (ctypes.c_uint32 * 6)()  # see capget(2)
+    assert libc.capget(header, sets) == 0
+    effective, sets[0] = sets[0], 0
+    assert libc.capset(header, sets) == 0
+    yield
+    sets[0] = effective
+    assert libc.capset(header, sets) == 0

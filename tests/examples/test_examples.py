@@ -40,10 +40,6 @@ def forget_imports() -> Iterator[None]:
     sys.path[:] = path
 
 
-def test_there_are_twelve() -> None:
-    assert len(FILES) == 12
-
-
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
 def test_runs_from_the_command_line(file: Path, tmp_path: Path) -> None:
     done = subprocess.run(

@@ -1,4 +1,4 @@
-"""A cluster per module, described by its CLUSTER, and a topology per test, described by `@attacked(...)`."""
+"""For each test a cluster, described by its module's CLUSTER, and a topology, described by `@attacked(...)`."""
 
 from __future__ import annotations
 
@@ -6,13 +6,15 @@ from collections.abc import Iterator
 
 import pytest
 
-from kit.chaos import Arena, Case
+from kit.chaos import SHORT, Arena, Case
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Arena]:
-    """Real daemons; at the end of the module nothing of them may be left."""
+    """Real daemons; at the end of the test nothing of them may be left."""
     options = getattr(request.module, "CLUSTER", {})
+    if request.node.get_closest_marker("short_leases"):
+        options = {**options, "settings": SHORT}
     name = request.module.__name__.rpartition(".")[2].removeprefix("test_")
     with Arena(tmp_path_factory.mktemp(name), **options) as made:
         yield made

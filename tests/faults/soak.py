@@ -18,11 +18,11 @@ import json
 import os
 import random
 import shutil
-import signal
 import socket
 import statistics
 import sys
 import tempfile
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -175,7 +175,7 @@ class Soak:
         until = now() + self.draw.uniform(*PAUSE_S)
         while now() < until:
             self.sample()
-            signal.sigtimedwait([], min(SAMPLE_S, max(0.0, until - now())))
+            time.sleep(min(SAMPLE_S, max(0.0, until - now())))
 
     def sample(self) -> None:
         for name, child in self.arena.children.items():

@@ -10,11 +10,11 @@ import threading
 
 import pytest
 
-from kit.chaos import SHORT, Case, wait
+from kit.chaos import QUICK, Case, wait
 from rainband.supervisor import processes
 
 pytestmark = pytest.mark.faults
-CLUSTER = {"slots": 4, "settings": SHORT}
+CLUSTER = {"slots": 4, "settings": QUICK}
 
 
 def rainband(case: Case, *words: str) -> subprocess.CompletedProcess[str]:

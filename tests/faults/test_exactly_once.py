@@ -8,14 +8,15 @@ from itertools import count
 from pathlib import Path
 from random import Random
 
+import pytest
 from faults.exactly_once import SLOTS, SUPERVISORS, CountingRun
 
-from kit.chaos import PROJECT, SHORT, Arena, kill_at_once, wait
+from kit.chaos import PROJECT, QUICK, Arena, kill_at_once, wait
 from rainband.demo.topology import library_files
 from rainband.packaging.bundle import load_topology
 from rainband.supervisor.processes import found_workers
 
-CLUSTER = {"supervisors": SUPERVISORS, "slots": SLOTS, "settings": SHORT}
+CLUSTER = {"supervisors": SUPERVISORS, "slots": SLOTS, "settings": QUICK}
 
 
 def test_f53_words_are_counted_once_whatever_is_killed(cluster: Arena, tmp_path: Path) -> None:
@@ -56,6 +57,7 @@ def test_a_worker_that_waits_for_nimbus_finds_another_supervisor(cluster: Arena,
     assert run.judged(Random(1), every_s=1.0, kills=0)["equal"]
 
 
+@pytest.mark.short_leases
 def test_a_host_that_is_away_for_long_keeps_its_state(cluster: Arena, tmp_path: Path) -> None:
     """Only that host has the files of its tasks. So they wait for it, and everything goes on when it is back."""
     run = CountingRun(cluster, tmp_path / "run", library_files()[:200])

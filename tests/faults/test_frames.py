@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 import zmq
 
-from kit.chaos import SHORT, Case, wait
+from kit.chaos import QUICK, Case, wait
 from kit.chaos_host import failing_calls, needs_strace
 from rainband.messaging import frames
 from rainband.messaging.topology_numbers import topology_number
 
 pytestmark = pytest.mark.faults
-CLUSTER = {"slots": 8, "settings": SHORT}
+CLUSTER = {"slots": 8, "settings": QUICK}
 
 EVERY = 40
 LEAST = 5

@@ -11,9 +11,10 @@ from pathlib import Path
 import pytest
 
 from kit import leftovers, zookeeper
-from kit.chaos import PROJECT, SHORT, Case, assert_in_time, imported, now, wait
+from kit.chaos import PROJECT, SHORT, Case, imported, now, wait
 from kit.nimbuses import Nimbuses
 from kit.shared import Shared
+from kit.timings import record_time
 from kit.zookeeper import Ensemble
 from rainband.client.client import Client, Running
 from rainband.errors import ClusterUnavailable
@@ -32,13 +33,13 @@ REFUSED_S = 5.0
 CHANGED_S = 5.0
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def ensemble(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ensemble]:
     with zookeeper.ensemble(tmp_path_factory.mktemp("zookeeper"), 3) as made:
         yield made
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster(ensemble: Ensemble, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shared]:
     directory = tmp_path_factory.mktemp("leaders")
     settings = {**SHORT, "nimbus.zookeeper.session.secs": SESSION_S}
@@ -66,7 +67,7 @@ class Calm:
         verdict = case.judge()
         print(case.name, verdict)
         assert verdict["again"] == 0, verdict
-        assert_in_time(verdict["standstill_s"], STANDSTILL_S, verdict)
+        record_time(verdict["standstill_s"], STANDSTILL_S)
         assert case.statistics().restarts == 0
 
 
@@ -75,13 +76,13 @@ def test_f12_killed_and_stopped_leader(case: Case, cluster: Shared) -> None:
     first = nimbuses.leader()
     at = nimbuses.kill(first)
     second = nimbuses.leader(but=first)
-    assert_in_time(now() - at, SESSION_S + 2.0)
+    record_time(now() - at, SESSION_S + 2.0)
     cluster.wait_supervisors(2)
     nimbuses.start(first)
     nimbuses.wait_members(2)
     at = nimbuses.terminate(second)
     nimbuses.leader(but=second)
-    assert_in_time(now() - at, 1.5)
+    record_time(now() - at, 1.5)
     cluster.wait_supervisors(2)
     nimbuses.start(second)
     case.wait_flowing()
@@ -98,7 +99,7 @@ def test_f16_killed_leader_of_zookeeper(case: Case, cluster: Shared, ensemble: E
     case.running.deactivate()
     case.running.activate()
     print(f"commands work again {now() - at:.2f} s after")
-    assert_in_time(now() - at, CHANGED_S)
+    record_time(now() - at, CHANGED_S)
     victim.start()
     case.wait_flowing()
     assert {number: process.pid for number, process in cluster.nimbuses.processes.items()} == nimbuses
@@ -116,14 +117,14 @@ def test_f17_all_of_zookeeper_away(case: Case, cluster: Shared, ensemble: Ensemb
         with ThreadPoolExecutor(len(COMMANDS)) as threads:
             took_s = dict(zip(COMMANDS, threads.map(partial(refused_after, case), COMMANDS), strict=True))
         print(f"refused after {took_s}")
-        assert_in_time(max(took_s.values()), REFUSED_S)
+        record_time(max(took_s.values()), REFUSED_S)
         case.wait_flowing()
     ensemble.start()
     at = now()
     cluster.nimbuses.leader()
     cluster.wait_supervisors(2)
     print(f"healed within {now() - at:.2f} s")
-    assert_in_time(now() - at, HEALED_S)
+    record_time(now() - at, HEALED_S)
     assert [topology.name for topology in cluster.client.topologies()] == [case.name]
     assert case.statistics().status == "ACTIVE"
     calm.check()

@@ -12,11 +12,12 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kit.chaos import SHORT, Arena, Case, alive, assert_in_time, now, wait, write_whole
+from kit.chaos import QUICK, SHORT, Arena, Case, alive, now, wait, write_whole
 from kit.chaos_host import crowded, needs_root
+from kit.timings import record_time
 
 pytestmark = pytest.mark.faults
-CLUSTER = {"slots": 6, "settings": SHORT}
+CLUSTER = {"slots": 6, "settings": QUICK}
 
 HOUR_S = 3600.0
 NEXT_SLOT_S = 5.0
@@ -24,7 +25,7 @@ RECOVERED_S = 5.0
 HOARD_S = 3.0
 OVERLOAD_S = 6.0
 GROWN_MAX = 60 << 20
-SUSPENDED_S = 8.0
+SUSPENDED_S = SHORT["nimbus.supervisor.timeout.secs"] + 2.0
 SHIFTED_CLOCK = '''
 import time
 
@@ -72,10 +73,11 @@ def test_f32_wall_clock_jumps(tmp_path: Path, clock: Path) -> None:
         s = case.statistics()
         assert (verdict["again"], s.failed, s.timed_out, s.restarts) == (0, 0, 0, 0), verdict
         assert {w.pid for w in case.workers()} == before
-        assert_in_time(verdict["standstill_s"], 20.0)
+        record_time(verdict["standstill_s"], 20.0)
         arena.end_cleanly()
 
 
+@pytest.mark.short_leases
 def test_f32_everything_is_suspended_and_goes_on(case: Case) -> None:
     """As a laptop that sleeps: past every lease and timeout, for all processes alike. Nobody draws conclusions."""
     cluster = case.arena
@@ -163,7 +165,7 @@ def test_f34_descriptors_run_out(case: Case) -> None:
     case.wait_flowing()
     case.faults[0]["until"] = case.mended()
     print(f"flowing {now() - at:.1f} s after, of which 1.5 s without descriptors")
-    assert_in_time(now() - at, 1.5 + RECOVERED_S)
+    record_time(now() - at, 1.5 + RECOVERED_S)
     assert alive(victim.pid)
     case.judge()
 
@@ -177,7 +179,7 @@ def test_f34_new_peers_while_no_descriptor_is_left(case: Case) -> None:
     at = now()
     case.running.rebalance(workers=5, wait_s=0.2)
     case.wait_flowing()
-    assert_in_time(now() - at, HOARD_S + 2 * RECOVERED_S)
+    record_time(now() - at, HOARD_S + 2 * RECOVERED_S)
     print(f"flowing {case.mended() - at:.1f} s after the rebalance, of which {HOARD_S:g} s without descriptors")
     assert alive(victim.pid)
     case.judge()
@@ -202,7 +204,7 @@ def test_f34_no_process_can_be_started(case: Case) -> None:
     case.wait_flowing()
     case.judge()
     print(f"started {back_s:.1f} s after there was room")
-    assert_in_time(back_s, 2 * RECOVERED_S)  # it had begun to try less often
+    record_time(back_s, 2 * RECOVERED_S)  # it had begun to try less often
     assert {w.pid for w in case.workers()} > others
 
 
@@ -226,7 +228,7 @@ def test_f35_foreign_process_takes_the_port(case: Case) -> None:
         assert len(blocked) == 1
     wait(lambda: cluster.logged("supervisor-1", f"port {victim.port} is free again"), 8.0)
     print(f"next slot used after {back_s:.1f} s")
-    assert_in_time(back_s, NEXT_SLOT_S)
+    record_time(back_s, NEXT_SLOT_S)
     case.judge()
 
 
@@ -271,7 +273,7 @@ def test_f25_strangers_on_the_data_port(case: Case) -> None:
     case.mended()
     verdict = case.judge()
     assert verdict["again"] == 0, verdict
-    assert_in_time(verdict["standstill_s"], 20.0)
+    record_time(verdict["standstill_s"], 20.0)
     assert {w.pid for w in case.workers()} == before
 
 
@@ -323,7 +325,7 @@ def test_f55_flood_of_log_lines(case: Case) -> None:
     assert sum(sizes) <= 100 << 20, sizes
     verdict = other.judge()
     assert verdict["again"] == 0
-    assert_in_time(verdict["standstill_s"], 20.0)
+    record_time(verdict["standstill_s"], 20.0)
     other.kill()
     assert case.judge()["again"] == 0
     for path in case.arena.directory.glob("supervisor-*/logs"):

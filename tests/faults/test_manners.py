@@ -11,12 +11,12 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from kit.chaos import PROJECT, SHORT, Arena, imported, wait
+from kit.chaos import PROJECT, QUICK, Arena, arena, imported, wait
 from rainband.records.heartbeats import ErrorRecord
 from rainband.records.statistics import Statistics
 
 pytestmark = pytest.mark.faults
-CLUSTER = {"slots": 10, "keys": True, "settings": SHORT}
+CLUSTER = {"slots": 10, "keys": True, "settings": QUICK}
 
 
 class Outcome(NamedTuple):
@@ -34,6 +34,13 @@ class Outcome(NamedTuple):
 
     def sunk(self) -> Counter[int]:
         return Counter(n for [n] in self.lines("sunk"))
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Arena]:
+    """One for all, because these tests read the outcome of one run, and harm no daemon."""
+    with arena(tmp_path_factory.mktemp("manners"), **CLUSTER) as made:
+        yield made
 
 
 @pytest.fixture(scope="module")

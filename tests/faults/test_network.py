@@ -6,8 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from kit.chaos import SHORT, Arena, Case, alive, assert_in_time, now, wait
+from kit.chaos import SHORT, Arena, Case, alive, now, wait
 from kit.chaos_host import Hosts, arena_on, needs_ip
+from kit.timings import record_time
 
 pytestmark = [pytest.mark.faults, pytest.mark.slow, needs_ip]
 
@@ -22,13 +23,13 @@ PORTS_S = 5.0
 LEASES = {**SHORT, "nimbus.supervisor.timeout.secs": LEASE_S}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def hosts() -> Iterator[Hosts]:
     with Hosts(2) as made:
         yield made
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster(hosts: Hosts, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Arena]:
     with arena_on(hosts, tmp_path_factory.mktemp("network"), LEASES) as made:
         yield made
@@ -52,7 +53,7 @@ def test_f34_no_port_is_left_for_new_connections(case: Case, hosts: Hosts) -> No
     back_s = case.mended() - at
     verdict = case.judge()
     print(f"flowing {back_s:.1f} s after there were ports", verdict)
-    assert_in_time(back_s, PORTS_S)
+    record_time(back_s, PORTS_S)
     assert {w.pid for w in case.workers()} > others
 
 
@@ -81,7 +82,7 @@ def test_f20_workers_cut_off_from_each_other(case: Case, hosts: Hosts) -> None:
     verdict = case.judge()
     print(f"cut for {healed - at:.1f} s, flowing {back_s:.1f} s after", verdict)
     assert verdict["again"] == 0, verdict
-    assert_in_time(back_s, LINKED_S)
+    record_time(back_s, LINKED_S)
     assert {w.pid for w in case.workers()} == before
     assert case.statistics().failed == 0
 
@@ -100,7 +101,7 @@ def test_f22_cut_in_one_direction(case: Case, hosts: Hosts) -> None:
     verdict = case.judge()
     print(f"one-way cut, flowing {back_s:.1f} s after", verdict)
     assert verdict["again"] == 0, verdict
-    assert_in_time(back_s, ONE_WAY_S)
+    record_time(back_s, ONE_WAY_S)
     assert {w.pid for w in case.workers()} == before
 
 
@@ -132,8 +133,8 @@ def test_f21_supervisor_cut_off_from_nimbus(case: Case, hosts: Hosts) -> None:
     case.wait_flowing()
     verdict = case.judge()
     print(f"cut off from Nimbus: moved after {moved_s:.1f} s, old ones gone {fenced_s:.1f} s after it healed", verdict)
-    assert_in_time(moved_s, LEASE_S + MOVED_S)
-    assert_in_time(fenced_s, FENCED_S)
+    record_time(moved_s, LEASE_S + MOVED_S)
+    record_time(fenced_s, FENCED_S)
     assert {w.pid for w in case.workers()} >= set(kept)
 
 

@@ -19,13 +19,13 @@ SLOW_S = 20.0
 RSS_MAX = 150 << 20
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def hosts() -> Iterator[Cables]:
     with Cables(2) as made:
         yield made
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster(hosts: Cables, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Arena]:
     with arena_on(hosts, tmp_path_factory.mktemp("slow-links"), {}) as made:
         yield made

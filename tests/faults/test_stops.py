@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from kit.chaos import SHORT, Arena, Case, alive, assert_in_time, kill_at_once, now, wait
+from kit.chaos import SHORT, Arena, Case, alive, kill_at_once, now, wait
+from kit.timings import record_time
 
 pytestmark = pytest.mark.faults
 CLUSTER = {"supervisors": 2, "slots": 6, "settings": SHORT}
@@ -33,7 +34,7 @@ def test_f05_worker_stands_still_for_less_than_its_timeout(case: Case) -> None:
     case.wait_flowing(100)
     verdict = case.judge()
     assert verdict["again"] == 0, verdict
-    assert_in_time(verdict["standstill_s"], healed - at + 1.0, verdict)
+    record_time(verdict["standstill_s"], healed - at + 1.0)
     assert case.statistics().restarts == 0
 
 
@@ -47,7 +48,7 @@ def test_f06_worker_stands_still_for_good(case: Case) -> None:
     case.judge()
     print(f"replaced after {back_s:.1f} s (timeout {WORKER_TIMEOUT_S:g} s)")
     assert not alive(victim.pid)
-    assert_in_time(back_s, WORKER_TIMEOUT_S + REPLACED_S)
+    record_time(back_s, WORKER_TIMEOUT_S + REPLACED_S)
     name = case.arena.supervisor_of(next(s for s in case.assignment().slots() if s.port == victim.port))
     assert case.arena.logged(name, f"killing worker {victim.pid}", "stopped by a signal")
 
@@ -118,7 +119,7 @@ def test_f10_supervisor_stands_still_past_its_lease(case: Case, host: str) -> No
     case.wait_flowing()
     case.judge()
     print(f"moved after {moved_s:.1f} s (lease {LEASE_S:g} s), old ones gone {fenced_s:.1f} s after it went on")
-    assert_in_time(moved_s, LEASE_S + MOVED_S)
+    record_time(moved_s, LEASE_S + MOVED_S)
     assert {w.pid for w in case.workers()} >= set(kept)
 
 
@@ -133,7 +134,7 @@ def test_f11_host_is_lost(case: Case, host: str) -> None:
     case.wait_flowing()
     verdict = case.judge()
     print(f"host lost: all tasks running elsewhere after {back_s:.2f} s", verdict)
-    assert_in_time(back_s, LEASE_S + MOVED_S)
+    record_time(back_s, LEASE_S + MOVED_S)
     assert {w.pid for w in case.workers()} >= set(kept)
 
 

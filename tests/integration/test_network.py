@@ -13,6 +13,7 @@ from contextlib import suppress
 
 import pytest
 import zmq
+from servers import free_port
 
 from kit.patience import ended_by
 from rainband.errors import NotAllowed, Refused, UsageError
@@ -21,7 +22,6 @@ from rainband.messaging.frames import DATA
 from rainband.messaging.keys import Keys
 from rainband.messaging.links import FencedByPeer, Links, PeerLost, PeerReplaced
 from rainband.messaging.network import UNWANTED_LOOKS, ZmqNetwork
-from rainband.supervisor.ports import choose_ports
 
 TOPOLOGY = 5
 
@@ -221,7 +221,7 @@ def test_a_frozen_way_of_twenty_seconds_loses_nothing(proxied: tuple[Worker, Wor
 
 
 def test_a_restarted_worker_on_the_same_port_is_recognised(made: list[Worker]) -> None:
-    (port,) = choose_ports(1, "127.0.0.1")  # one that nobody is given by chance while it is free
+    port = free_port()
     made += [Worker(11), Worker(22, port)]
     here, old = made
     link = here.links.link(old.address)

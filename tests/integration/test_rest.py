@@ -15,12 +15,12 @@ from typing import Any
 
 import jsonschema
 import pytest
+from servers import free_port
 
-from kit import debian
+from kit import needs
 from rainband import LocalCluster
 from rainband.config.settings import Config
 from rainband.packaging.bundle import load_topology
-from rainband.supervisor import ports
 from rainband.ui import prometheus
 from rainband.ui.access import JSON
 from rainband.ui.endpoints import EVENTS
@@ -142,7 +142,7 @@ def test_logs_of_all_hosts_are_searched(page: PageServer) -> None:
 
 
 def test_a_real_prometheus_scrapes_the_numbers(page: PageServer, tmp_path: Path) -> None:
-    server, promtool = debian.program("prometheus", "prometheus"), debian.program("promtool", "prometheus")
+    server, promtool = needs.program("prometheus"), needs.program("promtool")
     text = ask(page, "GET", "/metrics")[2]
     lint = subprocess.run([promtool, "check", "metrics"], input=text, capture_output=True, text=True, timeout=60)
     assert (lint.returncode, lint.stdout + lint.stderr) == (0, "")
@@ -153,7 +153,7 @@ def test_a_real_prometheus_scrapes_the_numbers(page: PageServer, tmp_path: Path)
     (tmp_path / "prometheus.yml").write_text(
         f"scrape_configs: [{{job_name: rainband, scrape_interval: 1s, static_configs: [{{targets: ['{target}']}}]}}]"
     )
-    port = ports.choose_ports(1, "127.0.0.1")[0]
+    port = free_port()
     argv = [server, f"--config.file={tmp_path}/prometheus.yml", f"--storage.tsdb.path={tmp_path}/data",
             f"--web.listen-address=127.0.0.1:{port}"]  # fmt: skip
     query = urllib.parse.quote('rainband_topology_acked_total{topology="numbers"} > 0')

@@ -13,6 +13,7 @@ from contextlib import suppress
 
 import pytest
 import zmq
+from servers import free_port
 
 from kit.patience import ended_by
 from rainband.errors import (
@@ -34,7 +35,6 @@ from rainband.records.heartbeats import HeartbeatWanted
 from rainband.records.questions import AskStacks, StacksText
 from rainband.records.requests import Done, Failure, Kill, ListTopologies, Request, Response, Upload
 from rainband.records.statistics import Topologies
-from rainband.supervisor.ports import choose_ports
 
 Answer = Callable[[Request], Response | None]
 TOKEN = "0123456789abcdef"
@@ -246,7 +246,7 @@ def test_a_nimbus_that_dies_before_it_answers_is_noticed_before_the_timeout(
 
 
 def test_a_restarted_nimbus_is_found_again(start: Callable[..., Nimbus], connect: Callable[..., RpcClient]) -> None:
-    (port,) = choose_ports(1, "127.0.0.1")  # one that nobody is given by chance while it is free
+    port = free_port()
     first = start(port=port)
     client = connect(first.address)
     assert client.call(Kill("a")) == Done("a")

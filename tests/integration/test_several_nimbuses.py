@@ -13,6 +13,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from servers import free_port
 
 from kit import zookeeper
 from kit.chaos import wait
@@ -29,7 +30,6 @@ from rainband.records.checkpoints import Checkpoint, CheckpointPart
 from rainband.records.heartbeats import HeartbeatReply, WorkerHeartbeat
 from rainband.records.requests import Done, Download, Kill, ListTopologies, Submit
 from rainband.records.statistics import ClusterSummary, Topologies
-from rainband.supervisor import ports
 
 zookeeper.require()
 pytestmark = pytest.mark.faults
@@ -325,7 +325,7 @@ def test_the_command_line_takes_the_address(ensemble: Ensemble, tmp_path: Path) 
     auth = tmp_path / "auth"
     auth.touch(mode=0o600)
     auth.write_text("rainband:a secret of the tests\n")
-    port = ports.choose_ports(1, "127.0.0.1")[0]
+    port = free_port()
     argv = [sys.executable, "-m", "rainband", "nimbus", "--port", str(port), "--state", ensemble.url("/of/a/command")]
     argv += ["-c", f"state.dir={tmp_path / 'state'}", "-c", f"nimbus.zookeeper.auth.file={auth}"]
     with subprocess.Popen(argv, stderr=subprocess.PIPE, text=True) as process:

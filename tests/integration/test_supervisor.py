@@ -7,11 +7,13 @@ import os
 import signal
 import socket
 import sys
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import psutil
 import pytest
+from servers import free_port
 
 from rainband.client.client import Client
 from rainband.client.running import Running
@@ -23,7 +25,7 @@ from rainband.messaging.keys import Keys
 from rainband.messaging.network import UNWANTED_LOOKS, ZmqNetwork
 from rainband.messaging.topology_numbers import topology_number
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
-from rainband.supervisor import ports, processes
+from rainband.supervisor import processes
 from rainband.supervisor.daemon import Supervisor
 from rainband.supervisor.disk import SupervisorDisk
 
@@ -116,7 +118,7 @@ class Cluster:
         self.project = directory / "project"
         self.project.mkdir()
         (self.project / "numbers_topology.py").write_text(PROJECT)
-        self.port, *self.slots = ports.choose_ports(4, "127.0.0.1")
+        self.port, *self.slots = sorted(free_port() for _ in range(4))
         self.address = f"127.0.0.1:{self.port}"
         self.client = Client(self.address)
         self.children: dict[str, processes.WatchedProcess] = {}
@@ -173,7 +175,7 @@ class Cluster:
         began = self.clock.now()
         while not condition():
             assert self.clock.now() < began + timeout_s, self.log()
-            signal.sigtimedwait([], 0.02)
+            time.sleep(0.02)
 
     def log(self) -> str:
         return (self.directory / "supervisor.log").read_text()
@@ -461,7 +463,7 @@ def test_workers_report_as_often_as_the_setting_says(cluster: Cluster) -> None:
 
 def test_peers_on_other_hosts_are_told_of_a_death(tmp_path: Path) -> None:
     """By a frame to their data port, as soon as they can be reached."""
-    (own,) = ports.choose_ports(1, "127.0.0.1")
+    own = free_port()
     supervisor = Supervisor(Config.layer({"nimbus.seeds": ["127.0.0.1:1"]}), SupervisorDisk(tmp_path, "one"), [own])
     peer = ZmqNetwork("127.0.0.1", 0)
     try:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -13,14 +12,15 @@ from pathlib import Path
 
 import pytest
 from kazoo.client import KazooClient
+from servers import free_port
 
-from kit import zookeeper
+from kit import needs, zookeeper
 from kit.nimbuses import Nimbuses
 from kit.zookeeper import Ensemble
 from rainband.config.settings import Config
 from rainband.errors import NotAllowed, RainbandError, UsageError
 from rainband.nimbus import storage
-from rainband.supervisor import ports, processes
+from rainband.supervisor import processes
 
 zookeeper.require()
 pytestmark = pytest.mark.faults
@@ -91,7 +91,7 @@ def test_one_that_anyone_may_write_to(url: str, auth: Path, tmp_path: Path) -> N
 
 
 def test_servers_that_are_silent(ensemble: Ensemble, auth: Path, tmp_path: Path) -> None:
-    closed = ports.choose_ports(1, "127.0.0.1")[0]
+    closed = free_port()
     [bad] = doctor(
         tmp_path, **{"nimbus.state": f"zookeeper://127.0.0.1:{closed}/x", "nimbus.zookeeper.auth.file": auth}
     )
@@ -106,8 +106,7 @@ def test_servers_that_are_silent(ensemble: Ensemble, auth: Path, tmp_path: Path)
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """ca.pem signed server.pem and client.pem (certificate and key in one) and client.key."""
-    if shutil.which("openssl") is None:
-        pytest.skip("there is no openssl")
+    needs.program("openssl")
     directory = tmp_path_factory.mktemp("certificates")
 
     def openssl(*words: str) -> None:
@@ -128,7 +127,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_tls_with_a_certificate_of_our_own(certificates: Path, auth: Path, tmp_path: Path) -> None:
-    port = ports.choose_ports(1, "127.0.0.1")[0]
+    port = free_port()
     more = [
         "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory", f"secureClientPort={port}",
         f"ssl.keyStore.location={certificates / 'server.pem'}", "ssl.keyStore.type=PEM",

@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import json
 import os
-import shutil
 import signal
 import subprocess
 import tempfile
@@ -14,20 +13,12 @@ from pathlib import Path
 from typing import Any
 
 PATIENCE_S = 60.0
-INSTALL = "apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends chromium"
 
 
 def chromium() -> str:
-    """The program. Where root runs the tests, Debian's package is installed. Skips without, fails where CI is set."""
-    if shutil.which("chromium") is None and os.geteuid() == 0 and shutil.which("apt-get"):
-        subprocess.run(["sh", "-c", INSTALL], capture_output=True, check=False, timeout=300)
-    program = shutil.which("chromium")
-    if program is None:
-        import pytest  # the benchmarks use this file without it
+    from kit import needs  # the benchmarks use this file without pytest
 
-        assert not os.environ.get("CI"), "there is no chromium"
-        pytest.skip("there is no chromium, and only root can install it")
-    return program
+    return needs.program("chromium")
 
 
 class Browser:

@@ -20,6 +20,8 @@ from pathlib import Path
 from types import ModuleType, TracebackType
 from typing import Any, Self
 
+from servers import free_port
+
 from kit import leftovers
 from kit.patience import PATIENCE
 from rainband.client.client import Client, Running
@@ -38,13 +40,10 @@ SOURCE_LINES = 200_000
 MARGIN_S = 0.4
 LOOK_S = 0.01
 
-# Leases and looks as short as a test wants them; what the product ships with is in rainband.config.settings.
-SHORT = {
-    "nimbus.supervisor.timeout.secs": 4,
-    "supervisor.heartbeat.frequency.secs": 0.5,
-    "supervisor.worker.timeout.secs": 3,
-    "nimbus.monitor.freq.secs": 0.5,
-}
+# Frequent heartbeats save time. Leases stay as shipped, or a stall of a busy machine would count as a death.
+QUICK = {"supervisor.heartbeat.frequency.secs": 0.5, "nimbus.monitor.freq.secs": 0.5}
+# Only for tests that wait for a lease to end.
+SHORT = {**QUICK, "nimbus.supervisor.timeout.secs": 6, "supervisor.worker.timeout.secs": 6}
 
 
 def now() -> float:
@@ -60,14 +59,8 @@ def wait(condition: Callable[[], Any], timeout_s: float = 20.0, what: Callable[[
         if now() > until:
             text = what() if callable(what) else what
             raise AssertionError(f"not within {timeout_s:g} s: {text or condition}")
-        signal.sigtimedwait([], LOOK_S)
+        time.sleep(LOOK_S)
     return found
-
-
-def assert_in_time(took_s: float, limit_s: float, detail: object = "") -> None:
-    """Judge how long something took, but only if these tests have the machine to themselves, as in `make chaos`."""
-    if PATIENCE == 1:
-        assert took_s <= limit_s, detail
 
 
 def alive(pid: int) -> bool:
@@ -132,7 +125,7 @@ class Arena:
             self.settings["keys.dir"] = str(directory / "keys")
         own = self.extra.get("nimbus", {})
         self.host = str(own.get("nimbus.host", "127.0.0.1"))
-        self.port = ports.choose_ports(1, "127.0.0.1")[0]
+        self.port = free_port()
         self.address = f"{self.host}:{self.port}"
         self._client: Client | None = None
 

@@ -11,6 +11,8 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from servers import free_port
+
 from kit.chaos import wait
 from rainband.config.settings import Config
 from rainband.errors import RainbandError
@@ -19,7 +21,6 @@ from rainband.messaging.rpc import RpcClient
 from rainband.nimbus import storage
 from rainband.records.requests import GetCluster
 from rainband.records.statistics import ClusterSummary
-from rainband.supervisor import ports
 
 SETTINGS: dict[str, object] = {"nimbus.zookeeper.session.secs": 4, "nimbus.monitor.freq.secs": 0.5}
 CODE = """
@@ -59,7 +60,7 @@ class Nimbuses:
         self.directory = directory
         self.url = url
         self.settings = {**SETTINGS, **(settings or {})}
-        self.ports = ports.choose_ports(count, "127.0.0.1")
+        self.ports = sorted(free_port() for _ in range(count))
         self.hosts = list(hosts) or ["127.0.0.1"] * count
         self.prefixes = list(prefixes) or [()] * count
         self.seeds = [f"{host}:{port}" for host, port in zip(self.hosts, self.ports, strict=True)]

@@ -17,6 +17,8 @@ from random import Random
 from types import ModuleType, TracebackType
 from typing import Any
 
+from servers import free_port
+
 from kit.patience import PATIENCE
 from rainband.host.control import ControlServer
 from rainband.host.directories import PLAN, home_of, write_assignment, write_control, write_file
@@ -25,7 +27,7 @@ from rainband.messaging.keys import Keys
 from rainband.packaging.bundle import open_bundle, pack
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
-from rainband.supervisor import ports, processes
+from rainband.supervisor import processes
 from rainband.topology.graph import Topology
 
 PROJECT = Path(__file__).resolve().parents[1] / "integration" / "project"
@@ -80,7 +82,7 @@ class PlacedWorkers:
         self.keys = directory / "keys" if keys else None
         hosts = hosts or [LOOPBACK] * count
         self.prefixes = prefixes or [()] * count
-        chosen = ports.choose_ports(count, LOOPBACK)
+        chosen = sorted(free_port() for _ in range(count))
         self.slots = [Slot(f"host-{hosts[number]}", chosen[number]) for number in range(count)]
         placements = tuple(
             Placement(executor, self.slots[at], 1)

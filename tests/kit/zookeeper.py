@@ -1,30 +1,27 @@
 """Real ZooKeeper servers on loopback, brought up by the tests themselves: one, or an ensemble of three.
 
-The server's jars come from Debian's package `zookeeper` where that is installed, else from Maven Central, once, into
-~/.cache. Without Java or a network the tests are skipped with the reason; where CI is set they fail.
+`make test-deps` fetches the server's jars by Maven, into ~/.cache.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import signal
 import socket
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
-from functools import cache
 from pathlib import Path
 
-import pytest
+from servers import free_port
 
+from kit import needs
 from kit.patience import PATIENCE
-from rainband.supervisor import ports
 
 VERSION = "3.9.3"
-CACHE = Path(os.environ.get("XDG_CACHE_HOME", "~/.cache")).expanduser() / "rainband-tests" / f"zookeeper-{VERSION}"
-DEBIAN = Path("/usr/share/java/zookeeper.jar")
+CACHE = needs.CACHE / f"zookeeper-{VERSION}"
+JARS = CACHE / "jars"
 PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
 MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 TICK_MS = 500
@@ -38,44 +35,21 @@ POM = f"""<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0
 """
 
 
-class Unavailable(Exception):
-    """Why there is no ZooKeeper here."""
-
-
-@cache
-def java_class_path() -> str:
-    """Where the server's classes are; fetched on the first use."""
-    if shutil.which("java") is None:
-        raise Unavailable("there is no java")
-    if DEBIAN.exists():
-        return f"{DEBIAN.parent}/*"
-    jars = CACHE / "jars"
-    if not jars.is_dir():
-        if shutil.which("mvn") is None:
-            raise Unavailable("neither Debian's package zookeeper nor mvn is there")
+def fetch() -> None:
+    if not JARS.is_dir():
         CACHE.mkdir(parents=True, exist_ok=True)
-        pom, fetched = CACHE / "pom.xml", CACHE / f"jars-{os.getpid()}"
+        pom, fetched = CACHE / "pom.xml", CACHE / "fetched"
         pom.write_text(POM)
         argv = ["mvn", "-q", "-B", "-f", str(pom), PLUGIN, f"-DoutputDirectory={fetched}", "-DincludeScope=runtime"]
-        try:
-            done = subprocess.run(argv, capture_output=True, text=True, timeout=300)
-        except subprocess.TimeoutExpired:
-            raise Unavailable("Maven Central did not answer in 300 s") from None
-        if done.returncode:
-            raise Unavailable(f"mvn failed: {(done.stdout + done.stderr).strip()[-400:]}")
-        with contextlib.suppress(OSError):  # another test run was faster
-            fetched.rename(jars)
-    return f"{jars}/*"
+        subprocess.run(argv, check=True)
+        fetched.rename(JARS)
 
 
 def require() -> None:
-    """Skip the tests of this module where there can be no ZooKeeper; fail them where CI is set."""
-    try:
-        java_class_path()
-    except Unavailable as error:
-        if os.environ.get("CI"):
-            raise
-        pytest.skip(f"no ZooKeeper: {error}", allow_module_level=True)
+    """Skip the tests of this module where there is no ZooKeeper; fail them where CI is set."""
+    needs.program("java")
+    if not JARS.is_dir():
+        needs.missing("there is no ZooKeeper")
 
 
 class ZooKeeper:
@@ -107,10 +81,7 @@ class ZooKeeper:
             "minSessionTimeout=1000", *more,
         ]
         if len(servers) > 1:
-            # Only the leader listens on its peer port. On 127.0.0.1, another test could take the port of a follower,
-            # which could then never lead.
-            own = "127.0.0.2" if host == "127.0.0.1" else host
-            lines += [f"server.{n}={own}:{peer}:{vote}" for n, (_, peer, vote) in enumerate(servers, 1)]
+            lines += [f"server.{n}={host}:{peer}:{vote}" for n, (_, peer, vote) in enumerate(servers, 1)]
             lines.append("quorumListenOnAllIPs=false")
         self.config = self.directory / "zoo.cfg"
         self.config.write_text("\n".join(lines) + "\n")
@@ -126,7 +97,7 @@ class ZooKeeper:
             "-Dzookeeper.fsync.warningthresholdms=5000", "-Dzookeeper.forceSync=no",
             # By default, a server that missed the others' votes in an election may wait a minute before it asks again.
             "-Dzookeeper.fastleader.maxNotificationInterval=1000",
-            "-cp", java_class_path(), MAIN, str(self.config),
+            "-cp", f"{JARS}/*", MAIN, str(self.config),
         ]
         with open(self.directory / "log", "ab") as log:
             self.process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
@@ -151,7 +122,7 @@ class ZooKeeper:
             assert self.process is not None
             assert self.process.poll() is None, (self.directory / "log").read_text()[-2000:]
             assert time.monotonic() < until, (self.directory / "log").read_text()[-2000:]
-            signal.sigtimedwait([], 0.05)
+            time.sleep(0.05)
 
     def kill(self) -> None:
         """kill -9; what it took is on its disk."""
@@ -183,7 +154,7 @@ class Ensemble:
         prefix: Sequence[str] = (),
         more: Sequence[str] = (),
     ) -> None:
-        free = ports.choose_ports(3 * count, "127.0.0.1")
+        free = sorted(free_port() for _ in range(3 * count))
         named = [(free[3 * n], free[3 * n + 1], free[3 * n + 2]) for n in range(count)]
         self.servers = [ZooKeeper(directory, number, named, host, prefix, more) for number in range(1, count + 1)]
 

@@ -89,7 +89,7 @@ def test_a_place_that_cannot_hold_state_is_named(tmp_path: Path, kind: str) -> N
         SqliteStore(target)
 
 
-@pytest.mark.skipif(os.getuid() == 0, reason="root may write anywhere")
+@pytest.mark.usefixtures("unprivileged")
 def test_a_read_only_directory_is_named_with_the_mode_it_needs(tmp_path: Path) -> None:
     tmp_path.chmod(0o500)
     with pytest.raises(Refused, match=f"cannot write to the state directory {tmp_path}: permission denied.*0700"):

@@ -408,7 +408,8 @@ def test_new_code_without_timers_forgets_the_old_ones() -> None:
         cluster.submit(counting(Reminded()))
         cluster.advance(0.2)
         running = cluster.submit(counting(Renamed()), replace=True)
-        running.wait_drained(2)
+        assert running.wait_drained(2).components["count"].executed > 0
+        assert not running.errors()
 
 
 def test_a_bolt_that_becomes_a_window_must_drop_its_state() -> None:

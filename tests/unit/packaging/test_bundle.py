@@ -207,7 +207,7 @@ def test_large_and_repetitive_files_travel(topology: Topology, tmp_path: Path) -
     assert (tmp_path / "home" / "code" / "zeros.bin").stat().st_size == 5_000_000
 
 
-@pytest.mark.skipif(os.getuid() == 0, reason="root may read anything")
+@pytest.mark.usefixtures("unprivileged")
 @pytest.mark.parametrize("mode", [0o000, 0o400])
 def test_a_directory_that_cannot_be_read_is_named(topology: Topology, mode: int) -> None:
     assert topology.project is not None
