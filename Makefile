@@ -1,14 +1,18 @@
-# make demo   word count of Python's standard library on a cluster of processes of its own
-# make test   everything that must pass before a change is shared
-# make exact  a million tuples by each grouping, a slow sink for a minute, cuts of 20 seconds: about 20 minutes
-# make chaos          every fault there is a test for, also the slow ones, on real processes; some need root
-# make soak           a random mix of faults for an hour: MINUTES=60 SEED=1
+# make demo           count the words of Python's standard library on a real cluster
+# make test           lint, types, unit tests, examples, the seed corpus and a real kill; needs only Python
+# make test-deps      install the servers of test-full: Debian's packages (asks for root), and jars in ~/.cache
+# make test-full      all other tests: uncompiled, real servers, simulations and faults
+# make docs           build the manual as a searchable site
+# make wheel          build a fully optimised wheel in dist/
+# make bench          measure this machine; ARGS=--help lists the benchmarks
+# make bench-peers    measure other systems beside rainband
+# make bench-faults   time the recovery from each fault
+# make exact          a million tuples by each grouping, a slow sink, long cuts: about 20 minutes
+# make chaos          every fault that has a test, also the slow ones; some need root
+# make soak           a random mix of faults: MINUTES=60 SEED=1
 # make recovery       how long a death is felt: KILLS=30
-# make exactly-once   counts words while processes are killed, and compares with the truth: RUNS=50 SEED=1
-# make simulate       many seeds of the simulated cluster under faults: SEEDS=5000 FIRST=1; adds a line to seeds.log
-# make simulate-checkpoints  a million checkpoints of simulated workers that die: CHECKPOINTS=1000000; also in seeds.log
-# make simulate-speed how many virtual seconds per second, under load
-# make simulate-bugs  is each bug that is planted on purpose found by the simulation? Writes planted.log
+# make exactly-once   count words while processes are killed: RUNS=50 SEED=1
+# make simulate       many seeds of the simulated cluster: SEEDS=5000 FIRST=1; also simulate-checkpoints, -speed, -bugs
 # Needs Python 3.11 or later. A C compiler makes rainband faster and is not required.
 
 .DEFAULT_GOAL := help
@@ -19,9 +23,11 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11 python3.14 python; do \
 	$$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$p && break; done)
 BIN := .venv/bin
-SOURCES := $(shell find rainband -name '*.py' | sort) setup.py setup.cfg pyproject.toml
+# Benchmarks measure the build that a wheel has.
+export RAINBAND_OPT ?= $(if $(filter bench% wheel,$(MAKECMDGOALS)),3,1)
+SOURCES := $(shell find rainband -type f ! -name '*.pyc' | sort) setup.py setup.cfg pyproject.toml
 # A stamp is named after the list of files, so that a removed file also leads to a new install.
-INSTALLED := .venv/installed-$(shell echo $(SOURCES) compile=$(RAINBAND_COMPILE) | cksum | cut -d' ' -f1)
+INSTALLED := .venv/installed-$(shell echo $(SOURCES) compile=$(RAINBAND_COMPILE)-$(RAINBAND_OPT) | cksum | cut -d' ' -f1)
 JOBS ?= 2
 
 # The unit tests run twice, once on the files here and once on the installed package (-P keeps the
@@ -34,7 +40,7 @@ BUILT := RAINBAND_EXPECT=$(EXPECT) $(BIN)/python -P -m pytest
 BENCH := mkdir -p .venv/bench && ln -sfn ../../benchmarks .venv/bench/benchmarks && \
 	PYTHONPATH=$(CURDIR)/.venv/bench $(BIN)/python -P -m benchmarks
 
-.PHONY: help demo test lint types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery exactly-once exact bench bench-peers install clean
+.PHONY: help demo test test-deps test-full smoke wheel bench-faults lint types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery exactly-once exact bench bench-peers install clean
 
 help:
 	@sed -n 's/^# \(make .*\)/\1/p' Makefile
@@ -43,7 +49,23 @@ demo: $(INSTALLED)
 	@$(BIN)/rainband demo $(ARGS)
 	@command -v rainband > /dev/null || echo 'first: . $(BIN)/activate, so that your shell finds rainband'
 
-test: lint types unit examples integration simulation faults
+test: lint types smoke
+
+test-full: unit-pure integration simulation faults
+
+test-deps: .venv/tools $(INSTALLED)
+	PYTHONPATH=tests:examples $(BIN)/python -P -m kit.install
+
+CORPUS := tests/simulation/test_simulation.py::test_seeds_that_failed_once_do_not_fail_again
+KILL := tests/integration/test_exactly_once.py::test_counts_are_exact_whatever_is_killed
+
+smoke: .venv/tools $(INSTALLED)
+	$(BUILT) -q -n $(JOBS) --dist worksteal $(KILL) tests/examples tests/unit tests/test_*.py
+	$(PURE) -q $(CORPUS)
+
+wheel: .venv/made
+	rm -rf build
+	RAINBAND_COMPILE=1 $(BIN)/python -m pip wheel --no-deps --wheel-dir dist .
 
 install: $(INSTALLED)
 
@@ -51,12 +73,12 @@ lint: .venv/tools
 	$(BIN)/ruff check .
 
 types: .venv/tools $(INSTALLED)
-	$(BIN)/mypy rainband tests setup.py $(if $(wildcard examples/*.py),examples)
+	$(BIN)/mypy
 
 unit: unit-pure unit-built
 
 unit-pure: .venv/tools $(INSTALLED)
-	$(PURE) -q -n $(JOBS) tests/unit tests/test_*.py
+	$(PURE) -q -n $(JOBS) --dist worksteal tests/unit
 
 unit-built: .venv/tools $(INSTALLED)
 	$(BUILT) -q -n $(JOBS) tests/unit
@@ -69,38 +91,41 @@ faults: .venv/tools $(INSTALLED)
 	$(BUILT) -q -n $(JOBS) --dist loadfile -m 'not slow' tests/faults
 
 chaos: .venv/tools $(INSTALLED)
-	$(BUILT) -q -rs tests/faults
+	$(BUILT) -q --timeout=1800 tests/faults
 	$(MAKE) recovery KILLS=$(or $(KILLS),30)
 	$(MAKE) soak MINUTES=$(or $(MINUTES),5)
 
+bench-faults: .venv/tools $(INSTALLED)
+	PYTHONPATH=tests $(BIN)/python -P -c 'from kit.timings import main; main()' $(or $(ARGS),tests/faults tests/integration/test_cut.py)
+
 soak: .venv/tools $(INSTALLED)
-	PYTHONPATH=tests $(BIN)/python -P -m faults.soak --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED))
+	PYTHONPATH=tests:examples $(BIN)/python -P -m faults.soak --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED))
 
 recovery: .venv/tools $(INSTALLED)
-	PYTHONPATH=tests $(BIN)/python -P -m faults.recovery --kills $(or $(KILLS),30) $(if $(SEED),--seed $(SEED))
+	PYTHONPATH=tests:examples $(BIN)/python -P -m faults.recovery --kills $(or $(KILLS),30) $(if $(SEED),--seed $(SEED))
 
 exactly-once: .venv/tools $(INSTALLED)
-	PYTHONPATH=tests $(BIN)/python -P -m faults.exactly_once --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
+	PYTHONPATH=tests:examples $(BIN)/python -P -m faults.exactly_once --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
 
 # The same tests as in `make integration`, at full length; -s shows the figures.
 exact: .venv/tools $(INSTALLED)
-	RAINBAND_LONG=1 $(BUILT) -q -s -o faulthandler_timeout=1800 $(foreach test,exact backpressure cut,tests/integration/test_$(test).py)
+	RAINBAND_LONG=1 $(BUILT) -q -s --timeout=1800 $(foreach test,exact backpressure cut,tests/integration/test_$(test).py)
 
 # On the files here: bugs can be planted in uncompiled classes only. Both cores are used by each test.
 simulation: .venv/tools $(INSTALLED)
-	$(PURE) -q tests/simulation
+	$(PURE) -q tests/simulation --deselect $(CORPUS)
 
 simulate: .venv/tools $(INSTALLED)
-	PYTHONPATH=. $(BIN)/python -m tests.simulation --seeds $(or $(SEEDS),5000) --first $(or $(FIRST),1) --log
+	PYTHONPATH=. $(BIN)/python -m tests.simulation --seeds $(or $(SEEDS),5000) --first $(or $(FIRST),1)
 
 simulate-checkpoints: .venv/tools $(INSTALLED)
-	PYTHONPATH=tests $(BIN)/python -P -m simulation --checkpoints $(or $(CHECKPOINTS),1000000) --log
+	PYTHONPATH=tests:examples $(BIN)/python -P -m simulation --checkpoints $(or $(CHECKPOINTS),1000000)
 
 simulate-speed: .venv/tools $(INSTALLED)
 	PYTHONPATH=. $(BIN)/python -m tests.simulation --speed
 
 simulate-bugs: .venv/tools $(INSTALLED)
-	PYTHONPATH=. $(BIN)/python -m tests.simulation --bugs --log
+	PYTHONPATH=. $(BIN)/python -m tests.simulation --bugs
 
 # Storm is built by Maven and runs on Java 17; the other peers come into environments of their own under .bench.
 bench-peers: $(INSTALLED)
@@ -117,8 +142,9 @@ bench: $(INSTALLED) .venv/numpy
 
 $(INSTALLED): .venv/made $(SOURCES)
 	@rm -rf .venv/installed-* build/lib* build/bdist*
-	@echo 'installing rainband: with a C compiler this takes a minute or two'
-	@$(BIN)/python -m pip install --quiet '.[sql]'
+	@echo 'installing rainband: with a C compiler this takes about a minute'
+	@{ $(BIN)/python -m pip install --verbose --no-compile . 2>&1 && echo done; } | tee .venv/install.log | grep --line-buffered '^ *rainband: ' || true
+	@test "$$(tail -n 1 .venv/install.log)" = done || { tail -n 40 .venv/install.log >&2; exit 1; }
 	@$(BIN)/rainband --version
 	@touch $@
 
@@ -128,7 +154,7 @@ $(INSTALLED): .venv/made $(SOURCES)
 	@touch $@
 
 .venv/tools: .venv/made tests/requirements.txt
-	$(BIN)/python -m pip install --quiet -r tests/requirements.txt
+	$(BIN)/python -m pip install --quiet --no-compile -r tests/requirements.txt
 	@touch $@
 
 clean:
