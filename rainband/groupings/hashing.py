@@ -10,7 +10,8 @@ them equal:
   value and is not randomised, so it serves as the canonical form (modulus 2**61 - 1).
 - a subclass that keeps the `==` of its base (a named tuple, a StrEnum or IntEnum member) counts as its base value.
 - aware datetimes count as instants, read with fold=0 as datetime's own hash does.
-- members of other enums, dataclasses and msgspec structs count as the name of their type and their compared fields.
+- members of other enums, and frozen models, count as the name of their type and their compared fields.
+- scalars of NumPy and pandas count as the plain value, times to the microsecond.
 
 A value that is equal only to itself (NaN, also deep inside) or has no canonical form is refused.
 """
@@ -139,7 +140,9 @@ def _canonical(key: object, depth: int) -> bytes:
         return _struct(key, depth)
     if dataclasses.is_dataclass(key) and not isinstance(key, type):
         return _dataclass(key, depth)
-    plain = _from_numpy(key)
+    if hasattr(key, "__attrs_attrs__") or hasattr(key, "__pydantic_fields_set__"):
+        return _model(key, depth)
+    plain = _from_library(key)
     if plain is not None:
         return _canonical(plain, depth)
     raise _refused(key)
@@ -264,19 +267,48 @@ def _generated_eq(kind: type) -> bool:
     return bool(parameters is not None and parameters.eq and generated)
 
 
-def _from_numpy(key: object) -> object:
-    """The Python value that equals a numpy scalar. None for anything else, and for types without one (float32)."""
-    numpy = sys.modules.get("numpy")
-    if numpy is None:
+def _model(key: Any, depth: int) -> bytes:
+    """An instance of attrs or pydantic, if its `==` is the one that the library has made."""
+    kind: Any = type(key)
+    _require_hashable(key)
+    if hasattr(kind, "__attrs_attrs__"):
+        names = [field.name for field in kind.__attrs_attrs__ if field.eq and field.eq_key is None]
+        plain = "__attrs_attrs__" in vars(kind) and not _inherits(kind, object, "__eq__")
+    else:
+        names = list(kind.model_fields)
+        plain = kind.__eq__.__module__.startswith("pydantic.")
+    if not plain or depth >= DEPTH_MAX:
+        raise _refused(key)
+    return _framed(b"C", [_name(kind), *[_canonical(getattr(key, name), depth + 1) for name in names]])
+
+
+def _from_library(key: Any) -> object:
+    """The plain value of a scalar of NumPy or pandas, without nanoseconds. None for anything else, and for NaT."""
+    pandas: Any = sys.modules.get("pandas")
+    if pandas is not None and isinstance(key, pandas.Timestamp):
+        return key.to_pydatetime(warn=False)
+    if pandas is not None and isinstance(key, pandas.Timedelta):
+        key = key.to_timedelta64()
+    numpy: Any = sys.modules.get("numpy")
+    if numpy is None or not isinstance(key, numpy.generic) or isinstance(key, numpy.void):
         return None
-    if isinstance(key, (numpy.integer, numpy.bool_, numpy.float64)):
-        plain: object = key.item()
-        return plain
-    if isinstance(key, numpy.str_):
-        return str(key)
-    if isinstance(key, numpy.bytes_):
-        return bytes(key)
-    return None
+    plain = key.item()
+    if key.dtype.kind in "mM" and type(plain) is int:
+        plain = key.astype(f"{key.dtype.kind}8[us]").item()
+    return None if isinstance(plain, numpy.generic) else plain
+
+
+def plain_key(key: Any) -> object:
+    """The key under which state is kept. A NumPy scalar becomes the plain value that equals it, because it compares
+    itself with each item of a tuple, and its times have other hashes than Python's.
+    """
+    kind = type(key)
+    if kind is str or kind is int:
+        return key
+    if kind is tuple:
+        return tuple([plain_key(part) for part in key])
+    plain = _from_library(key) if kind.__module__ == "numpy" else None
+    return plain if plain is not None and kind(plain) == key else key
 
 
 def _require_hashable(key: object) -> None:

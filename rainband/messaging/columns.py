@@ -86,6 +86,36 @@ def look_at_each(parts: Any, depth: i64, left: i64) -> i64:
     return left
 
 
+def is_native(value: object, depth: i64) -> bool:
+    """Whether MessagePack gives `value` back as it is, and it has at most `depth` levels of lists and dicts."""
+    return look_for_native(value, depth, CONTAINERS_MAX) >= 0
+
+
+def look_for_native(value: object, depth: i64, left: i64) -> i64:
+    """Returns how many of `left` containers may still be checked, or -1 if `value` is not native."""
+    kind = type(value)
+    if kind is str or kind is int or kind is float or kind is bool or value is None or kind is bytes:
+        return left
+    if depth == 0 or left == 0:
+        return -1
+    left -= 1
+    if kind is list and isinstance(value, list):
+        for part in value:
+            left = look_for_native(part, depth - 1, left)
+            if left < 0:
+                return -1
+        return left
+    if kind is dict and isinstance(value, dict):
+        for key, part in value.items():
+            left = look_for_native(part, depth - 1, left)
+            if left < 0 or type(key) is not str:
+                return -1
+        return left
+    if kind is datetime and isinstance(value, datetime) and value.tzinfo is UTC and not value.fold:
+        return left
+    return -1
+
+
 def has_only_types(types: frozenset[type], column: list[object]) -> bool:
     """Whether the exact type of every value is among `types`."""
     last: object = None

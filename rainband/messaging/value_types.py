@@ -6,6 +6,7 @@ directories given to `trust_code`. So a peer can name a class, but cannot send o
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import importlib
 import re
@@ -14,11 +15,13 @@ from collections.abc import Sequence
 from enum import Enum, Flag
 from functools import cached_property
 from importlib.machinery import PathFinder
+from operator import itemgetter
 from typing import Any
 
 import msgspec
 
-from rainband.messaging.columns import shapes
+from rainband.errors import ValueRefused
+from rainband.messaging.columns import columns_of, shapes
 
 KNOWN_MAX = 4096
 NAME_CHARS_MAX = 512
@@ -31,7 +34,8 @@ ENUM = "enum"
 FLAG = "flag"
 NAMED_TUPLE = "named tuple"
 STRUCT = "struct"
-DATACLASS = "dataclass"
+DATACLASS = "dataclass"  # or a class of attrs
+PYDANTIC = "pydantic model"
 
 _code_directories: list[str] = []
 
@@ -80,10 +84,10 @@ class KnownClass:
         self.plain_dict = form == DATACLASS and not slotted
 
     def parts(self, value: Any) -> list[object]:
-        """The data from which `build` makes `value` again. Raises TypeError with the reason if some would be lost."""
+        """The data from which `build` makes `value` again. Raises ValueRefused if some would be lost."""
         if self.form == ENUM:
             if self.kind.__members__.get(value.name) is not value:
-                raise TypeError(f"{value!r} is not a named member of {self.name}")
+                raise ValueRefused(f"{value!r} is not a named member of {self.name}", "Emit its value")
             return [value.name]
         if self.form == FLAG:
             return [value.value]
@@ -93,7 +97,14 @@ class KnownClass:
         try:
             return [getattr(value, name) for name in self.fields]
         except AttributeError as error:
-            raise TypeError(f"a {self.name} has a field without a value: {error}") from None
+            raise ValueRefused(f"a {self.name} has a field without a value: {error}", "Give it one") from None
+
+    def columns(self, values: list[Any]) -> list[list[object]]:
+        """The `parts` of many values, as one column for each part."""
+        if self.plain_dict and set(map(len, map(vars, values))) == {len(self.fields)}:
+            with contextlib.suppress(KeyError):  # `parts` says what is wrong
+                return [list(map(itemgetter(name), map(vars, values))) for name in self.fields]
+        return columns_of([tuple(self.parts(value)) for value in values])
 
     def _refuse_extras(self, value: object) -> None:
         attributes = getattr(value, "__dict__", None)
@@ -103,9 +114,10 @@ class KnownClass:
             if name in self.fields or DUNDER.fullmatch(name):
                 continue
             if not isinstance(getattr(self.kind, name, None), cached_property):
-                raise TypeError(f"a {self.name} has the attribute '{name}', which is not one of its fields")
+                reason = f"a {self.name} has the attribute '{name}', which is not one of its fields"
+                raise ValueRefused(reason, "Make it a field, or do not set it on emitted values")
 
-    def build(self, parts: list[Any]) -> object:
+    def build(self, parts: Sequence[Any]) -> object:
         """Rebuild a value from its `parts`. This does not call `__init__`, but it calls a struct's `__post_init__`."""
         if self.form == ENUM:
             (name,) = parts
@@ -125,6 +137,26 @@ class KnownClass:
         else:
             for name, part in zip(self.fields, parts, strict=True):
                 object.__setattr__(made, name, part)
+        return made
+
+
+class PydanticClass(KnownClass):
+    """Is not validated again, because validators may change a value each time. It keeps which fields were set."""
+
+    def parts(self, value: Any) -> list[object]:
+        given = value.__pydantic_fields_set__
+        extra, private = value.__pydantic_extra__, value.__pydantic_private__
+        return [*super().parts(value), sorted(given.symmetric_difference(self.fields)), extra, private]
+
+    def build(self, parts: Sequence[Any]) -> object:
+        *values, unset, extra, private = parts
+        made = object.__new__(self.kind)
+        made.__setstate__({
+            "__dict__": dict(zip(self.fields, values, strict=True)),
+            "__pydantic_fields_set__": set(self.fields).symmetric_difference(unset),
+            "__pydantic_extra__": extra,
+            "__pydantic_private__": private,
+        })  # fmt: skip
         return made
 
 
@@ -164,7 +196,7 @@ def _inspect(kind: type) -> KnownClass | str:
             object.__new__(kind)
         except TypeError:
             return f"the dataclass {name} inherits from a built-in type"
-    return KnownClass(kind, form, fields)
+    return (PydanticClass if form == PYDANTIC else KnownClass)(kind, form, fields)
 
 
 def _form(kind: type) -> tuple[str, tuple[str, ...]]:
@@ -177,15 +209,19 @@ def _form(kind: type) -> tuple[str, tuple[str, ...]]:
         return STRUCT, kind.__struct_fields__
     if dataclasses.is_dataclass(kind):
         return DATACLASS, tuple([field.name for field in dataclasses.fields(kind)])
+    if hasattr(kind, "__attrs_attrs__"):
+        return DATACLASS, tuple([field.name for field in kind.__attrs_attrs__])
+    if hasattr(kind, "__pydantic_fields_set__") and hasattr(kind, "model_fields"):
+        return PYDANTIC, tuple(kind.model_fields)
     return "", ()
 
 
-def build_known(name: str, parts: list[object]) -> object:
-    """The instance of the class `name` with these `parts`. Raises LookupError, ValueError and errors of the class."""
+def named_class(name: str) -> KnownClass:
+    """How to rebuild values of the class `name`. Raises LookupError."""
     known = known_class(find_class(name))
     if isinstance(known, str):
         raise LookupError(f"values of {name[:80]} cannot be sent")
-    return known.build(parts)
+    return known
 
 
 def is_numpy(value: object) -> bool:

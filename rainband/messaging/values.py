@@ -2,7 +2,8 @@
 
 Rows of one stream are encoded together, as columns: `[count, column, column, ...]` in MessagePack. MessagePack itself
 supports None, bool, int of 64 bits, float, str, bytes, list, and dict with str keys, so columns of those are processed
-without Python code. Every other value is an extension. If it has parts, its payload is MessagePack again.
+without Python code. Every other value is an extension. If it has parts, its payload is MessagePack again. A column of
+models of one class is a single extension, with one column for each field.
 
 Limits: values are nested at most DEPTH_MAX deep, so a value that contains itself is refused. Bytes from a peer are
 never trusted. If anything is wrong with them, the result is always a WireError.
@@ -13,29 +14,30 @@ from __future__ import annotations
 import pickle
 import struct
 from collections.abc import Sequence
-from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
-from zoneinfo import ZoneInfo
 
 import msgspec
 from msgspec.msgpack import Decoder, Encoder, Ext
 
 from rainband.errors import ValueRefused, WireError
-from rainband.messaging.columns import CONTAINERS_MAX, DEPTH_MAX, columns_of, has_only_types
+from rainband.messaging.columns import CONTAINERS_MAX, DEPTH_MAX, columns_of, has_only_types, is_native
+from rainband.messaging.library_values import ADAPTERS, adapter_name, build_adapted
 from rainband.messaging.value_types import (
     KnownClass,
     arrow_buffer,
-    build_known,
     find_class,
     is_arrow_buffer,
     is_numpy,
     known_class,
+    named_class,
     numpy_parts,
     numpy_value,
     type_name,
 )
+from rainband.messaging.zones import pack_zone, unpack_zone
 from rainband.topology import advice
 
 PLAIN_TYPES: frozenset[type] = frozenset((type(None), bool, int, float, str, bytes))
@@ -66,6 +68,10 @@ ARROW_BUFFER = 16
 PICKLE = 17
 UNSET = 18
 BROKEN_TEXT = 19
+ADAPTED = 20
+RECORD_COLUMN = 21
+
+NAMED = (RECORD, RECORD_COLUMN, ADAPTED, PICKLE)  # their first part is the name of a class
 
 # Types that a process may lack, because packages and time zones differ between hosts.
 LACKED = {ZONED_DATETIME: "datetime", ZONED_TIME: "time", ARRAY: "numpy.ndarray", ARROW_BUFFER: "pyarrow.Buffer"}
@@ -108,9 +114,8 @@ def encode_rows(rows: Sequence[tuple[object, ...]], pickle_types: frozenset[str]
 def _encode_columns(count: int, columns: list[list[object]], pickle_types: frozenset[str], wide: bool) -> bytes:
     packed: list[object] = [count]
     for index, column in enumerate(columns):
-        if wide or not has_only_types(PLAIN_TYPES, column):
-            column = _pack_column(index, column, pickle_types, wide)
-        packed.append(column)
+        is_plain = not wide and has_only_types(PLAIN_TYPES, column)
+        packed.append(column if is_plain else _pack_column(index, column, pickle_types, wide))
     return _encode(packed)
 
 
@@ -151,9 +156,9 @@ def decode_apart(
     """
     try:
         count, *columns = _split(data)
-        apart = [_split(column) for column in columns]
+        apart = [_values_of(column) for column in columns]
         rows = list(zip(*apart, strict=True))
-    except (msgspec.DecodeError, ValueError) as error:
+    except (msgspec.DecodeError, ValueError, RecursionError) as error:
         raise WireError(f"bad rows: {error}") from None
     if len(rows) != _decode(count):
         raise WireError("bad rows: columns differ in length")
@@ -172,21 +177,23 @@ def decode_apart(
     return read, refusals
 
 
-def _pack_column(index: int, column: list[object], pickle_types: frozenset[str], wide: bool) -> list[object]:
-    packer = Packer(pickle_types, wide)
+def _values_of(column: msgspec.Raw) -> list[msgspec.Raw]:
+    """The values of a column, each still encoded."""
     try:
-        return [packer.pack(value, 0) for value in column]
+        return _split(column)
+    except msgspec.ValidationError:  # not a list, so a RECORD_COLUMN
+        name, *fields = _split(msgspec.msgpack.decode(column, type=Ext).data)
+    records = zip(*map(_values_of, fields), strict=True)
+    return [msgspec.Raw(_encode(Ext(RECORD, _encode([name, *parts])))) for parts in records]
+
+
+def _pack_column(index: int, column: list[object], pickle_types: frozenset[str], wide: bool) -> object:
+    try:
+        return Packer(pickle_types, wide).pack_column(column, 0)
     except ValueRefused as error:
         raise ValueRefused(error.message, error.fix, index) from None
     except RecursionError:
         raise ValueRefused("the value is nested too deep", "Emit a flatter value", index) from None
-
-
-def _zone_problem(zone: tzinfo | None) -> str | None:
-    if zone is None or type(zone) is timezone or (type(zone) is ZoneInfo and zone.key is not None):
-        return None
-    name = type_name(type(zone))
-    return f"a time with a tzinfo of type {name} cannot be sent; use datetime.timezone or zoneinfo.ZoneInfo(key)"
 
 
 class Packer:
@@ -199,6 +206,17 @@ class Packer:
         self.pickle_types = pickle_types
         self.wide = wide
         self.containers = 0
+
+    def pack_column(self, column: list[object], depth: int) -> object:
+        if not self.wide and is_native(column, DEPTH_MAX + 1 - depth):
+            return column
+        kind = type(column[0])
+        if len(column) > 1 and depth < DEPTH_MAX and has_only_types(frozenset((kind,)), column):
+            known = known_class(kind)
+            if isinstance(known, KnownClass) and known.fields and known.name not in self.pickle_types:
+                fields = [self.pack_column(field, depth + 1) for field in known.columns(column)]
+                return Ext(RECORD_COLUMN, self.encode([known.name, *fields]))
+        return [self.pack(value, depth) for value in column]
 
     def pack(self, value: Any, depth: int) -> Any:
         kind = type(value)
@@ -223,6 +241,8 @@ class Packer:
             return self.pack_buffer(value)
         if value is msgspec.UNSET:
             return Ext(UNSET, b"")
+        if name := adapter_name(value):
+            return self.pack_adapted(value, name, depth)
         raise self.refusal(value)
 
     def pack_wide(self, value: Any) -> Any:
@@ -263,11 +283,14 @@ class Packer:
     def pack_known(self, value: object, known: KnownClass, depth: int) -> Ext:
         if depth >= DEPTH_MAX:
             raise ValueRefused(f"a {known.name} nested deeper than {DEPTH_MAX}, or in itself", "Emit a flatter value")
+        return Ext(RECORD, self.encode([known.name, *[self.pack(part, depth + 1) for part in known.parts(value)]]))
+
+    def pack_adapted(self, value: object, name: str, depth: int) -> object:
         try:
-            parts = known.parts(value)
-        except TypeError as error:
-            raise ValueRefused(str(error), "Make it a field, or do not set it on emitted values") from None
-        return Ext(RECORD, self.encode([known.name, *[self.pack(part, depth + 1) for part in parts]]))
+            parts = ADAPTERS[name].parts(value)
+        except Exception as error:  # each library raises its own
+            raise ValueRefused(f"this {name} cannot be sent: {error}", "Convert it to another data type") from None
+        return Ext(ADAPTED, self.encode(self.pack([name, *parts], depth)))
 
     def encode(self, packed: object) -> bytes:
         return _encode(packed)
@@ -314,6 +337,9 @@ class Checker(Packer):
 
     pack_array = pack_buffer = pack_pickle = leave
 
+    def pack_adapted(self, value: object, name: str, depth: int) -> object:
+        return None if ADAPTERS[name].always_travels else super().pack_adapted(value, name, depth)
+
 
 def pack_moment(value: Any, kind: type) -> object:
     """Pack a datetime, date, time or timedelta. UTC datetimes are unchanged, because MessagePack has an exact form for
@@ -329,17 +355,8 @@ def pack_moment(value: Any, kind: type) -> object:
             return Ext(DATETIME if kind is datetime else TIME, iso_text(value))
         if zone is UTC and kind is datetime:
             return value
-    problem = _zone_problem(zone)
-    if problem is not None:
-        raise ValueRefused(problem, "Write value.astimezone(datetime.timezone.utc), or use zoneinfo")
-    where: object = None
-    if type(zone) is timezone:
-        offset, *name = zone.__getinitargs__()  # type: ignore[attr-defined]
-        where = [offset.days, offset.seconds, offset.microseconds, *name]
-    elif zone is not None:
-        where = zone.key
     local = value.replace(tzinfo=None, fold=0).isoformat()
-    return Ext(ZONED_DATETIME if kind is datetime else ZONED_TIME, _encode([local, value.fold, where]))
+    return Ext(ZONED_DATETIME if kind is datetime else ZONED_TIME, _encode([local, value.fold, pack_zone(value)]))
 
 
 def iso_text(moment: date | time) -> bytes:
@@ -370,9 +387,9 @@ class Unpacker:
 
     def unreadable(self, code: int, data: memoryview, error: Exception) -> ValueRefused:
         """The error for a value that its sender can create, but this process cannot."""
-        name = str(self.items(data)[0])[:80] if code in (RECORD, PICKLE) else LACKED.get(code, f"number {code}")
+        name = str(self.items(data)[0])[:80] if code in NAMED else LACKED.get(code, f"number {code}")
         fix = "Install the same versions of the same packages on every host"
-        if code == RECORD and type(error) is LookupError:
+        if code in (RECORD, RECORD_COLUMN) and type(error) is LookupError:
             fix = f"Import {name.partition(':')[0]} in the module of the receiver, or list '{name}' under "
             fix += "topology.pickle.types"
         why = str(error) or type(error).__name__
@@ -408,7 +425,13 @@ class Unpacker:
     def unpack_rare(self, code: int, data: memoryview) -> object:
         if code == RECORD:
             name, *parts = self.items(data)
-            return build_known(name, parts)
+            return named_class(name).build(parts)
+        if code == RECORD_COLUMN:
+            name, *fields = self.items(data)
+            return list(map(named_class(name).build, zip(*fields, strict=True)))
+        if code == ADAPTED:
+            name, *parts = self.items(data)
+            return build_adapted(name, parts)
         if code == ZONED_DATETIME or code == ZONED_TIME:
             text, fold, where = self.items(data)
             local = (datetime if code == ZONED_DATETIME else time).fromisoformat(text)
@@ -441,16 +464,6 @@ class Unpacker:
         if type(value) is not find_class(name):
             raise WireError(f"bad rows: a pickle is not the {name[:80]} it claims to be")
         return value
-
-
-def unpack_zone(where: Any) -> tzinfo | None:
-    """The time zone from its key, or from days, seconds, microseconds and an optional name."""
-    if where is None:
-        return None
-    if type(where) is str:
-        return ZoneInfo(where)
-    days, seconds, microseconds, *name = where
-    return timezone(timedelta(days, seconds, microseconds), *name)
 
 
 POOL_MAX = 8

@@ -28,7 +28,8 @@ def of_value(value: object) -> str:
         return "Write await before the call that returned it"
     if isinstance(value, Mapping) and not isinstance(value, dict):
         return "Write dict(...) around it"
-    is_collection = isinstance(value, Collection) and type(value).__module__ != "numpy"
+    # Not for arrays and tables: the list of a table may be the names of its columns.
+    is_collection = isinstance(value, Collection) and not hasattr(value, "shape")
     if inspect.isgenerator(value) or (is_collection and not isinstance(value, (dict, list, tuple, set, frozenset))):
         return "Write list(...) around it"
     return ""

@@ -293,7 +293,7 @@ def test_numpy_scalars_hash_as_the_values_they_equal() -> None:
         assert stable_hash(scalar) == stable_hash(plain)
         assert stable_hash((scalar,)) == stable_hash((plain,))
     assert stable_hash(np.bytes_(b"a")) == stable_hash(b"a")
-    for refused in [np.float32(0.1), np.float64("nan"), np.datetime64("2020-01-01"), np.array([1])]:
+    for refused in [np.float32("nan"), np.float64("nan"), np.datetime64("NaT", "s"), np.array([1])]:
         with pytest.raises(ValueRefused):
             stable_hash(refused)
 

@@ -59,7 +59,7 @@ def test_numpy_values_that_need_pickle_are_refused() -> None:
     np = pytest.importorskip("numpy")
     for value in [
         np.array([object()]),
-        np.zeros(2, dtype=[("a", int)]),
+        np.zeros(2, dtype=[("a", int)]).view(np.recarray),
         np.ma.array([1]),
         np.dtype(int),
         np.rec.array([1]),

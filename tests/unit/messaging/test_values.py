@@ -293,6 +293,19 @@ class Naughty(dt.tzinfo):
         return "naughty"
 
 
+def test_an_unknown_kind_of_zone_arrives_as_its_offset() -> None:
+    for moment in dt.datetime(2020, 1, 1, tzinfo=Naughty()), dt.time(1, tzinfo=Naughty()):
+        assert same(there_and_back(moment), moment.replace(tzinfo=dt.UTC))
+
+
+@given(st.lists(st.builds(User, st.text(), st.builds(Box, anything)), min_size=2, max_size=4))
+def test_a_column_of_models_can_be_read_together_and_apart(users: list[User]) -> None:
+    rows = [(user,) for user in users]
+    data = encode_rows(rows)
+    assert same(decode_rows(data), rows)
+    assert same(values.decode_apart(data), (rows, {}))
+
+
 @dataclass
 class Local:
     """Replaced below by a namesake, so it cannot be found by name."""
@@ -329,8 +342,6 @@ def local_dataclass() -> object:
         (Mapping(), "inherits from a built-in type"),
         (local_dataclass(), "inside a function"),
         (Lost(), "cannot be found again"),
-        (dt.datetime(2020, 1, 1, tzinfo=Naughty()), "Naughty cannot be sent"),
-        (dt.time(1, tzinfo=Naughty()), "Naughty cannot be sent"),
     ],
 )
 def test_types_outside_the_set_are_refused_at_once_and_inside_others(value: object, why: str) -> None:
