@@ -11,9 +11,9 @@ ROOT = str(Path(__file__).resolve().parent.parent)
 def installed_first() -> None:
     """Let an installed rainband, which is compiled, come before the source tree we were started in.
 
-    One of the benchmarks uses the browser of the tests.
+    Benchmarks use the browser of the tests, and the servers of the examples.
     """
-    sys.path[:] = [path for path in sys.path if path not in ("", ROOT)] + [ROOT, f"{ROOT}/tests"]
+    sys.path[:] = [path for path in sys.path if path not in ("", ROOT)] + [ROOT, f"{ROOT}/tests", f"{ROOT}/examples"]
 
 
 if __name__ == "__main__":

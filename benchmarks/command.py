@@ -6,6 +6,7 @@ import argparse
 import json
 import sys
 from collections.abc import Sequence
+from importlib import import_module
 from typing import Any
 
 from benchmarks import report
@@ -13,6 +14,11 @@ from benchmarks.catalogue import BENCHMARKS, measure
 from benchmarks.peers.processes import unwind_on_sigterm
 from benchmarks.results import WrongCount
 from benchmarks.uncompiled import measure_uncompiled
+
+# Benchmarks that start what they compare, by module. Each has `compare(rounds)`, which returns its figures.
+COMPARISONS = {
+    "kafka-job": "benchmarks.kafka_job.measure",
+}
 
 
 def main(argv: Sequence[str]) -> int:
@@ -24,7 +30,12 @@ def main(argv: Sequence[str]) -> int:
     if given.name == "peers":
         return report.all_peers(given.rounds, given.seconds, given.only, given.pending, given.flink)
     try:
-        found = measure_uncompiled(without_flag(argv)) if given.uncompiled else measure(given.name, **settings(given))
+        if given.name in COMPARISONS:
+            found = import_module(COMPARISONS[given.name]).compare(given.rounds)
+        elif given.uncompiled:
+            found = measure_uncompiled(without_flag(argv))
+        else:
+            found = measure(given.name, **settings(given))
     except WrongCount as wrong:
         print(f"error: {wrong}", file=sys.stderr)
         return 1
@@ -48,7 +59,7 @@ def flags() -> argparse.ArgumentParser:
         description="Measure rainband. 'all' runs every benchmark and 'peers' the comparison with other engines; both "
         "write docs/benchmarks.md.",
     )
-    parser.add_argument("name", choices=[*BENCHMARKS, "all", "peers"])
+    parser.add_argument("name", choices=[*BENCHMARKS, *COMPARISONS, "all", "peers"])
     parser.add_argument("--workers", type=int)
     parser.add_argument("--acking", action=argparse.BooleanOptionalAction, default=True)
     parser.add_argument("--seconds", type=float, help="length of each measuring window")
@@ -56,7 +67,7 @@ def flags() -> argparse.ArgumentParser:
     parser.add_argument("--uncompiled", action="store_true", help="measure the plain Python files")
     parser.add_argument("--json", action="store_true", help="one line; else indented")
     parser.add_argument("--only", default="", metavar="TEXT", help="all, peers: those whose name contains it")
-    parser.add_argument("--rounds", type=int, default=5, help="peers: how often each runs")
+    parser.add_argument("--rounds", type=int, default=5, help="peers and comparisons: how often each runs")
     parser.add_argument("--pending", type=int, help="peers: Storm's limit of pending trees, instead of a search for it")
     parser.add_argument("--flink", action="store_true", help="peers: Flink and PyFlink too")
     return parser

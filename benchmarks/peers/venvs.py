@@ -9,14 +9,14 @@ from pathlib import Path
 from benchmarks.peers.corpus import cache_dir
 
 
-def python_with(package: str, version: str) -> Path:
-    """The interpreter of a venv that holds exactly this; made and filled on first use."""
-    wanted = f"{package}=={version}"
+def python_with(package: str, version: str, *others: str) -> Path:
+    """The interpreter of a venv that holds this version and `others`; made and filled on first use."""
+    wanted = " ".join([f"{package}=={version}", *others])
     home = cache_dir("venvs") / f"{package}-{version}-py{sys.version_info[0]}{sys.version_info[1]}"
     python, stamp = home / "bin" / "python", home / "installed"
     if stamp.exists() and stamp.read_text() == wanted:
         return python
     subprocess.run([sys.executable, "-m", "venv", "--clear", str(home)], check=True)
-    subprocess.run([str(python), "-m", "pip", "install", "--quiet", wanted], check=True, stdout=sys.stderr)
+    subprocess.run([str(python), "-m", "pip", "install", "--quiet", *wanted.split()], check=True, stdout=sys.stderr)
     stamp.write_text(wanted)
     return python
