@@ -1,14 +1,12 @@
-"""What windows, joins and similar libraries can do beyond a StatefulBolt: records per key, event times, the clock.
-
-A library derives from StatefulBolt, defines `_receive(tup)` instead of `execute` and `_on_timer(at, name)` instead of
-`on_timer`, and uses `self._scope`.
-"""
+"""What an `Operator` can do beyond a StatefulBolt: several records per key, event times, the clock."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from typing import Any
 
 from rainband.clock import to_seconds
+from rainband.state.list_editor import ListEditor
 from rainband.state.rows import ABSENT
 from rainband.state.tables import Call, Table
 from rainband.state.timers import Timers
@@ -16,16 +14,19 @@ from rainband.topology.tuples import Tuple
 
 
 class Scope:
-    """The current call of one task, as a library sees it."""
+    """The current call of one task, as an operator sees it. A *record* is a set of all states of a key."""
 
     def __init__(
         self, call: Call, tables: dict[str, Table], timers: Timers, send_late: Callable[[Tuple, str], None]
     ) -> None:
         self._call = call
         self._tables = tables
+        self._keyed = [table for table in tables.values() if not table.shared]
         self._timers = timers
         self.clock = float("-inf")
         """The event clock of the bolt."""
+        self.callback = ""
+        """Set it to the name of the user's callback before calling that. Each callback can be out by itself."""
         self.changed: set[tuple[object, object]] = set()
         """The keys and records whose early result is due."""
         self.send_late = send_late
@@ -52,7 +53,7 @@ class Scope:
 
     def enter_if_timed(self, record: object) -> bool:
         """Switch to a record of the key if there is a timer of the same name. Returns whether there is one."""
-        if self._timers.get(record) is None:
+        if not self._timers.has(record):
             return False
         self._call.enter(record)
         return True
@@ -60,9 +61,25 @@ class Scope:
     def delete(self, record: object) -> None:
         """Delete a record. The call works on it afterwards."""
         self._call.enter(record)
-        for table in self._tables.values():
+        for table in self._keyed:
             table.erase()
-        self.changed.discard((self._call.key, record))
+        if self.changed:
+            self.changed.discard((self._call.key, record))
+
+    def state(self) -> dict[str, Any]:
+        """The states of the current record that differed from their default before the call, by attribute."""
+        values = {table.name: table.shown(self._call.row) for table in self._keyed}
+        return {name: value for name, value in values.items() if value is not ABSENT}
+
+    def set_state(self, values: Mapping[str, Any]) -> None:
+        """Assign to the states of the current record. Names that the bolt does not declare are left out."""
+        for table in self._keyed:
+            if table.name in values:
+                table.assign(None, values[table.name])
+
+    def list_editor(self, name: str) -> ListEditor:
+        """Faster access to a `ListState` without `maxlen`, `ttl_s` or `shared`. Keep it for later calls."""
+        return ListEditor(self._tables[name])
 
     def merge(self, record: object, other: object) -> None:
         """Merge the record `other` into `record`, as the declarations say, and delete it."""
@@ -70,12 +87,12 @@ class Scope:
             table.join(record, other)
 
     def set_timer(self, at: float, name: object) -> None:
-        """Have `_on_timer(at, name)` called for this key when the clock has passed `at`."""
+        """Have `on_timer(at, name)` called for this key when the clock has passed `at`."""
         self._timers.set(name, at)
 
     def has_timer(self, name: object) -> bool:
         """Whether this key has a timer of that name."""
-        return self._timers.get(name) is not None
+        return self._timers.has(name)
 
     def set_timer_before(self, at: float, name: object) -> None:
         """Set a timer, unless it is already due earlier."""

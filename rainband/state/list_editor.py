@@ -1,0 +1,61 @@
+"""Reads and changes a `ListState` without the view that users get, which copies and checks each item."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from rainband.state.rows import ABSENT
+from rainband.state.tables import CallPart, Table
+
+AFTER_ALL: Final = 1 << 60
+
+
+class Edit:
+    """`row[start:end] = items`, for the row with this key."""
+
+    def __init__(self, key: object, start: int, end: int, items: list[Any]) -> None:
+        self.key = key
+        self.start = start
+        self.end = end
+        self.items = items
+
+
+class ListEditor(CallPart):
+    """For lists by key whose items never change in place. Edits are made in their order when the call has returned."""
+
+    def __init__(self, table: Table) -> None:
+        CallPart.__init__(self, table.call)
+        self.rows = table.rows
+        self.edits: list[Edit] = []
+
+    def read(self) -> list[Any]:
+        """The list of the current record as it was before the call. Do not change it."""
+        items = self.rows.get(self.call.row)
+        return items if isinstance(items, list) else []
+
+    def replace(self, start: int, end: int, items: list[Any]) -> None:
+        """Put `items` in place of those from `start` to before `end`."""
+        self.take_part()
+        self.edits.append(Edit(self.call.row, start, end, items))
+
+    def append(self, item: object) -> None:
+        self.replace(AFTER_ALL, AFTER_ALL, [item])
+
+    def set_aside(self) -> None:
+        """Nothing to do: each edit knows its row."""
+
+    def check(self) -> None:
+        """Nothing to do: the operator knows its items."""
+
+    def keep(self) -> None:
+        for edit in self.edits:
+            row = self.rows.row(edit.key)
+            self.rows.will_change(row)
+            items = row.value if isinstance(row.value, list) else []
+            items[edit.start : edit.end] = edit.items
+            self.rows.put(row, items or ABSENT)
+        self.forget()
+
+    def forget(self) -> None:
+        self.edits.clear()
+        self.is_touched = False
