@@ -131,8 +131,15 @@ class AsyncCallRunner:
         self.tasks: dict[asyncio.Task[None], OffLoopCall] = {}
         self.begun_by: WeakKeyDictionary[asyncio.Task[Any], OffLoopCall] = WeakKeyDictionary()
         self.watch: LoopWatchdog[asyncio.Task[Any]] = LoopWatchdog()
-        self.thread = threading.Thread(target=self.loop.run_forever, name="rainband-async", daemon=True)
+        self.is_closed = False
+        self.thread = threading.Thread(target=self._run, name="rainband-async", daemon=True)
         self.thread.start()
+
+    def _run(self) -> None:
+        while not self.is_closed:
+            # These two also end the loop when a task raises them. Whoever awaits that task still gets them.
+            with contextlib.suppress(SystemExit, KeyboardInterrupt):
+                self.loop.run_forever()
 
     def stack(self, component: str) -> str:
         under_way = [task for task, call in list(self.tasks.items()) if call.component == component]
@@ -177,6 +184,7 @@ class AsyncCallRunner:
 
     def close(self) -> None:
         def stop() -> None:
+            self.is_closed = True
             for task in self.tasks:
                 task.cancel()
             self.loop.call_soon(self.loop.stop)

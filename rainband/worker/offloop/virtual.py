@@ -77,7 +77,8 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         with outside_of_loops():
             for _ in range(10_000):
                 self.call_soon(self.stop)
-                self.run_forever()
+                with contextlib.suppress(SystemExit):  # of a task: whoever awaits it gets the error
+                    self.run_forever()
                 scheduled = self._scheduled  # type: ignore[attr-defined]
                 due = scheduled and scheduled[0]._when <= self.time()
                 if not self._ready and not due:  # type: ignore[attr-defined]

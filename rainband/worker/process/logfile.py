@@ -13,6 +13,9 @@ import io
 import os
 import sys
 from pathlib import Path
+from typing import Any
+
+from rainband.errors import without_passwords
 
 LOG_BYTES_MAX = 32 * 1024 * 1024
 
@@ -22,6 +25,7 @@ class LogFile(io.RawIOBase):
 
     def __init__(self, path: Path, bytes_max: int = LOG_BYTES_MAX) -> None:
         self.path = path
+        self.name = str(path)
         self.bytes_max = bytes_max
         self.dropped = 0
         self._size = 0
@@ -36,8 +40,12 @@ class LogFile(io.RawIOBase):
     def isatty(self) -> bool:
         return False
 
-    def write(self, data: object) -> int:
-        view = memoryview(data).cast("B")  # type: ignore[arg-type]
+    def close(self) -> None:
+        """Stay open, because two streams share this file."""
+
+    def write(self, data: Any) -> int:
+        given = bytes(data)
+        view = memoryview(without_passwords(given.decode("latin-1")).encode("latin-1"))
         size = len(view)
         try:
             written = 0
@@ -48,7 +56,7 @@ class LogFile(io.RawIOBase):
         self._size += size
         if self._size >= self.bytes_max:
             self.check()
-        return size
+        return len(given)
 
     def check(self) -> None:
         """Rotate the file if it is full."""
@@ -70,18 +78,8 @@ def capture_output(path: Path, bytes_max: int = LOG_BYTES_MAX) -> LogFile:
     """Make sys.stdout and sys.stderr write to descriptor 1 through one LogFile, line by line."""
     log = LogFile(path, bytes_max)
     for name in ("stdout", "stderr"):
-        stream = io.TextIOWrapper(_Lines(log), "utf-8", "backslashreplace", line_buffering=True)
+        # A BufferedWriter in between has a lock, which stays taken in a child that is forked while a thread prints.
+        stream = io.TextIOWrapper(log, "utf-8", "backslashreplace", line_buffering=True)
         setattr(sys, name, stream)
         setattr(sys, f"__{name}__", stream)
     return log
-
-
-class _Lines(io.BufferedWriter):
-    """A buffer in front of the LogFile. Closing it leaves the LogFile open, because two streams share it."""
-
-    def __init__(self, log: LogFile) -> None:
-        super().__init__(log, 8192)
-
-    def close(self) -> None:
-        with contextlib.suppress(ValueError):
-            self.flush()

@@ -21,6 +21,7 @@ import logging
 import os
 import signal
 import sys
+import threading
 import traceback
 from types import FrameType
 from typing import NoReturn
@@ -31,7 +32,7 @@ from rainband.build import compiled
 from rainband.clock import SystemClock
 from rainband.cluster.positions import PositionStore
 from rainband.cluster.state_files import HostStateFiles, RemoteStateFiles
-from rainband.errors import RainbandError, Refused, StoreError
+from rainband.errors import RainbandError, Refused, StoreError, describe_error
 from rainband.groupings.specs import CustomGrouping
 from rainband.host.directories import (
     CODE,
@@ -56,6 +57,7 @@ from rainband.host.messages import (
     PeerDied,
     Stop,
 )
+from rainband.host.signals import handle_signals
 from rainband.messaging.keys import Keys
 from rainband.messaging.network import ZmqNetwork
 from rainband.messaging.value_types import trust_code
@@ -74,6 +76,7 @@ from rainband.worker.process.deadly_rows import ExecutingRows
 from rainband.worker.process.log_levels import LogLevels
 from rainband.worker.process.logfile import LogFile, capture_output
 from rainband.worker.process.orphan_check import OrphanCheck
+from rainband.worker.process.own_log import OwnLog
 from rainband.worker.process.positions import TolerantPositions
 from rainband.worker.process.profiler import Profiler
 from rainband.worker.process.supervisor_link import SupervisorLink
@@ -94,6 +97,7 @@ DRAIN_S = 1.0
 GENERATION_S = 0.02
 FETCH_S = 20.0
 ANSWER_S = 2.0
+EXIT_S = 3.0
 ERRORS_KEPT_MAX = 100
 SYSTEM = "__system"
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -113,6 +117,7 @@ class WorkerProcess:
         self.beat_s = arguments.beat_s
         self.busy_beat_s = arguments.beat_s * BUSY_SHARE
         self.log = log
+        self.own_log = OwnLog()
         self.clock = SystemClock()
         self.log_levels = LogLevels()
         self.profiler = Profiler(self.clock)
@@ -147,9 +152,8 @@ class WorkerProcess:
         self.network = ZmqNetwork(self.host, self.port, keys)
         self.supervisor_link.watched_by(self.network)
         self.orphan_check = OrphanCheck(self.home.parent, keys, plan.name, self.slot, self.network.wake)
-        for number in (signal.SIGTERM, signal.SIGINT):
-            # A signal only sets a flag, which the loop and the waits before it look at.
-            signal.signal(number, self._on_signal)
+        # A signal only sets a flag, which the loop and the waits before it look at.
+        handle_signals((signal.SIGTERM, signal.SIGINT), self._on_signal)
         try:
             self.progress = LoopProgress(self.home, self.port, write=True)
             # This changes the directory, so relative paths have another meaning from here on.
@@ -462,6 +466,7 @@ class WorkerProcess:
     # Reports
 
     def _beat(self, now: float) -> None:
+        self.own_log.repair()
         self.last_beat_at = now
         self.idle_beats = 0 if self.has_worked else self.idle_beats + 1
         self.beat_at = now + (self.busy_beat_s if self.idle_beats < FAST_IDLE_BEATS else self.beat_s)
@@ -515,9 +520,10 @@ class WorkerProcess:
     def _crash(self, assignment: Assignment, error: BaseException) -> None:
         """Report an error outside all tasks, such as user code that cannot be imported, or a bug in rainband."""
         text = "".join(traceback.format_exception(error))
+        self.own_log.repair()
         logger.error("the worker crashed\n%s", text)
         host = assignment.hosts[self.slot.supervisor]
-        message = f"{type(error).__name__}: {error}"
+        message = describe_error(error)
         record = ErrorRecord(self.loading, 0, host, self.port, self.clock.wall(), message[:2000], text[-8000:])
         version, state = assignment.version, WorkerState.CRASHED
         beat = WorkerHeartbeat(
@@ -559,12 +565,13 @@ def main(words: list[str]) -> NoReturn:
     try:
         arguments = WorkerArguments.parse(words)
         log = capture_output(arguments.log)
-        logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
         faulthandler.register(signal.SIGUSR1, stacks_file(arguments), all_threads=True)
         code = WorkerProcess(arguments, log).run()
     except RainbandError as error:
         sys.stderr.write(f"error: {error}\n")
         code = error.exit_code
+    # At exit, multiprocessing waits for the children of user code, which may never end.
+    threading.Timer(EXIT_S, os._exit, [code]).start()
     atexit._run_exitfuncs()
     sys.stdout.flush()
     sys.stderr.flush()
