@@ -6,10 +6,14 @@ programs, and the exit code of the command line.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 
 SIMILARITY_MIN = 0.7  # of a known name to the given one, as difflib measures it
 SIMILARITY_SHORT_MIN = 0.6  # for names of up to three letters, where one wrong letter makes more of a difference
+# People do not escape @ and / in passwords, so one ends at the last @. Digits before a path are a port.
+URL_PASSWORD = re.compile(r"""(://[^\s:/"\[]{0,256}:)(?!\d{1,5}[/,'?])[^\s"]{1,2048}(?=@)""", re.ASCII)
+QUERY_PASSWORD = re.compile(r"""([?&;][\w.-]{0,40}(?:password|passwd|pwd|secret|token)=)[^\s&;'"]+""", re.I | re.ASCII)
 
 
 class RainbandError(Exception):
@@ -19,9 +23,9 @@ class RainbandError(Exception):
     exit_code = 1
 
     def __init__(self, message: str, fix: str = "") -> None:
-        super().__init__(message)
-        self.message = message
-        self.fix = fix
+        self.message = without_passwords(str(message))
+        self.fix = without_passwords(fix)
+        super().__init__(self.message)
 
     def __str__(self) -> str:
         return f"{self.message}. {self.fix}" if self.fix else self.message
@@ -243,10 +247,17 @@ def state_not_writable(directory: object, error: OSError) -> Refused:
 def describe_error(error: BaseException) -> str:
     """The type and text of an error of user code, such as 'ValueError: no number', safe to encode. Never raises."""
     try:
-        text = without_surrogates(str(error))
+        text = without_passwords(without_surrogates(str(error)))
     except Exception:
         text = ""
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
+
+
+def without_passwords(text: str) -> str:
+    """Replace the passwords in all URLs of a text: postgresql://shop:***@db/orders."""
+    if "://" not in text:
+        return text
+    return QUERY_PASSWORD.sub(r"\1***", URL_PASSWORD.sub(r"\1***", text))
 
 
 def without_surrogates(text: str) -> str:

@@ -14,7 +14,8 @@ import click
 
 from rainband.cli import options
 from rainband.cli.output import one_line, print_json, print_note, print_text
-from rainband.errors import UsageError
+from rainband.errors import UsageError, without_passwords
+from rainband.host.signals import handle_signals
 
 if TYPE_CHECKING:
     from rainband.config.settings import Config
@@ -23,6 +24,10 @@ if TYPE_CHECKING:
 PARENT_POLL_S = 0.5
 SLOTS = 4
 while_option = click.option("--while", "parent", type=int, hidden=True, help="Stop when this parent process has ended.")
+env_option = click.option(
+    "--pass-env", "passed", multiple=True, metavar="NAME",
+    help="Give workers this environment variable, or all that match, such as 'AWS_*' (supervisor.worker.env).",
+)  # fmt: skip
 
 
 def daemon_config(config_file: str | None, settings: tuple[str, ...], **flags: object) -> Config:
@@ -36,9 +41,13 @@ def log_to_stderr(verbose: bool) -> None:
     """Send the log to stderr, with time stamps."""
     import logging
 
-    logging.basicConfig(
-        level=logging.DEBUG if verbose else logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s"
-    )
+    class Masking(logging.Formatter):
+        def format(self, record: logging.LogRecord) -> str:
+            return without_passwords(super().format(record))
+
+    handler = logging.StreamHandler()
+    handler.setFormatter(Masking("%(asctime)s %(levelname)s %(name)s: %(message)s"))
+    logging.basicConfig(level=logging.DEBUG if verbose else logging.INFO, handlers=[handler])
     logging.getLogger("kazoo").setLevel(logging.WARNING)
 
 
@@ -89,6 +98,7 @@ def nimbus_command(
 @click.option("--state", type=click.Path(), metavar="DIRECTORY", help="Where to keep state (state.dir).")
 @click.option("--stop-workers", is_flag=True, help="Stop the workers with the supervisor (default: they keep running).")
 @options.secrets_option
+@env_option
 @while_option
 @options.nimbus_option
 @options.settings_options
@@ -99,6 +109,7 @@ def supervisor_command(
     state: str | None,
     stop_workers: bool,
     secrets: str | None,
+    passed: tuple[str, ...],
     parent: int | None,
     seeds: tuple[str, ...],
     config_file: str | None,
@@ -108,8 +119,9 @@ def supervisor_command(
 ) -> None:
     """Run this machine's workers. Ctrl-C stops the supervisor. Its workers keep running until the next start."""
     config = daemon_config(
-        config_file, settings, state_dir=state, nimbus_seeds=list(seeds) or None, supervisor_secrets_dir=secrets
-    )
+        config_file, settings, state_dir=state, nimbus_seeds=list(seeds) or None, supervisor_secrets_dir=secrets,
+        supervisor_worker_env=passed or None,
+    )  # fmt: skip
     log_to_stderr(verbose)
     stop_with(parent)
     from rainband.supervisor import daemon
@@ -126,6 +138,7 @@ def supervisor_command(
 @click.option("--port", type=click.IntRange(0, 65535), help="Port of Nimbus (nimbus.port; 0: any free port).")
 @click.option("--state", type=click.Path(), metavar="DIRECTORY", help="Where to keep all state (state.dir).")
 @options.secrets_option
+@env_option
 @options.settings_options
 @options.json_option
 @options.verbose_option
@@ -135,6 +148,7 @@ def up_command(
     port: int | None,
     state: str | None,
     secrets: str | None,
+    passed: tuple[str, ...],
     config_file: str | None,
     settings: tuple[str, ...],
     as_json: bool,
@@ -149,7 +163,10 @@ def up_command(
     from rainband.config.sources import expand_home
     from rainband.supervisor.embedded import EmbeddedCluster
 
-    config = daemon_config(config_file, settings, nimbus_port=port, state_dir=state, supervisor_secrets_dir=secrets)
+    config = daemon_config(
+        config_file, settings, nimbus_port=port, state_dir=state, supervisor_secrets_dir=secrets,
+        supervisor_worker_env=passed or None,
+    )  # fmt: skip
     directory = expand_home(config["state.dir"]).resolve()
     shared = {key: value for key, value in config.plain().items() if key not in OWN_KEYS}
     slots, ports = shared_ports(config, supervisors, slots)
@@ -236,7 +253,7 @@ def stopped_by_signals(on_signal: Callable[[], None] | None = None) -> Iterator[
             on_signal()
         raise KeyboardInterrupt
 
-    before = {number: signal.signal(number, interrupt) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
+    before = handle_signals((signal.SIGINT, signal.SIGTERM, signal.SIGHUP), interrupt)
     try:
         yield
     finally:

@@ -9,7 +9,7 @@ import sys
 import traceback
 from collections.abc import Sequence
 
-from rainband.errors import InvalidTopology, RainbandError, UsageError
+from rainband.errors import InvalidTopology, RainbandError, UsageError, without_passwords
 
 
 def print_json(document: object) -> None:
@@ -32,7 +32,7 @@ def print_note(text: str) -> None:
     If stderr is closed, the command continues without it.
     """
     with contextlib.suppress(OSError):
-        sys.stderr.write(escape_controls(text) + "\n")
+        sys.stderr.write(escape_controls(without_passwords(text)) + "\n")
         sys.stderr.flush()
 
 

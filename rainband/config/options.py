@@ -125,6 +125,8 @@ def _daemon_options() -> Iterator[Option]:
     yield Option("supervisor.slots.ports", "ints", ports, "one port for each slot", DAEMON, "", 1, 65535)
     secrets = "directory with one file of mode 0600 for each secret that workers may read"
     yield Option("supervisor.secrets.dir", "str", None, secrets, DAEMON)
+    passed = "environment variables that workers get from their supervisor, as names or patterns such as AWS_*"
+    yield Option("supervisor.worker.env", "strs", (), passed, DAEMON)
     yield _seconds("supervisor.heartbeat.frequency.secs", 1.0, "time between two heartbeats to Nimbus", DAEMON)
     stuck = "after this time without a sign of life, restart a stopped worker, and report a stuck one"
     yield _seconds("supervisor.worker.timeout.secs", 30.0, stuck, DAEMON)

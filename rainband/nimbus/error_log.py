@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Hashable, Iterable
 
+import msgspec
+
+from rainband.errors import without_passwords
 from rainband.metrics.causes import cause_in, joined
 from rainband.records.heartbeats import ErrorRecord
 
@@ -26,7 +29,7 @@ class ErrorLog:
 
     def add(self, errors: Iterable[ErrorRecord]) -> None:
         """Add the errors of a heartbeat. Skip known ones, because a supervisor without an answer sends them again."""
-        for error in errors:
+        for error in map(masked, errors):
             error_id = error.component, error.task, error.host, error.port, error.at, error.error, error.count
             if error_id in self._seen:
                 continue
@@ -45,3 +48,8 @@ class ErrorLog:
         """The errors of one component, or of all, in the order in which they were last seen."""
         found = [error for error in self._groups.values() if component in (None, error.component)]
         return tuple(sorted(found, key=lambda error: error.at))
+
+
+def masked(error: ErrorRecord) -> ErrorRecord:
+    texts = {name: without_passwords(getattr(error, name)) for name in ("error", "traceback", "tuple", "cause")}
+    return msgspec.structs.replace(error, **texts)

@@ -6,7 +6,14 @@ import platform
 from collections.abc import Iterable, Mapping
 
 from rainband.build import VERSION
-from rainband.errors import Refused, TopologyExists, TopologyNotFound, TopologyUnreadable, did_you_mean
+from rainband.errors import (
+    Refused,
+    TopologyExists,
+    TopologyNotFound,
+    TopologyUnreadable,
+    did_you_mean,
+    without_passwords,
+)
 from rainband.nimbus.entries import TopologyEntry, unreadable
 from rainband.nimbus.registry import SupervisorRegistry
 from rainband.nimbus.scheduler import workers_wanted
@@ -119,5 +126,5 @@ def cluster(
         state=state,
         version=VERSION,
         python=platform.python_version(),
-        settings=settings,
+        settings={key: without_passwords(one) if isinstance(one, str) else one for key, one in settings.items()},
     )

@@ -81,7 +81,7 @@ class Supervisor:
         self.worker_timeout_s = float(config["supervisor.worker.timeout.secs"])
         self.lease_s = float(config["nimbus.supervisor.timeout.secs"])
         self.beat_s = float(config["worker.heartbeat.frequency.secs"])
-        self.environment = processes.environment()
+        self.environment = processes.environment(passed=config["supervisor.worker.env"])
         self.incarnation = random_id()
         self.controllers = {port: SlotController(port, self) for port in sorted(set(slots))}
         self.core = SupervisorCore(

@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from rainband.clock import SystemClock
+from rainband.config.settings import Config
 from rainband.config.sources import expand_home
 from rainband.errors import ClusterUnavailable, NotAllowed, RainbandError, Refused, UsageError, state_not_writable
 from rainband.supervisor import disk, ports, processes
@@ -223,7 +224,8 @@ class EmbeddedCluster:
         if log.exists() and log.stat().st_size > LOG_BYTES_MAX:
             log.unlink()
         self._log_begins[name] = log.stat().st_size if log.exists() else 0
-        env = processes.environment(for_workers=name != "nimbus")
+        passed = Config(self.settings)["supervisor.worker.env"]
+        env = processes.environment(for_workers=name != "nimbus", passed=passed)
         argv = processes.python_command("rainband", *own, "--while", str(os.getpid()), *given)
         self.children[name] = processes.start_process(argv, cwd=self.state, log=log, env=env)
         self._pids[name].append(self.children[name].pid)

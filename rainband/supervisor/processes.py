@@ -21,6 +21,7 @@ import sys
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 import msgspec
@@ -270,14 +271,18 @@ def worker_command(
     return python_command(WORKER_MODULE, *where, *more)
 
 
-def environment(source: Mapping[str, str] | None = None, *, for_workers: bool = True) -> dict[str, str]:
+def environment(
+    source: Mapping[str, str] | None = None, *, for_workers: bool = True, passed: Sequence[str] = ()
+) -> dict[str, str]:
     """The environment of a new process. It has only allowed variables, without secrets, and the path to this rainband.
 
-    With `for_workers`, it includes RAINBAND_SECRET_*, which are meant for the code of topologies.
+    With `for_workers`, it includes RAINBAND_SECRET_*, which are meant for the code of topologies. `passed` are the
+    names or patterns that the operator allows as well.
     """
     kept = {}
     for name, value in (os.environ if source is None else source).items():
         allowed = name in KEPT_VARIABLES or name.startswith(KEPT_PREFIXES)
+        allowed = allowed or any(fnmatchcase(name, pattern) for pattern in passed)
         guarded = name.startswith("RAINBAND_") and not (for_workers and name.startswith(SECRET_PREFIX))
         secret = guarded and any(word in name for word in SECRET_WORDS)
         if allowed and not secret and name not in DROPPED_VARIABLES:
@@ -315,6 +320,9 @@ def worker_of(pid: int) -> FoundWorker | None:
 def _as_worker(pid: int, line: list[str]) -> FoundWorker | None:
     if WORKER_MODULE not in line or "--home" not in line[:-1] or "--port" not in line[:-1]:
         return None
+    with contextlib.suppress(OSError):
+        if os.getsid(pid) != pid:
+            return None  # a child that user code has forked has the command line of its worker
     home, port = Path(line[line.index("--home") + 1]), line[line.index("--port") + 1]
     identity = identify(pid)
     return FoundWorker(identity, home, int(port)) if identity is not None and port.isdigit() else None

@@ -6,7 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from rainband.config.options import APP, COMPONENT, DAEMON, OPTIONS
+from rainband.config.options import COMPONENT, DAEMON, OPTIONS
+from rainband.errors import without_passwords
 from rainband.topology.plan import InputPlan, Plan
 from rainband.ui.answers import GraphComponent, GraphEdge, Setting, Settings, TopologyGraph
 
@@ -70,12 +71,13 @@ def settings_of_daemons(given: Mapping[str, object]) -> Settings:
 
 def _setting(key: str, value: Any, set_by: str) -> Setting:
     option = OPTIONS[key]
-    shown = masked(value) if key == APP else value
-    return Setting(key, shown, option.default, set_by, option.unit, option.doc)
+    return Setting(key, masked(value), option.default, set_by, option.unit, option.doc)
 
 
 def masked(value: Any) -> Any:
-    """The value, with the values under names such as `password` masked."""
+    """The value, without passwords in URLs, and with the values under names such as `password` masked."""
+    if isinstance(value, str):
+        return without_passwords(value)
     if isinstance(value, Mapping):
         return {name: MASKED if SECRET.search(name) else masked(item) for name, item in value.items()}
     return [masked(item) for item in value] if isinstance(value, list) else value
