@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 import click
+from msgspec.structs import asdict
 
 from rainband.cli import monitor_text, options
 from rainband.cli.failures import rows_lost
@@ -35,6 +36,8 @@ def monitor_command(
     name: str, client: Client, timeout_s: float | None, as_json: bool, since: str | None, verbose: int
 ) -> None:
     """Show what topology NAME does, each second, and what limits it."""
+    from rainband.client.running import crash_loop
+
     running = client.topology(name)
     if since is not None:
         points = running.history(parse_duration(since))
@@ -50,7 +53,7 @@ def monitor_command(
     while True:
         statistics = running.statistics()
         if as_json:
-            print_json(statistics)
+            print_json({**asdict(statistics), "crashing": crash_loop(statistics)})
         else:
             print_text(screen.next(statistics))
         if clock.now() >= end:

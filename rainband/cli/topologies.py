@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 import click
+from msgspec.structs import asdict
 
 from rainband.cli import options
 from rainband.cli.output import format_duration, format_table, one_line, print_json, print_note, print_text
@@ -33,7 +34,7 @@ def list_command(client: Client, as_json: bool, verbose: bool) -> None:
     crashing = {t.topology_id: cause for t in topologies if (cause := _crashes(client, t))}
     if as_json:
         rows = [{**_row(t), "crashing": crashing.get(t.topology_id, "")} for t in topologies]
-        print_json({"topologies": rows, "cluster": cluster})
+        print_json({"topologies": rows, "cluster": {"type": "cluster", **asdict(cluster)}})
         return
     header = ("name", "status", "uptime", "workers", "executors", "tasks", "missing slots")
     if topologies:
