@@ -81,10 +81,10 @@ class SqliteStore:
     def _prepare(self) -> str:
         """Create the tables at the first start. Returns the cluster id."""
         found = int(self._connection.execute("PRAGMA user_version").fetchone()[0])
-        if found not in (0, FORMAT):
+        if found > FORMAT:
             raise StoreError(
                 f"{self.directory / FILE} has format {found}, but this rainband uses format {FORMAT}",
-                "Start the version of rainband that wrote it, or choose another state directory",
+                "Start the newer version of rainband that wrote it, or choose another state directory",
             )
         if found == 0:
             self._connection.execute("BEGIN IMMEDIATE")

@@ -205,9 +205,12 @@ class ZooKeeperStore:
             except LOST:
                 self._connection.pause(until)
         facts = msgspec.json.decode(data, type=ClusterFacts)
-        if facts.format != FORMAT:
+        if facts.format > FORMAT:
             root = self._connection.place.root
-            raise StoreError(f"{root} in ZooKeeper has format {facts.format}, but this rainband uses format {FORMAT}")
+            raise StoreError(
+                f"{root} in ZooKeeper has format {facts.format}, but this rainband uses format {FORMAT}",
+                "Start the newer version of rainband that wrote it, or choose another path",
+            )
         self._recognise(facts.cluster_id, until)
         return facts, version
 

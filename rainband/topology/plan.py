@@ -13,6 +13,7 @@ from functools import cached_property
 import msgspec
 
 from rainband.errors import InvalidTopology
+from rainband.groupings.hashing import HASH_VERSION
 from rainband.groupings.specs import FIELDS
 from rainband.records.placement import Executor
 
@@ -205,14 +206,16 @@ class Plan(msgspec.Struct, frozen=True, dict=True):
 
     @staticmethod
     def decode(data: bytes) -> Plan:
-        """Decode a plan. Raises InvalidTopology if the bytes are not a plan in this format."""
+        """Decode a plan. Raises InvalidTopology if the bytes are not a plan, or that of a newer rainband."""
         try:
             plan = msgspec.msgpack.decode(data, type=Plan)
         except msgspec.DecodeError as error:
             raise InvalidTopology(f"not a topology plan: {error}") from None
-        if plan.format != PLAN_FORMAT:
+        if plan.format > PLAN_FORMAT or plan.hash_version > HASH_VERSION:
             raise InvalidTopology(
-                f"plan format {plan.format} is not {PLAN_FORMAT}", "Use the same version of rainband on both sides"
+                f"plan format {plan.format} with key hash {plan.hash_version} is from a newer rainband: "
+                f"this one reads up to format {PLAN_FORMAT} and hash {HASH_VERSION}",
+                "Upgrade rainband here",
             )
         return plan
 
