@@ -19,6 +19,7 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from rainband.config.text import decode_text
 from rainband.errors import (
     ClusterUnavailable,
     NotAllowed,
@@ -143,8 +144,10 @@ async def _given(request: Request, endpoint: Endpoint) -> object:
             body += part
             if len(body) > BODY_BYTES_MAX:
                 raise UsageError(f"the body has more than {BODY_BYTES_MAX:,} bytes")
-        return msgspec.convert(_JSON.decode(body or b"{}"), endpoint.given)
-    except msgspec.DecodeError as error:
+        return msgspec.convert(_JSON.decode(decode_text(body) or "{}"), endpoint.given)
+    except RecursionError:
+        raise UsageError(f"the body of the request to {request.url.path} is nested too deeply") from None
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
         message = f"invalid request to {request.url.path}: {error}"
         # It quotes the request, which may contain newlines.
         raise UsageError(" ".join(message.split()), "See docs/reference/rest.md") from None

@@ -179,3 +179,8 @@ def test_what_is_not_there_or_asked_wrongly_is_refused_in_json_too(page: PageSer
     assert ask(page, "/api/nothing")[0] == 404
     assert ask(page, "/nothing.js")[1]["message"] == "Not Found"
     assert order(page, "/api/cluster", "{}")[0] == 405
+
+
+@pytest.mark.parametrize("body", ["[" * 60_000, '{"a":' * 12_000, b'{"\xff": 1}'], ids=["lists", "objects", "bytes"])
+def test_a_body_that_cannot_be_decoded_is_a_bad_request(page, body):
+    assert order(page, "/api/topologies/words/rebalance", body)[0] == 400
