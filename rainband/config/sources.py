@@ -9,6 +9,7 @@ from typing import Any
 
 from rainband.config.options import APP, OPTIONS, Option
 from rainband.config.settings import APP_DEPTH_MAX, Config, validated
+from rainband.config.text import decode_text
 from rainband.errors import InvalidConfig, UsageError, closest
 
 FILE_BYTES_MAX = 1 << 20
@@ -98,9 +99,9 @@ def read_file(path: Path) -> dict[str, object]:
         raise InvalidConfig(f"the config file {path} does not exist")
     if size > FILE_BYTES_MAX:
         raise InvalidConfig(f"the config file {path} has {size:,} bytes, but the limit is {FILE_BYTES_MAX:,}")
-    if path.suffix == ".toml":
+    if path.suffix.lower() == ".toml":
         content = _read_toml(data, path)
-    elif path.suffix in (".yaml", ".yml"):
+    elif path.suffix.lower() in (".yaml", ".yml"):
         content = _read_yaml(data, path)
     else:
         raise InvalidConfig(f"the config file {path} must be TOML or YAML", "Give it a name with .toml or .yaml")
@@ -115,7 +116,9 @@ def _read_toml(data: bytes, path: Path) -> object:
     import tomllib
 
     try:
-        return tomllib.loads(data.decode())
+        return tomllib.loads(decode_text(data))
+    except UnicodeDecodeError as error:
+        raise InvalidConfig(f"the config file {path} is not valid TOML: {error}", "Save it as UTF-8") from None
     except (ValueError, RecursionError) as error:
         raise InvalidConfig(f"the config file {path} is not valid TOML: {error}") from None
 

@@ -14,6 +14,7 @@ from pathlib import Path
 import zmq.utils.z85
 
 from rainband.config.sources import expand_home
+from rainband.config.text import decode_text
 from rainband.errors import NotAllowed, UsageError
 
 DOMAIN = b"rainband"
@@ -65,7 +66,7 @@ class Keys:
         try:
             with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NOFOLLOW)) as file:
                 found = os.fstat(file.fileno())
-                data = file.read(1024)
+                data = decode_text(file.read(1024), "replace").encode()
         except OSError as error:
             fix = "Create one with: rainband keygen DIRECTORY"
             raise NotAllowed(f"cannot read the key file {path}: {error.strerror}", fix) from None

@@ -19,6 +19,7 @@ from rainband.cluster.sqlite_store import SqliteStore, make_private
 from rainband.cluster.store import Store
 from rainband.config.settings import Config
 from rainband.config.sources import expand_home
+from rainband.config.text import decode_text
 from rainband.errors import NotAllowed, UsageError
 from rainband.messaging.keys import cluster_keys
 
@@ -126,7 +127,7 @@ def read_credentials(path: Path) -> str:
     try:
         with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NOFOLLOW)) as file:
             found = os.fstat(file.fileno())
-            text = file.read(AUTH_BYTES_MAX).decode(errors="replace").strip()
+            text = decode_text(file.read(AUTH_BYTES_MAX), "replace").strip()
     except OSError as error:
         fix = "Write user:password into a file of mode 0600"
         raise NotAllowed(f"cannot read the credentials for ZooKeeper in {path}: {error.strerror}", fix) from None

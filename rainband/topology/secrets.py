@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from rainband.config.sources import expand_home
+from rainband.config.text import decode_text
 from rainband.errors import NotAllowed, UsageError, did_you_mean
 
 ENV_PREFIX = "RAINBAND_SECRET_"
@@ -108,7 +109,7 @@ def read_secret(path: Path) -> str | None:
     if len(data) > BYTES_MAX:
         raise UsageError(f"the secret {path} has more than {BYTES_MAX:,} bytes")
     try:
-        return data.decode().removesuffix("\n")
+        return decode_text(data).removesuffix("\n")
     except UnicodeDecodeError:
         raise UsageError(f"the secret {path} is not UTF-8 text") from None
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 
+from rainband.config.text import decode_text
 from rainband.errors import Refused, UsageError
 from rainband.host.directories import write_file
 from rainband.records.record import Record
@@ -34,7 +35,7 @@ class TokenFile:
     def read(self) -> tuple[StoredToken, ...]:
         """All tokens. Raises Refused if the file cannot be read."""
         try:
-            return msgspec.json.decode(self.path.read_bytes(), type=tuple[StoredToken, ...])
+            return msgspec.json.decode(decode_text(self.path.read_bytes(), "replace"), type=tuple[StoredToken, ...])
         except FileNotFoundError:
             return ()
         except OSError as error:
