@@ -58,8 +58,10 @@ class HostStateFiles(WrittenBeside):
         WrittenBeside.__init__(self, f"{directory}/")
 
     def read(self, name: str) -> bytes:
+        # The state directory may have been moved or copied since a checkpoint recorded that path.
+        here = Path(self.root, Path(name).name)
         try:
-            return Path(name).read_bytes()
+            return (here if here.exists() else Path(name)).read_bytes()
         except OSError as error:
             raise StoreError(
                 f"cannot read the state file {name}: {error.strerror or error}",
@@ -80,8 +82,9 @@ class HostStateFiles(WrittenBeside):
             os.close(directory)
 
     def _clean(self, prefix: str, names: frozenset[str]) -> None:
+        kept = {Path(name).name for name in names}
         for path in Path(self.root).iterdir():
-            if str(path).startswith(prefix) and str(path) not in names:
+            if str(path).startswith(prefix) and path.name not in kept:
                 with contextlib.suppress(OSError):
                     path.unlink()
 

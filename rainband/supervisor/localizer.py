@@ -216,8 +216,8 @@ def upload_state(topologies: Path, topology_id: str, name: str, call: Call) -> N
     url = plan.config.get("topology.state.url") if plan is not None else None
     if isinstance(url, str):
         data = RemoteStateFiles(url, topology_id).read(name)
-    elif Path(name).parent == home / STATE:
-        data = Path(name).read_bytes()
+    elif Path(name).parent.parts[-2:] == (home.name, STATE):  # the state directory may have moved
+        data = (home / STATE / Path(name).name).read_bytes()
     else:
         raise Refused(f"{name[:200]} is not a state file of {topology_id}")
     digest = hashlib.sha256(data).hexdigest()
