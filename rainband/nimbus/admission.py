@@ -6,6 +6,7 @@ A plan is checked again although the client has built it by the same rules, beca
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
@@ -91,6 +92,23 @@ def config_problems(config: Mapping[str, object], where: str, scope: str) -> Ite
 def versions_fit(plan: Plan, supervisor: SupervisorHeartbeat) -> bool:
     """Whether a supervisor's workers have the interpreter (minor version) and packages that the topology needs."""
     return not version_differences(plan, supervisor)
+
+
+def suitable_supervisors(plan: Plan, supervisors: Iterable[SupervisorHeartbeat]) -> set[str]:
+    """The supervisors with the versions of the plan. If an upgrade has left none, those with later versions."""
+    beats = list(supervisors)
+    same = {beat.supervisor for beat in beats if versions_fit(plan, beat)}
+    return same or {beat.supervisor for beat in beats if _is_upgraded(plan, beat)}
+
+
+def _is_upgraded(plan: Plan, supervisor: SupervisorHeartbeat) -> bool:
+    """Whether it has at least the plan's Python and rainband. That rainband decides which dependencies it needs."""
+    built, there = plan.packages.get("rainband", ""), supervisor.packages.get("rainband", "")
+    return _release(plan.python)[:2] <= _release(supervisor.python)[:2] and _release(built) <= _release(there)
+
+
+def _release(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d{1,9}", version)[:3]]
 
 
 def version_differences(plan: Plan, supervisor: SupervisorHeartbeat) -> list[str]:

@@ -9,7 +9,7 @@ from collections.abc import Container, Iterable, Mapping
 
 from rainband.cluster.store import EPOCH_MAX
 from rainband.errors import Refused, SupervisorReplaced
-from rainband.nimbus.admission import versions_fit
+from rainband.nimbus.admission import suitable_supervisors
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.liveness import Liveness
 from rainband.records.heartbeats import SupervisorHeartbeat
@@ -144,9 +144,10 @@ class SupervisorRegistry:
         A supervisor that is expected but has not reported yet has the slots that the assignment gives it.
         """
         slots = set()
+        suitable = suitable_supervisors(entry.plan, self.alive_heartbeats())
         for beat in self.alive_heartbeats():
             own = {slot.port for slot in entry.slots if slot.supervisor == beat.supervisor}
-            fitting = versions_fit(entry.plan, beat)
+            fitting = beat.supervisor in suitable
             slots |= {Slot(beat.supervisor, port) for port in beat.ports if fitting or port in own}
         for slot in entry.slots:
             if slot.supervisor not in self._newest and self.liveness.alive(slot.supervisor):

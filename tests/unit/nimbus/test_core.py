@@ -202,6 +202,14 @@ def test_other_interpreters_and_packages_are_named() -> None:
     assert isinstance(ask(nimbus, Submit("wc", word_count(python="3.12.9").encode())), Done)
 
 
+def test_a_topology_gets_the_slots_of_upgraded_hosts_but_not_of_older_ones() -> None:
+    nimbus = make()
+    ask(nimbus, Submit("wc", word_count(workers=2, python="3.11.7", packages={"rainband": "0.9.0"}).encode()))
+    ask(nimbus, heartbeat("a", python="3.11.7", packages={"rainband": "0.8.0"}))
+    ask(nimbus, heartbeat("b", python="3.12.1", packages={"rainband": "0.10.0"}))
+    assert {slot.supervisor for slot in look(nimbus).assignment.slots()} == {"b"}
+
+
 def test_only_supervisors_that_fit_get_work() -> None:
     nimbus = make()
     ask(nimbus, heartbeat("a", python="3.12.1"))
