@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from rainband.topology.builder import TopologyBuilder
     from rainband.topology.components import Bolt, DirectStream, ManualBolt, ReliableSpout, Sink, Spout, StatefulBolt
     from rainband.topology.context import TopologyContext
+    from rainband.topology.event_times import EventTime
     from rainband.topology.graph import Topology
     from rainband.topology.state import ListState, MapState, State, declarations_of
     from rainband.topology.tuples import Tuple
@@ -90,6 +91,7 @@ _HOMES = {
         "StatefulBolt",
     ),
     "rainband.topology.context": ("TopologyContext",),
+    "rainband.topology.event_times": ("EventTime",),
     "rainband.topology.graph": ("Topology",),
     "rainband.topology.state": ("ListState", "MapState", "State", "declarations_of"),
     "rainband.topology.tuples": ("Tuple",),
@@ -116,6 +118,7 @@ __all__ = [
     "Days",
     "DirectStream",
     "EmitRefused",
+    "EventTime",
     "FailTuple",
     "InvalidConfig",
     "InvalidTopology",

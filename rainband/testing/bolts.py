@@ -26,6 +26,7 @@ from rainband.topology import inspection
 from rainband.topology.builder import streams_of
 from rainband.topology.components import Bolt, Spout, StatefulBolt, overrides
 from rainband.topology.declared import Declaration, DeclaredComponent, Snapshot, Subscription
+from rainband.topology.event_times import EventTime
 from rainband.topology.graph import Topology
 from rainband.topology.plan import StreamPlan
 from rainband.topology.sources import FixedRows
@@ -80,7 +81,7 @@ def run_bolt(
     fields: Sequence[str] | None = None,
     component: str = "source",
     key: Sequence[str] | None = None,
-    event_time: str | None = None,
+    event_time: str | EventTime | None = None,
     ticks: int = 0,
     config: Mapping[str, object] | None = None,
     timeout_s: float = TIMEOUT_S,
@@ -157,7 +158,7 @@ def topology_around(
     component: str,
     config: Mapping[str, object],
     key: Sequence[str] | None,
-    event_time: str | None,
+    event_time: str | EventTime | None,
 ) -> Topology:
     """A topology with a spout that emits `rows`, and with `bolt`. Neither of them is pickled."""
     if isinstance(fields, (str, bytes)):

@@ -45,9 +45,9 @@ class Spout(Component):
     """
 
     event_time: Any = None
-    """The field with the event time of a row, in seconds since 1970 or as a datetime with a time zone, or a method
-    `event_time(self, values, stream)` that returns it, or None if the row has none. Without it, the time of emission is
-    used."""
+    """The field with the event time of a row: seconds since 1970, ISO 8601 or RFC 2822 text, or a datetime with a time
+    zone. Or an `EventTime`, or a method `event_time(self, values, stream)` that returns the time, or None if the row
+    has none. Without it, the time of emission is used."""
     idle_s: float = 30.0
     """A spout that has emitted nothing for so long no longer holds back the clocks of the bolts."""
 

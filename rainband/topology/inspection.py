@@ -16,6 +16,7 @@ from typing import Any
 
 from rainband.topology import components
 from rainband.topology.components import Component, ManualBolt, ReliableSpout, Spout, StatefulBolt, overrides
+from rainband.topology.event_times import field_of
 from rainband.topology.state import declarations_of
 
 RETURNLESS = ("execute", "execute_batch", "next_tuple")
@@ -135,6 +136,7 @@ def _problems_of_callback(component: Component, name: str) -> Iterator[str]:
 
 def problems_of_event_time(event_time: object, fields: Collection[str]) -> list[str]:
     """What is wrong with the `event_time` of a spout that has these fields in its streams."""
+    event_time = field_of(event_time)
     if event_time is None or callable(event_time) or event_time in fields:
         return []
     if isinstance(event_time, str):

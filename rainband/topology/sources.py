@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime
 from heapq import merge
 from itertools import chain
 from math import inf
@@ -15,6 +14,7 @@ from rainband.topology import snapshot
 from rainband.topology.components import ReliableSpout, Spout
 from rainband.topology.context import TopologyContext
 from rainband.topology.declared import DeclaredComponent
+from rainband.topology.event_times import field_of, seconds_of
 from rainband.topology.inspection import REPORTS_ONLY
 from rainband.topology.streams import DEFAULT, Outputs
 
@@ -114,11 +114,11 @@ def _by_time(spout: DeclaredComponent, streams: list[list[Row]], event_time: obj
         fields = spout.streams[name].fields
         if callable(event_time):
             value = event_time(values, name)
-        elif event_time in fields:
-            value = values[fields.index(event_time)]
+        elif field_of(event_time) in fields:
+            value = values[fields.index(field_of(event_time))]
         else:
             return inf  # it has no time of its own
-        return value.timestamp() if isinstance(value, datetime) else value
+        return seconds_of(event_time, value)
 
     try:
         return list(merge(*streams, key=time_of))

@@ -5,8 +5,8 @@ from __future__ import annotations
 from math import isfinite
 
 from rainband.acker.tree import Tree
-from rainband.clock import to_seconds
 from rainband.errors import ValueRefused
+from rainband.topology.event_times import EventTime, seconds_of
 from rainband.topology.streams import DEAD_LETTERS
 from rainband.topology.tuples import Source
 
@@ -33,8 +33,9 @@ def time_of(component: str, event_time: object, row: tuple[object, ...], source:
         return None
     if event_time is None:
         return wall
-    if isinstance(event_time, str):
-        position = source.index.get(event_time)
+    field = event_time.field if type(event_time) is EventTime else event_time
+    if isinstance(field, str):
+        position = source.index.get(field)
         if position is None:
             return None
         value = row[position]
@@ -43,12 +44,9 @@ def time_of(component: str, event_time: object, row: tuple[object, ...], source:
         value = event_time(row, source.stream)
         if value is None:
             return None
-    if type(value) is float and isfinite(value):  # most times, without a call
-        return value
-    seconds = to_seconds(value)
-    if seconds is not None:
-        return seconds
-    raise ValueRefused(
-        f"'{component}' emitted a row whose event_time is {value!r:.80}, which is not a time",
-        "Use seconds since 1970, or a datetime with a time zone",
-    )
+    if field is event_time and (type(value) is float or type(value) is int) and isfinite(value):
+        return float(value)  # most times, without a call
+    try:
+        return seconds_of(event_time, value)
+    except ValueRefused as error:
+        raise ValueRefused(f"'{component}' emitted a row whose {error.message}", error.fix) from None

@@ -1,0 +1,133 @@
+"""`EventTime`: how the value of a field becomes the event time of its row."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import KW_ONLY, dataclass
+from datetime import UTC, date, datetime, timedelta, tzinfo
+from typing import Any
+from zoneinfo import ZoneInfo
+
+from rainband.clock import to_seconds
+from rainband.errors import UsageError, ValueRefused
+
+PER_SECOND = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}
+SECONDS_MAX = 1e11  # the year 5138 in seconds, but 1973 in milliseconds
+NUMBER = re.compile(r"[+-]?\d+(\.\d*)?([eE][+-]?\d+)?")
+COMPACT_DATE = re.compile(r"(19|20)\d\d(0[1-9]|1[012])[0-3]\d")
+RFC_2822 = re.compile(r"(\w{3}, *)?\d\d? +\w{3} +\d+ +\d\d?:\d\d(:\d\d)?(\s+(?![AP]M)([+-]\d{4}|[A-Z]+)( \(.*\))?)?")
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+@dataclass(frozen=True)
+class EventTime:
+    """For `event_time`: the field with the time of a row, and how to read it.
+
+    `unit` is that of numbers since 1970: "s", "ms", "us" or "ns". `format` is a strptime format, for text that is
+    neither ISO 8601 nor RFC 2822. `zone` is the time zone of times without one, such as "America/New_York".
+    """
+
+    field: str
+    _: KW_ONLY
+    unit: str | None = None
+    format: str | None = None
+    zone: str | tzinfo | None = None
+
+    def __post_init__(self) -> None:
+        if self.unit is not None and self.unit not in PER_SECOND:
+            raise UsageError(f"EventTime: unit is {self.unit!r:.80}", 'Write "s", "ms", "us" or "ns"')
+        if self.format is not None and "%" not in self.format:
+            fix = 'Write a strptime format, such as "%d/%m/%Y %H:%M"'
+            raise UsageError(f"EventTime: format is {self.format!r:.80}", fix)
+        try:
+            self._zone()
+        except (KeyError, ValueError, OSError):
+            fix = 'Write a name such as "UTC" or "America/New_York"'
+            raise UsageError(f"EventTime: there is no zone {self.zone!r:.80}", fix) from None
+
+    def seconds(self, value: object) -> float:
+        """`value` in seconds since 1970. Raises ValueRefused, which names the argument that would help."""
+        found = value if type(value) is datetime else self._read(value)
+        if not isinstance(found, datetime):
+            return found
+        if found.tzinfo is None:
+            zone: Any = self._zone()
+            if zone is None:
+                raise self._refusal(value, "has no time zone", 'zone="UTC"')
+            # A zone of pytz gives the offset of the 19th century to `replace`.
+            found = zone.localize(found) if hasattr(zone, "localize") else found.replace(tzinfo=zone)
+        return found.timestamp()
+
+    def moment(self, value: object) -> datetime:
+        """`value` as a datetime, which has a zone only if `value` has one or is a number. Raises ValueRefused."""
+        found = self._read(value)
+        return found if isinstance(found, datetime) else EPOCH + timedelta(seconds=found)
+
+    def _zone(self) -> tzinfo | None:
+        if isinstance(self.zone, str):
+            return UTC if self.zone.upper() == "UTC" else ZoneInfo(self.zone)
+        return self.zone
+
+    def _read(self, value: Any) -> datetime | float:
+        if isinstance(value, str) or (self.format and isinstance(value, int)):
+            return self._parse(str(value).strip())
+        if isinstance(value, datetime):
+            if value == value:  # pandas' NaT is a datetime
+                return value
+        elif isinstance(value, date):
+            return datetime(value.year, value.month, value.day)
+        elif type(value).__name__ == "datetime64":  # NumPy has no zones, and counts from 1970 in UTC
+            if isinstance(moment := value.astype("datetime64[us]").item(), datetime):
+                return moment if self.zone else moment.replace(tzinfo=UTC)
+        elif (number := to_seconds(value)) is not None:
+            return self._scaled(value if type(value) is int else number)
+        raise ValueRefused(
+            f"event_time is {value!r:.80}, which is not a time",
+            "Use seconds since 1970, ISO 8601 text, or a datetime with a time zone",
+        )
+
+    def _scaled(self, number: float) -> float:
+        if self.unit is None and abs(number) >= SECONDS_MAX:
+            unit = next((unit for unit, size in PER_SECOND.items() if abs(number) / size < SECONDS_MAX), "ns")
+            raise self._refusal(number, "is too large for seconds since 1970", f'unit="{unit}"')
+        return number / PER_SECOND[self.unit or "s"]
+
+    def _parse(self, text: str) -> datetime | float:
+        if not self.format and NUMBER.fullmatch(text) and (self.unit or not COMPACT_DATE.fullmatch(text)):
+            return self._read(int(text) if text.isdecimal() else float(text))
+        try:
+            return datetime.strptime(text, self.format) if self.format else standard_time(text)
+        except ValueError:
+            why = f"the format {self.format!r}" if self.format else "ISO 8601 or RFC 2822"
+            raise self._refusal(text, f"is not a time in {why}", 'format="%d/%m/%Y %H:%M"') from None
+
+    def _refusal(self, value: object, why: str, argument: str) -> ValueRefused:
+        fix = f'Say how to read it, for example event_time=EventTime("{self.field}", {argument})'
+        return ValueRefused(f"event_time is {value!r:.80}, which {why}", fix)
+
+
+def standard_time(text: str) -> datetime:
+    """The time in ISO 8601 or RFC 2822 text. Raises ValueError."""
+    try:
+        return datetime.fromisoformat(text.upper().replace(" UTC", "Z"))
+    except ValueError:
+        if not RFC_2822.fullmatch(text):  # the parser below would take "PM" for a zone
+            raise
+    from email.utils import parsedate_to_datetime
+
+    return parsedate_to_datetime(text.replace("-0000", "+0000"))  # both are UTC, but the first gives no zone
+
+
+def field_of(event_time: object) -> object:
+    """The name of the field if `event_time` is an EventTime, otherwise `event_time` itself."""
+    return event_time.field if isinstance(event_time, EventTime) else event_time
+
+
+def seconds_of(event_time: object, value: object) -> float:
+    """The time that `value` gives to a row of a spout with this `event_time`. Raises ValueRefused."""
+    if isinstance(event_time, EventTime):
+        return event_time.seconds(value)
+    seconds = to_seconds(value)
+    if seconds is not None:
+        return seconds
+    return EventTime(event_time if isinstance(event_time, str) else "FIELD").seconds(value)
