@@ -78,6 +78,7 @@ def _options() -> Iterator[Option]:
         "topology.max.task.parallelism", None, 1, 10_000, "most executors of a component", scope=COMPONENT
     )
     yield Option("topology.debug", "bool", False, "log every tuple that is emitted or executed", COMPONENT)
+    yield Option("topology.exclusive", "bool", False, "has no effect any more; use context.fencing_token")
     yield Option("topology.tap.mask", "strs", (), "fields whose values `rainband tap` must not show")
     yield _milliseconds("topology.spout.wait.ms", 1.0, "how long to wait before asking an idle spout again")
     throttle = "interval of topology.max.error.report.per.interval"

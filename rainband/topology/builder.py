@@ -18,7 +18,7 @@ from rainband.topology.components import Bolt, Component, ReliableSpout, Spout, 
 from rainband.topology.declared import Declaration, DeclaredComponent, Snapshot, Subscription
 from rainband.topology.graph import Topology, log, with_name
 from rainband.topology.plan import StreamPlan
-from rainband.topology.validate import TICK, warnings_of_cycles
+from rainband.topology.validate import TICK, warnings_of_risks
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
@@ -124,7 +124,7 @@ class TopologyBuilder:
         """Build the topology. Raises InvalidTopology, whose `problems` lists everything that is wrong."""
         declaration = Declaration(self._name, self._config, tuple(self._components))
         topology = Topology(with_name(declaration))
-        for warning in warnings_of_cycles(topology.plan):
+        for warning in warnings_of_risks(topology.plan):
             log.warning("%s: %s", topology.name, warning)
         return topology
 

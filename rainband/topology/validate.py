@@ -67,19 +67,25 @@ def with_letters(declaration: Declaration) -> Declaration:
     return replace(declaration, components=tuple(components))
 
 
-def warnings_of_cycles(plan: Plan) -> list[str]:
-    """One warning for each edge on a cycle."""
-    return [
+def warnings_of_risks(plan: Plan) -> list[str]:
+    """Warnings about protection that the topology lacks. Unlike the others, programs see these in their log."""
+    warnings = [
         f"'{source.component}' -> '{name}' is on a cycle, where the number of tuples is not limited: limit it yourself"
         for name, component in plan.components.items()
         for source in component.inputs
         if source.cyclic
     ]
+    if plan.config.get("topology.exclusive"):
+        warnings.append(
+            "topology.exclusive has no effect any more, so a task may run in two places for a while: "
+            "make its writes conditional on context.fencing_token"
+        )
+    return warnings
 
 
 def warnings_of(declaration: Declaration, plan: Plan) -> list[str]:
     """Warnings about what is allowed, but may be a mistake. `plan` is the plan of the declaration."""
-    warnings = warnings_of_cycles(plan)
+    warnings = warnings_of_risks(plan)
     executors = len(plan.executors())
     if plan.workers > executors:
         warnings.append(
