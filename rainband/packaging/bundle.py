@@ -11,6 +11,7 @@ import contextlib
 import hashlib
 import io
 import os
+import platform
 import re
 import secrets
 import shutil
@@ -25,7 +26,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from rainband.errors import InvalidTopology, UsageError
+from rainband.errors import InvalidTopology, UsageError, VersionMismatch
 from rainband.topology import advice
 from rainband.topology.plan import ComponentPlan, Plan, StreamPlan
 from rainband.topology.streams import DEAD_LETTERS, LATE
@@ -42,6 +43,7 @@ NAME_LENGTH_MAX = 1024
 ZIP_DATE = (1980, 1, 1, 0, 0, 0)
 END = struct.Struct("<4s4H2IH")
 MALFORMED = (zipfile.BadZipFile, zlib.error, struct.error, EOFError, ValueError, NotImplementedError, RuntimeError)
+BYTECODE = b"\x8c\x08CodeType"  # how cloudpickle names the type of a function's code
 PICKLE_NAME = re.compile(r"components/[0-9a-f]{64}\.pkl", re.ASCII)
 
 
@@ -307,10 +309,11 @@ def _take_place(fresh: Path, directory: Path) -> None:
             (fresh / part).rename(directory / part)
 
 
-def load_component(directory: Path, digest: str) -> Any:
+def load_component(directory: Path, digest: str, python: str = "") -> Any:
     """Unpickle a component or custom grouping of an unpacked bundle. This runs user code, so only workers may do it.
 
     Raises InvalidTopology if the pickle is missing or damaged, or if it needs a module that is not on sys.path.
+    Raises VersionMismatch if it holds bytecode, and was made by another minor version, `python`.
     """
     import pickle
 
@@ -323,6 +326,8 @@ def load_component(directory: Path, digest: str) -> Any:
         raise InvalidTopology(f"the bundle has no component {digest}: {error.strerror}") from None
     if hashlib.sha256(data).hexdigest() != digest:
         raise InvalidTopology(f"the component {path} is damaged: its SHA-256 does not match its name")
+    if python and BYTECODE in data:
+        _check_python(python)
     try:
         return pickle.loads(data)
     except Exception as error:
@@ -331,6 +336,16 @@ def load_component(directory: Path, digest: str) -> Any:
             fix = "Put its modules next to the topology's file, or install them on every host"
         message = f"its code cannot be loaded: {type(error).__name__}: {error}"
         raise InvalidTopology(message, fix) from error
+
+
+def _check_python(built_with: str) -> None:
+    ours = platform.python_version()
+    if built_with.split(".")[:2] != ours.split(".")[:2]:
+        raise VersionMismatch(
+            f"it was built with Python {built_with}, but this host runs {ours}, "
+            "and code from a script or a lambda fits only one minor version",
+            f"Submit it again with Python {ours} and --replace (replace=True), which keeps its state",
+        )
 
 
 def check_component(component: object, plan: ComponentPlan) -> None:

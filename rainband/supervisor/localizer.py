@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import logging
-import platform
 import queue
 import shutil
 import threading
@@ -19,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from rainband.cluster.state_files import RemoteStateFiles
-from rainband.errors import InvalidTopology, RainbandError, Refused, StoreError, VersionMismatch
+from rainband.errors import InvalidTopology, RainbandError, Refused, StoreError
 from rainband.host.directories import BUNDLE, PLAN, SAVEPOINT, STATE, home_of, read_plan, write_file
 from rainband.packaging.bundle import is_opened, open_again, open_bundle
 from rainband.records.checkpoints import Checkpoint
@@ -170,7 +169,6 @@ def localize(topologies: Path, topology_id: str, call: Call) -> None:
     if not isinstance(answer, TopologySummary) or not answer.plan:
         raise StoreError(f"Nimbus has no plan of {topology_id}")
     plan = Plan.decode(answer.plan)
-    _check_python(plan)
     data = download_bundle(plan.bundle, call)
     shutil.rmtree(home, ignore_errors=True)
     open_bundle(data, home)
@@ -281,13 +279,3 @@ def _download(digest: str, call: Call) -> bytes:
         parts.append(piece.data)
         offset += len(piece.data)
     return b"".join(parts)
-
-
-def _check_python(plan: Plan) -> None:
-    ours = platform.python_version_tuple()[:2]
-    theirs = tuple(plan.python.split(".")[:2])
-    if plan.python and theirs != ours:
-        raise VersionMismatch(
-            f"{plan.name} was built with Python {plan.python}, but this host runs {platform.python_version()}",
-            "Submit it with the same minor version of Python",
-        )

@@ -249,12 +249,12 @@ class WorkerProcess:
         def load(component: str) -> object:
             # If the import kills the process, the error names this component.
             self.loading = component
-            loaded = load_component(self.home, plan.components[component].digest)
+            loaded = load_component(self.home, plan.components[component].digest, plan.python)
             check_component(loaded, plan.components[component])
             return loaded
 
         def custom(digest: str) -> CustomGrouping:
-            grouping = load_component(self.home, digest)
+            grouping = load_component(self.home, digest, plan.python)
             assert isinstance(grouping, CustomGrouping)
             return grouping
 

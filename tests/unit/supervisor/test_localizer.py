@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from rainband import Bolt, Spout, TopologyBuilder, Tuple
-from rainband.errors import RainbandError, StoreError, VersionMismatch
+from rainband.errors import RainbandError, StoreError
 from rainband.host.directories import read_plan
 from rainband.packaging.bundle import build_bundle
 from rainband.records.placement import TopologyStatus
@@ -162,14 +162,6 @@ def test_a_blob_damaged_on_its_way_is_taken_the_second_time() -> None:
 def test_nonsense_is_refused(answer: Response) -> None:
     with pytest.raises(RainbandError):
         download_bundle(PLAN.bundle, lambda request: answer)
-
-
-def test_another_python(tmp_path: Path) -> None:
-    fields = {name: getattr(PLAN, name) for name in Plan.__struct_fields__}
-    other = Plan(**{**fields, "python": "2.7.18"})
-    with pytest.raises(VersionMismatch, match=r"Python 2\.7\.18"):
-        localize(tmp_path, "t-1", nimbus(plan=other))
-    assert list(tmp_path.iterdir()) == []
 
 
 def test_the_thread_says_what_became_of_each(tmp_path: Path) -> None:
