@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
 CODE = "code"
 COMPONENTS = "components"
+IMPORT_FOLDERS = ".rainband-imports"  # in code/, one on each line
 BYTES_MAX = 512 << 20
 ENTRIES_MAX = 20_000
 RATIO_MAX = 100
@@ -58,13 +59,17 @@ def build_bundle(topology: Topology, project: Path | None = None) -> bytes:
 
     Raises UsageError if the code is too large or cannot be read.
     """
-    from rainband.packaging.project import ELSEWHERE, project_files
+    from rainband.packaging.project import ELSEWHERE, import_folders, project_files
 
     root = project if project is not None else project_of(topology)
     entries: dict[str, bytes | Path] = {f"{COMPONENTS}/{d}.pkl": data for d, data in topology.pickles.items()}
     if root is not None:
-        _check_reach(topology, root)
-        entries |= {f"{CODE}/{name}": path for name, path in project_files(root)}
+        files = dict(project_files(root))
+        folders = import_folders(root, files)
+        _check_reach(topology, root, folders)
+        entries |= {f"{CODE}/{name}": path for name, path in files.items()}
+        if folders:
+            entries[f"{CODE}/{IMPORT_FOLDERS}"] = os.fsencode("\n".join(folders))
     for name in entries:
         if _problem_of_name(name):
             raise UsageError(f"cannot upload a file with the name {name.removeprefix(f'{CODE}/')!r}", "Rename it")
@@ -79,14 +84,14 @@ def build_bundle(topology: Topology, project: Path | None = None) -> bytes:
             total += len(data)
             if total > BYTES_MAX:
                 raise UsageError(f"the code in {root} has more than {BYTES_MAX >> 20} MiB", ELSEWHERE)
-            _add(archive, name, data)
+            _add(archive, name, data, executable=isinstance(content, Path) and os.access(content, os.X_OK))
     return buffer.getvalue()
 
 
-def _add(archive: zipfile.ZipFile, name: str, data: bytes) -> None:
+def _add(archive: zipfile.ZipFile, name: str, data: bytes, *, executable: bool) -> None:
     entry = zipfile.ZipInfo(name, ZIP_DATE)
     entry.create_system = 3
-    entry.external_attr = (stat.S_IFREG | 0o600) << 16
+    entry.external_attr = (stat.S_IFREG | (0o700 if executable else 0o600)) << 16
     packed = len(zlib.compress(data, 6))
     # Supervisors reject files that compress too well, as zip bombs do. So we store such files uncompressed.
     like_bomb = packed * RATIO_MAX < len(data) * 2
@@ -107,20 +112,21 @@ def _read(path: Path) -> bytes | None:
 def project_of(topology: Topology) -> Path | None:
     """The directory that a topology's components were imported from. None if all of them are installed.
 
-    Raises UsageError if they come from several directories.
+    Raises UsageError if they come from several directories, of which none contains the others.
     """
     if topology.project is not None:
         return topology.project
     kinds = [type(component) for component in topology.parts()]
     roots = sorted({root for root in (import_root(kind.__module__) for kind in kinds) if root is not None})
-    if len(roots) > 1:
+    if not all(root.is_relative_to(roots[0]) for root in roots):
         listed = " and ".join(str(root) for root in roots)
         raise UsageError(f"the components come from several directories: {listed}", "Put them in one project")
     return roots[0] if roots else None
 
 
-def _check_reach(topology: Topology, root: Path) -> None:
+def _check_reach(topology: Topology, root: Path, folders: list[str]) -> None:
     """Raises UsageError if workers could not import the class of a component from the upload of `root`."""
+    importable = {root.resolve() / folder for folder in (".", *folders)}
     for component in topology.parts():
         kind = type(component)
         home = import_root(kind.__module__)
@@ -130,7 +136,7 @@ def _check_reach(topology: Topology, root: Path) -> None:
                 "standard library module of that name",
                 "Rename your module",
             )
-        if kind.__module__ != "__main__" and home is not None and home != root.resolve():
+        if kind.__module__ != "__main__" and home is not None and home not in importable:
             raise UsageError(
                 f"{kind.__qualname__} comes from {home}, but only {root} is uploaded",
                 "Move its module into the project, or install it on every host",
@@ -282,7 +288,8 @@ def _extract(archive: zipfile.ZipFile, entry: zipfile.ZipInfo, directory: Path, 
     path = directory / entry.filename
     path.parent.mkdir(0o700, parents=True, exist_ok=True)
     left = entry.file_size
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600)
+    mode = 0o600 | (entry.external_attr >> 16 & stat.S_IXUSR)
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, mode)
     with os.fdopen(descriptor, "wb") as file, archive.open(entry) as source:
         while piece := source.read(1 << 20):
             left -= len(piece)
@@ -307,6 +314,13 @@ def _take_place(fresh: Path, directory: Path) -> None:
             (directory / part).rename(fresh / f"{part}.old")
         if (fresh / part).exists():
             (fresh / part).rename(directory / part)
+
+
+def import_path(code: Path) -> list[Path]:
+    """The directories of unpacked `code` that workers import from, in the order of sys.path."""
+    listed = code / IMPORT_FOLDERS
+    folders = os.fsdecode(listed.read_bytes()).splitlines() if listed.exists() else []
+    return [code, *(code / folder for folder in folders)]
 
 
 def load_component(directory: Path, digest: str, python: str = "") -> Any:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,7 +21,8 @@ from rainband.errors import Refused, UsageError
 from rainband.packaging.located import is_installed
 
 FILES_MAX = 19_000
-SKIPPED = frozenset({"__pycache__", "node_modules", "venv", "env"})
+SKIPPED = frozenset({"__pycache__", "node_modules", "venv"})
+ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta", "bin/activate", "Scripts/activate")
 SKIPPED_SUFFIXES = (".pyc", ".pyo", ".egg-info")
 IGNORES = (".gitignore", ".rainbandignore")
 ELSEWHERE = "List files that workers do not need in .rainbandignore, or move them out of the project"
@@ -64,21 +65,29 @@ def project_files(root: Path) -> Iterator[tuple[str, Path]]:
         raise Refused(f"cannot read {error.filename}, which is part of the upload: {error.strerror}", fix) from None
 
 
+def import_folders(root: Path, uploaded: Collection[str]) -> list[str]:
+    """The folders inside `root` from which this process imports `uploaded` files, such as src, relative to `root`."""
+    root = root.resolve()
+    # An editable install may find its packages without an entry in sys.path.
+    files = {name: Path(str(getattr(module, "__file__", ""))) for name, module in list(sys.modules.items())}
+    homes = sorted({file.parent.parent for name, file in files.items() if file.parts[-2:] == (name, "__init__.py")})
+    places = dict.fromkeys(place.resolve() for place in (*map(Path, sys.path), *homes))
+    inside = [place.relative_to(root).as_posix() for place in places if root in place.parents]
+    return [folder for folder in inside if any(name.startswith(f"{folder}/") for name in uploaded)]
+
+
 def _walked(root: Path) -> Iterator[tuple[str, Path]]:
     def fail(error: OSError) -> None:
         raise error
 
     count = 0
-    seen: set[str] = set()
     imported = _imported(root)
     rules = {root.parent: _rules_above(root)}
     for name, directories, files in os.walk(root, onerror=fail, followlinks=True):
         here = Path(name)
-        real = os.path.realpath(here)
-        if real in seen:  # a symbolic link to a directory above would make this loop endless
+        if any(map(here.samefile, here.parents)):  # a symbolic link to a directory above would make this loop endless
             directories.clear()
             continue
-        seen.add(real)
         rules[here] = _rules_of(here, rules[here.parent])
 
         def included(path: Path, directory: bool, here_rules: Rules = rules[here]) -> bool:
@@ -101,9 +110,12 @@ def _walked(root: Path) -> Iterator[tuple[str, Path]]:
 def _belongs(directory: Path) -> bool:
     """Whether a directory can contain project files: it is not hidden, a cache, a virtual environment or rainband."""
     name = directory.name
-    if name.startswith(".") or name in SKIPPED or name.endswith(SKIPPED_SUFFIXES):
+    if name.startswith(".") or name.endswith(SKIPPED_SUFFIXES):
         return False
-    return not os.path.exists(directory / "pyvenv.cfg") and os.path.realpath(directory) != _own_package()
+    if name in SKIPPED and not os.path.exists(directory / "__init__.py"):
+        return False
+    is_environment = any(os.path.exists(directory / mark) for mark in ENVIRONMENT_MARKS)
+    return not is_environment and os.path.realpath(directory) != _own_package()
 
 
 def _own_package() -> str:

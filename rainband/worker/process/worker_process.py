@@ -63,7 +63,7 @@ from rainband.messaging.network import ZmqNetwork
 from rainband.messaging.value_types import trust_code
 from rainband.metrics.causes import thinned
 from rainband.packaging import imports
-from rainband.packaging.bundle import check_component, load_component
+from rainband.packaging.bundle import check_component, import_path, load_component
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment
 from rainband.records.questions import AskProfile, AskStacks, SetLogLevel, StacksText
@@ -242,8 +242,9 @@ class WorkerProcess:
         sys.dont_write_bytecode = True
         code = self.home / CODE
         os.chdir(code)
-        imports.add_to_path(str(code))
-        trust_code(str(code))
+        for directory in reversed(import_path(code)):
+            imports.add_to_path(str(directory))
+            trust_code(str(directory))
 
     def _make_worker(self, plan: Plan, assignment: Assignment, survivors: dict[int, LocalTask]) -> Worker:
         def load(component: str) -> object:

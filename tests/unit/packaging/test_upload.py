@@ -1,0 +1,79 @@
+"""Workers find a project as it is on the machine that submits it."""
+
+import os
+import platform
+
+import pytest
+
+from rainband import VersionMismatch
+from rainband.packaging.bundle import build_bundle, import_path, load_component, open_bundle
+from rainband.packaging.userfile import load_topology
+
+JOB = """
+from rainband import TopologyBuilder
+from stall import Orders
+
+builder = TopologyBuilder("stall")
+builder.set_spout("plain", Orders(len))
+builder.set_spout("lambda", Orders(lambda order: 7))
+topology = builder.create_topology()
+"""
+PACKAGE = """
+from rainband import Spout
+
+class Orders(Spout):
+    outputs = ("order",)
+
+    def __init__(self, price):
+        self.price = price
+
+    def next_tuple(self):
+        self.finish()
+"""
+
+
+@pytest.fixture
+def topology(tmp_path, monkeypatch):
+    root = tmp_path / "project"
+    empty = ["run.sh", "config/env/live.toml", "src/stall/venv/__init__.py", "env/conda-meta/history", "v2/model"]
+    for name, text in {"stall_job.py": JOB, "src/stall/__init__.py": PACKAGE, **dict.fromkeys(empty, "")}.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+    (root / "run.sh").chmod(0o755)
+    (root / "latest").symlink_to("v2")
+    monkeypatch.syspath_prepend(root / "src")
+    return load_topology(root / "stall_job.py")
+
+
+@pytest.fixture
+def code(topology, tmp_path):
+    open_bundle(build_bundle(topology), tmp_path / "home")
+    return tmp_path / "home" / "code"
+
+
+def test_environments_are_known_by_their_content(code):
+    assert (code / "config/env/live.toml").exists()
+    assert (code / "src/stall/venv/__init__.py").exists()
+    assert not (code / "env").exists()
+
+
+def test_a_linked_folder_has_both_its_names(code):
+    assert os.listdir(code / "latest") == os.listdir(code / "v2") == ["model"]
+
+
+def test_scripts_stay_executable(code):
+    assert [(code / name).stat().st_mode & 0o777 for name in ("run.sh", "stall_job.py")] == [0o700, 0o600]
+
+
+def test_workers_import_from_src(code):
+    assert import_path(code) == [code, code / "src"]
+
+
+def test_only_bytecode_needs_the_python_that_made_it(topology, code):
+    def load(name, python):
+        return load_component(code.parent, topology.plan.components[name].digest, python)
+
+    assert load("plain", "3.9.1").price is len
+    assert load("lambda", platform.python_version()).price("tea") == 7
+    with pytest.raises(VersionMismatch, match=r"built with Python 3\.9\.1.*--replace"):
+        load("lambda", "3.9.1")
