@@ -107,5 +107,7 @@ def import_root_of(path: Path, module: str) -> Path:
 
 def is_installed(path: Path) -> bool:
     """Whether a file belongs to Python or to an installed package. Such files must be on every host already."""
+    if not {"site-packages", "dist-packages"}.isdisjoint(path.parts):  # also the user's, and the system's
+        return True
     names = ("stdlib", "platstdlib", "purelib", "platlib")
     return any(Path(sysconfig.get_path(name)).resolve() in path.parents for name in names)
