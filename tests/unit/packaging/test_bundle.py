@@ -152,7 +152,7 @@ def test_the_same_code_gives_the_same_bytes(topology: Topology, tmp_path: Path) 
             (root / name).parent.mkdir(parents=True, exist_ok=True)
             (root / name).write_text(name)
         os.utime(root / "a.py", (root.name == "a", 5))
-    (tmp_path / "b" / "a.py").chmod(0o755)
+    (tmp_path / "b" / "a.py").chmod(0o666)
     first, second = build_bundle(topology, tmp_path / "a"), build_bundle(topology, tmp_path / "b")
     assert first == second
     plan, data = pack(topology, tmp_path / "a")
@@ -244,7 +244,7 @@ def test_components_must_travel_with_the_project(
         build_bundle(topology)
     topology.project = None
     assert bundle.project_of(topology) == tmp_path
-    monkeypatch.setattr(bundle, "import_root", lambda module, roots=[tmp_path, tmp_path / "a"]: roots.pop())
+    monkeypatch.setattr(bundle, "import_root", lambda module, roots=[tmp_path / "b", tmp_path / "a"]: roots.pop())
     with pytest.raises(UsageError, match="several directories"):
         build_bundle(topology)
 
