@@ -70,7 +70,11 @@ class Claims:
             if follower and component.stateful and component.has_records != self.new.components[follower].has_records:
                 when = "was" if component.has_records else "is now"
                 yield f"'{name}' {when} a window or a join, which has other state", f"Use --drop-state {name}"
-            waits = component.stateful and not component.states  # a sink, or a bolt that has only timers
+            if follower and (component.states or component.waits):
+                for change in self._changes(component, self.new.components[follower]):
+                    yield change, f"Change it back, or start without its state: --drop-state {name}"
+            # A sink, or a bolt that has only timers.
+            waits = component.stateful and not component.states and (component.waits or not component.has_records)
             if waits and not (follower and self.new.components[follower].stateful):
                 yield f"no bolt takes over what waits in '{name}'", how_to_fix(name)
             for attribute in component.states:
@@ -100,6 +104,20 @@ class Claims:
                     f"the spout '{name}' {now}, but its position() does not return a dict by partition",
                     f"Set tasks={len(tasks)}, or let it read from the beginning with --drop-state {name}",
                 )
+
+    def _changes(self, old: ComponentPlan, new: ComponentPlan) -> Iterator[str]:
+        """What would give the state of a bolt another meaning."""
+        for entry, was in old.layout.items():
+            if new.layout.get(entry, was) != was:
+                yield f"the {entry} of '{old.id}' was {was}, but is now {new.layout[entry]}"
+        keyed = [name for name, shared in old.states.items() if not shared and self.state(old.id, name)[0] == new.id]
+        keys = {(self.component(each.component), each.stream): each.fields for each in old.inputs}
+        for source in new.inputs if keyed else ():
+            before = keys.get((source.component, source.stream), ())
+            emitted = self.new.components[source.component].streams[source.stream].fields
+            # A field that the stream no longer has may only have been renamed.
+            if any(was != now and was in emitted for was, now in zip(before, source.fields, strict=False)):
+                yield f"the key of '{old.id}' was {list(before)}, but is now {list(source.fields)}"
 
 
 def how_to_fix(place: str) -> str:

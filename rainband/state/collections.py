@@ -74,7 +74,7 @@ class ListTable(Table):
         self.forget()
 
     def store(self, key: object, view: ListView) -> None:
-        row = self.rows.row(key)
+        row = self.row_for(key)
         self.rows.will_change(row)
         items = view.row
         for position, value in view.changed.items():
@@ -177,7 +177,7 @@ class MapTable(Table):
             self.changes.extend([(time, (row.key, key)) for key, time in times.items()])
 
     def store(self, key: object, view: MapView) -> None:
-        row = self.rows.row(key)
+        row = self.row_for(key)
         self.rows.will_change(row)
         entries, times = view.row, view.times
         changed = []

@@ -1,6 +1,9 @@
 """The format of state files: records with rows, which are read back in the order in which they were written.
 
 Only workers write and read these files. They contain pickles, because state can be any object that pickles.
+
+A large file is stored in pieces, each under its own name. So no process ever holds more than a piece, and savepoints
+have no size limit. The last piece ends with END, the others with MORE.
 """
 
 from __future__ import annotations
@@ -9,7 +12,7 @@ import contextlib
 import pickle
 import secrets
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from struct import Struct
 from typing import Any, Final, Protocol
 
@@ -17,10 +20,13 @@ import msgspec
 
 from rainband.errors import StoreError
 from rainband.messaging.columns import has_only_types
+from rainband.state.pickles import dumps
 from rainband.state.rows import rows_of
+from rainband.state.salvage import Salvaged
 
 HEAD: Final = Struct("<II")  # length, CRC-32
 END: Final = HEAD.pack(0, 0x656E64)  # without it, a file that was truncated between two records would look complete
+MORE: Final = HEAD.pack(0, 0x6D6F7265)
 BASIC_TYPES: Final = frozenset((str, int, float))
 
 SavedRows = tuple[int, str, list[Any]]
@@ -32,6 +38,14 @@ SavedColumns = tuple[int, str, list[object], list[object], list[object]]
 INPUTS, ORDERED, TIMERS, CLOCK, SPOUT, SINK = "<inputs>", "<ordered>", "<timers>", "<clock>", "<spout>", "<sink>"
 WHOLE: Final = frozenset((INPUTS, ORDERED, CLOCK, SPOUT, SINK))
 """Parts that are complete in each file. Of other parts, a file has only what changed since the previous file."""
+
+
+class SalvagedRows(list[Any]):
+    """Rows of which some could not be loaded. `error_in(part)` returns why, or None for a part that is whole."""
+
+    def __init__(self, rows: list[Any], error_in: Callable[[object], Exception | None]) -> None:
+        super().__init__(rows)
+        self.error_in = error_in
 
 
 class DamagedFile(StoreError):
@@ -73,28 +87,67 @@ def packed(record: SavedColumns) -> SavedColumns | tuple[int, str, bytes]:
 
 def encode_record(record: SavedRows | SavedColumns) -> bytes:
     """The bytes of a record. Raises whatever pickle raises for a value that cannot be pickled."""
-    data = pickle.dumps(packed(record) if len(record) == 5 else record, protocol=5)
+    data = dumps(packed(record) if len(record) == 5 else record)
     return HEAD.pack(len(data), zlib.crc32(data)) + data
 
 
+def read_chain(names: Iterable[str], read: Callable[[str], bytes]) -> Iterator[SavedRows]:
+    """The records of a worker's files, oldest first. Those of the WHOLE parts come last. Raises StoreError."""
+    wholes: list[SavedRows] = []
+    newest: list[SavedRows] = []
+    unread = bytearray()
+    for name in names:
+        piece = read(name)
+        if not piece.endswith((END, MORE)):
+            raise DamagedFile(f"the state file {name} is truncated")
+        unread += memoryview(piece)[: -len(END)]
+        while (body := take_record(name, unread)) is not None:
+            record = decode_record(body)
+            if record[1] in WHOLE:
+                wholes.append(record)
+            else:
+                yield record
+        if piece.endswith(END):
+            if unread:
+                raise DamagedFile(f"the state file {name} is damaged")
+            newest, wholes = wholes, []
+    yield from newest
+
+
 def decode_records(name: str, data: bytes) -> Iterator[SavedRows]:
-    """The records of a file. Raises DamagedFile."""
-    if not data.endswith(END):
-        raise DamagedFile(f"the state file {name} is truncated")
-    position, end = 0, len(data) - len(END)
-    while position < end:
-        if end < position + HEAD.size:
-            raise DamagedFile(f"the state file {name} is damaged")
-        length, check = HEAD.unpack_from(data, position)
-        position += HEAD.size
-        body = data[position : position + length]
-        if len(body) < length or zlib.crc32(body) != check:
-            raise DamagedFile(f"the state file {name} is damaged")
-        position += length
-        record = pickle.loads(body)
-        if isinstance(record[2], bytes):
-            record = (record[0], record[1], *msgspec.msgpack.decode(record[2]))
-        yield record if len(record) == 3 else (record[0], record[1], rows_of(record[2:]))
+    """The records of a file that has one piece. Raises DamagedFile."""
+    return read_chain([name], lambda _: data)
+
+
+def take_record(name: str, unread: bytearray) -> bytes | None:
+    """Remove the first record from `unread`. None if it continues in the next piece. Raises DamagedFile."""
+    if len(unread) < HEAD.size:
+        return None
+    length, check = HEAD.unpack_from(unread)
+    end = HEAD.size + length
+    if len(unread) < end:
+        return None
+    body = bytes(memoryview(unread)[HEAD.size : end])
+    if not body or zlib.crc32(body) != check:
+        raise DamagedFile(f"the state file {name} is damaged")
+    del unread[:end]
+    return body
+
+
+def decode_record(body: bytes) -> SavedRows:
+    """The rows are SalvagedRows if one of their values cannot be loaded."""
+    try:
+        return unpacked(pickle.loads(body))
+    except Exception:
+        salvaged = Salvaged(body)
+    task, table, rows = unpacked(salvaged.load())
+    return task, table, SalvagedRows(rows, salvaged.error_in)
+
+
+def unpacked(record: Any) -> SavedRows:
+    if isinstance(record[2], bytes):
+        record = (record[0], record[1], *msgspec.msgpack.decode(record[2]))
+    return record[0], record[1], record[2] if len(record) == 3 else rows_of(record[2:])
 
 
 class MemoryStateFiles:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from rainband.errors import StateRefused, ValueRefused
+from rainband.state.keys import PairKey, looks_like_record
 from rainband.state.rows import ABSENT, Row, Rows, Saved
 from rainband.state.values import copied, is_constant, problem_of, same
 
@@ -28,6 +29,7 @@ class Call:
     def __init__(self, component: str) -> None:
         self.component = component
         self.bare = False  # a key with one field is stored as the value itself, not as a tuple
+        self.has_records = False
         self.active = False
         self.key: object = ABSENT
         self.row: object = ABSENT
@@ -169,6 +171,13 @@ class Table(SavedPart):
                 "Subscribe by fields_grouping or global_grouping, or declare the state with shared=True",
             )
         return call.row
+
+    def row_for(self, key: Any) -> Row:
+        """The row `key` of the current call, which is added if there is none."""
+        call = self.call
+        if call.has_records and type(key) is tuple and key == call.key and looks_like_record(key, call.bare):
+            key = PairKey(*key)
+        return self.rows.row(key)
 
     def may_change(self) -> None:
         """Raises StateRefused if only one task would change state that all tasks share."""
@@ -362,7 +371,7 @@ class ValueTable(Table):
             row = self.row
             if row is None:
                 # The values of records that were left are found by their row, so there must be one.
-                row = self.rows.add(SHARED if self.shared else self.call.row)
+                row = self.row_for(SHARED if self.shared else self.call.row)
             self.aside[row] = self.value
         self.is_loaded = False
         self.is_changed = False
@@ -404,7 +413,7 @@ class ValueTable(Table):
                 self.rows.put(row, ABSENT)
             return
         if row is None:
-            row = self.rows.add(key)
+            row = self.row_for(key)
         if (
             is_constant
             or (self.is_assigned and self.ttl_s != FOREVER)

@@ -52,7 +52,8 @@ class ComponentPlan(msgspec.Struct, frozen=True):
     `stateful`: the component has state, or is a sink. `waits`: it waits for its clock, which is `lateness_s` behind the
     spouts. `dated`: the spout has `event_time`.
     `states`: the states of a StatefulBolt, and whether all keys share them. `state_kinds`: how each was declared, such
-    as "MapState". `has_records`: it has several records per key, as windows do.
+    as "MapState". `has_records`: it has several records per key, as windows do. `layout`: what its state means, such
+    as its window, in entries that a deploy must not change.
     """
 
     id: str
@@ -74,6 +75,7 @@ class ComponentPlan(msgspec.Struct, frozen=True):
     states: dict[str, bool] = {}
     has_records: bool = False
     state_kinds: dict[str, str] = {}
+    layout: dict[str, str] = {}
 
     @property
     def key_fields(self) -> tuple[str, ...]:

@@ -9,16 +9,30 @@ with their key, and shared state goes to every task.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Container, Iterator
 from typing import Any
 
-from rainband.errors import StoreError
+from rainband.errors import Refused, StoreError
 from rainband.groupings.hashing import key_group, task_of_group
-from rainband.groupings.specs import ALL, FIELDS
+from rainband.groupings.specs import ALL, FIELDS, GLOBAL
 from rainband.records.checkpoints import Checkpoint
-from rainband.state.claims import Claims, key_width
+from rainband.state.claims import Claims, Place, how_to_fix, key_width
 from rainband.state.clocks import SavedClock
-from rainband.state.files import CLOCK, INPUTS, ORDERED, SINK, SPOUT, TIMERS, WHOLE, SavedRows, decode_records
+from rainband.state.files import (
+    CLOCK,
+    INPUTS,
+    ORDERED,
+    SINK,
+    SPOUT,
+    TIMERS,
+    WHOLE,
+    SavedRows,
+    read_chain,
+)
+from rainband.state.keys import key_of_row, lacks_pair_keys, with_pair_key
+from rainband.state.losses import Losses
+from rainband.state.pickles import ClassChanged
 from rainband.state.rows import Saved
 from rainband.state.values import copied
 from rainband.topology.plan import Plan
@@ -32,21 +46,20 @@ NewInput = tuple[int, range, list[int]]
 
 
 def records_of(
-    checkpoint: Checkpoint, read: Callable[[str], bytes], plan: Plan, here: Container[int]
+    checkpoint: Checkpoint, read: Callable[[str], bytes], plan: Plan, here: Container[int], losses: Losses | None = None
 ) -> Iterator[SavedRows]:
     """The records of a checkpoint or savepoint, converted for the tasks of `plan`, in the order in which to restore
-    them.
+    them. Values that cannot be loaded go to `losses`.
 
     Skips the files of a checkpoint that have nothing for the tasks `here`. Raises StoreError.
     """
-    moves = Moves(Claims(checkpoint, plan)) if checkpoint.plan else None
-    for record in saved_records(checkpoint, read, here):
-        if moves is None:
-            yield record
-        else:
-            yield from moves.moved(record)
-    if moves is not None:
-        yield from moves.gathered()
+    losses = losses or Losses()
+    records = saved_records(checkpoint, read, here)
+    if checkpoint.plan:
+        yield from Moves(Claims(checkpoint, plan)).convert(records, losses)
+    else:
+        yield from (losses.sift(record, plan) for record in records)
+    losses.check()
 
 
 def saved_records(checkpoint: Checkpoint, read: Callable[[str], bytes], here: Container[int]) -> Iterator[SavedRows]:
@@ -55,15 +68,26 @@ def saved_records(checkpoint: Checkpoint, read: Callable[[str], bytes], here: Co
         fix = "Return to that version, or kill the topology and submit it again without its state"
         raise StoreError("another version of rainband saved the state, in a format that this one cannot read", fix)
     for part in checkpoint.parts:
-        if not checkpoint.plan and not any(task in here for task in part.tasks):
-            continue
-        for name in part.files:
-            is_last = name == part.files[-1]
-            for record in decode_records(name, read(name)):
-                # The last file has these parts complete, so the versions in earlier files are outdated.
-                if not is_last and record[1] in WHOLE:
-                    continue
-                yield record
+        if checkpoint.plan or any(task in here for task in part.tasks):
+            yield from read_chain(part.files, read)
+
+
+def check_savepoint(savepoint: Checkpoint, read: Callable[[str], bytes], plan: Plan) -> None:
+    """Load a savepoint with the code in this process, and keep nothing. Raises Refused if data would be lost."""
+    moves, losses = Moves(Claims(savepoint, plan)), Losses()
+    cannot = f"{plan.name} cannot continue from this savepoint"
+    try:
+        for record in moves.claimed(saved_records(savepoint, read, ()), losses):
+            if record[1] in WHOLE:  # finding the task of each key would take long, and cannot fail
+                list(moves.moved(record))
+        losses.check()
+    except StoreError as error:
+        raise Refused(f"{cannot}: {error.message}", error.fix) from None
+    for loss in losses.found.values():
+        if isinstance(loss.error, ClassChanged):
+            raise Refused(f"{cannot}: {loss}", loss.fix)
+    for name, count in moves.stranded.items():
+        raise Refused(f"{cannot}: no bolt takes over {count:,} row(s) that wait in '{name}'", how_to_fix(name))
 
 
 class Moves:
@@ -76,15 +100,31 @@ class Moves:
         self.new_inputs: dict[tuple[str, int], NewInput | None] = {}
         self.spouts: dict[str, dict[int, tuple[Any, bool, SavedClock]]] = {}
         self.clocks: dict[str, list[float]] = {}
+        self.stranded: Counter[str] = Counter()  # waiting tuples that no bolt takes over, by their old bolt
+
+    def convert(self, records: Iterator[SavedRows], losses: Losses) -> Iterator[SavedRows]:
+        for record in self.claimed(records, losses):
+            yield from self.moved(record)
+        yield from self.gathered()
+
+    def claimed(self, records: Iterator[SavedRows], losses: Losses) -> Iterator[SavedRows]:
+        """The records that a component takes over. It does not matter whether the others can be loaded."""
+        for task, table, rows in records:
+            before = self.old.component_of[task]
+            if self._place(before, table)[0]:
+                yield losses.sift((task, table, rows), self.old)
+            elif table in (INPUTS, ORDERED) and rows and (before, "") not in self.claims.dropped:
+                self.stranded[before] += len(rows)
+
+    def _place(self, before: str, table: str) -> Place:
+        is_state = table in self.old.components[before].states
+        return self.claims.state(before, table) if is_state else (self.claims.component(before), table)
 
     def moved(self, record: SavedRows) -> Iterator[SavedRows]:
         task, table, rows = record
         before = self.old.component_of[task]
         index = task - self.old.tasks[before].start
-        is_state = table in self.old.components[before].states
-        name, state = self.claims.state(before, table) if is_state else (self.claims.component(before), table)
-        if not name:
-            return
+        name, state = self._place(before, table)
         tasks = self.new.tasks[name]
         if table == SPOUT:
             self.spouts.setdefault(name, {})[index] = rows[0]
@@ -99,11 +139,7 @@ class Moves:
             ]
             yield tasks[index % len(tasks)], SINK, batches
         elif table in (INPUTS, ORDERED):
-            found = self._inputs(before, rows)
-            if len(tasks) == len(self.old.tasks[before]):
-                yield tasks[index], table, found
-            else:
-                yield from spread(table, found, lambda row: self._receivers(name, index, row))
+            yield from spread(table, self._inputs(before, rows), lambda row: self._receivers(before, index, row))
         elif table == TIMERS:
             yield from spread(table, rows, lambda row: [self.task_of_key(name, row[0][0])])
         else:
@@ -116,7 +152,10 @@ class Moves:
                 for receiver in tasks:  # tasks of one worker may not have the same lists and dicts
                     yield receiver, state, [copied(row) for row in rows]
             elif not is_shared:
-                yield from spread(state, rows, lambda row: [self.task_of_key(name, self._key_of(before, row[0]))])
+                old = self.old.components[before]
+                if lacks_pair_keys(old):
+                    rows = [(with_pair_key(row[0], table, self.new.components[name]), *row[1:]) for row in rows]
+                yield from spread(state, rows, lambda row: [self.task_of_key(name, key_of_row(row[0], old))])
 
     def gathered(self) -> Iterator[SavedRows]:
         """Merge positions by partition, and give each task its share. Other positions stay with their task.
@@ -137,23 +176,20 @@ class Moves:
     def task_of_key(self, name: str, key: object) -> int:
         """The task that gets tuples with this key. With a global grouping, all tuples have the key ()."""
         tasks, groups = self.new.tasks[name], self.new.components[name].key_groups
-        return tasks[0] if key == () else tasks[task_of_group(key_group(key, groups), len(tasks), groups)]
+        if len(tasks) == 1 or (key == () and not key_width(self.new, name)):
+            return tasks[0]
+        return tasks[task_of_group(key_group(key, groups), len(tasks), groups)]
 
-    def _key_of(self, name: str, row: object) -> object:
-        """The key of a row of state. In libraries such as windows, a row is stored under (key, record)."""
-        if self.old.components[name].has_records and isinstance(row, tuple) and len(row) == 2:
-            width = key_width(self.old, name)
-            if width == 1 or (isinstance(row[0], tuple) and len(row[0]) == width):
-                return row[0]
-        return row
-
-    def _receivers(self, name: str, index: int, found: tuple[int, int, tuple[object, ...]]) -> range | list[int]:
-        """The tasks that get a tuple that was in flight to the old task `index`."""
+    def _receivers(self, before: str, index: int, found: tuple[int, int, tuple[object, ...]]) -> range | list[int]:
+        """The tasks that get a tuple that was in flight to the old task `index` of `before`."""
+        name = self.claims.component(before)
         tasks = self.new.tasks[name]
         component, stream = self.new.stream_names[found[0]]
         for source in self.new.components[name].inputs:
             if (source.component, source.stream) == (component, stream):
-                if source.kind == ALL:
+                if source.kind == GLOBAL:
+                    return tasks[:1]
+                if source.kind == ALL and len(tasks) != len(self.old.tasks[before]):
                     return tasks if index == 0 else []
                 if source.kind == FIELDS:
                     fields = self.new.components[component].streams[stream].fields
@@ -173,6 +209,8 @@ class Moves:
                 index = task - self.old.tasks[self.old.stream_names[number][0]].start
                 padded = (*values, None, 0.0)
                 found.append((stream, tasks[index % len(tasks)], tuple([padded[at] for at in positions])))
+            elif (self.old.stream_names[number][0], "") not in self.claims.dropped:
+                self.stranded[before] += 1
         return found
 
     def _new_input(self, before: str, number: int, is_sink: bool) -> NewInput | None:

@@ -1,0 +1,84 @@
+"""Decides what happens to stored values that cannot be loaded. A few are left out and reported. Many mean that the code
+or the host is at fault, so nothing starts, and nothing is lost.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
+
+from rainband.errors import StoreError
+from rainband.state.files import SINK, SPOUT, TIMERS, SalvagedRows, SavedRows
+from rainband.state.pickles import ClassChanged
+from rainband.topology.plan import Plan
+
+LOST_MAX: Final = 100
+
+
+class Loss(NamedTuple):
+    """`place` is COMPONENT.NAME for a state, and the component for all else. `key` is text for people."""
+
+    task: int
+    place: str
+    key: str
+    error: Exception
+
+    def __str__(self) -> str:
+        why = self.error if isinstance(self.error, ClassChanged) else f"{type(self.error).__name__}: {self.error}"
+        return f"a stored value of '{self.place}'{f' for the key {self.key}' * bool(self.key)} cannot be loaded: {why}"
+
+    @property
+    def fix(self) -> str:
+        return f"Change the code so that it fits the stored values, or use --drop-state {self.place}"
+
+
+class Losses:
+    """The values that were left out of the records of one checkpoint."""
+
+    def __init__(self) -> None:
+        self.found: dict[tuple[int, str, object], Loss] = {}
+
+    def sift(self, record: SavedRows, plan: Plan) -> SavedRows:
+        """The record without what cannot be loaded. `plan` is the one that it was saved with.
+
+        Raises StoreError for a position or a sink's batch, without which rows would be repeated or missing.
+        """
+        task, table, rows = record
+        if not self.found and not isinstance(rows, SalvagedRows):
+            return record
+        component = plan.components[plan.component_of[task]]
+        place = f"{component.id}.{table}" if table in component.states else component.id
+        is_keyed = table in component.states or table == TIMERS
+        error_in = rows.error_in if isinstance(rows, SalvagedRows) else lambda value: None
+        kept = []
+        for row in rows:
+            error = error_in(row)
+            if error is None:
+                kept.append(row)
+                if is_keyed:  # a later file has replaced the value
+                    self.found.pop((task, table, row[0]), None)
+            elif table in (SPOUT, SINK):
+                loss = Loss(task, place, "", error)
+                raise StoreError(str(loss), loss.fix)
+            elif is_keyed and error_in(row[0]) is None:
+                self.found[task, table, row[0]] = Loss(task, place, f"{row[0]!r:.80}", error)
+                kept.append(rest_of(row, component.state_kinds.get(table, ""), error_in))
+            else:
+                self.found[task, table, object()] = Loss(task, place, "", error)
+        return task, table, kept
+
+    def check(self) -> None:
+        """Raises StoreError if too many values are missing."""
+        if len(self.found) > LOST_MAX:
+            first = next(iter(self.found.values()))
+            raise StoreError(f"{first}; nor can {len(self.found) - 1:,} others", first.fix)
+
+
+def rest_of(row: Any, kind: str, error_in: Callable[[object], Exception | None]) -> tuple[object, ...]:
+    """A ListState or MapState keeps its other items. A State has its default again."""
+    key, content, *time = row
+    if kind == "ListState" and (items := [item for item in content if error_in(item) is None]):
+        return (key, items, *time)
+    if kind == "MapState" and (entries := dict([item for item in content[0].items() if error_in(item) is None])):
+        return key, (entries, {name: content[1][name] for name in entries if content[1]})
+    return (key,)

@@ -1,0 +1,189 @@
+"""Pickles state so that it means the same to later code: members of enums, and fields, are stored by name.
+
+    stored by the old code:  Cart(cents=500, note="")
+    loaded by the new code:  Cart(coupons=[], cents=500)      `coupons` has its default, and `note` is gone
+
+A class that defines how it is pickled keeps its own way. Stored pickles name the functions `member`, `flags`, `build`,
+`blank` and `fill`, so these must stay here.
+"""
+
+from __future__ import annotations
+
+import copyreg
+import dataclasses
+import io
+import pickle
+from collections.abc import Callable
+from enum import Enum, Flag
+from functools import lru_cache, partial
+from operator import methodcaller
+from typing import Any, Final
+
+import msgspec
+
+PROTOCOL: Final = 5
+CLASSES_KEPT: Final = 1024
+HOOKS: Final = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getnewargs__", "__getnewargs_ex__")
+LIBRARIES: Final = frozenset(("builtins", "collections", "dataclasses", "enum", "attr", "msgspec", "pydantic"))
+
+Reducer = Callable[[Any], Any]
+Default = Callable[[Any], object] | None
+"""Makes the value of a field for an instance that lacks it. None if the field has no default."""
+
+
+class ClassChanged(Exception):
+    """A stored value does not fit the classes of this code."""
+
+
+def dumps(value: object) -> bytes:
+    """A pickle for `pickle.loads`. Raises whatever pickle raises."""
+    file = io.BytesIO()
+    pickler = pickle.Pickler(file, PROTOCOL)
+    pickler.dispatch_table = Reducers()
+    pickler.dump(value)
+    return file.getvalue()
+
+
+class Reducers(dict[type, Reducer]):
+    """Looks at each class once. `Pickler.reducer_override` would cost a call for each datetime and Decimal."""
+
+    def __missing__(self, kind: Any) -> Reducer:
+        if issubclass(kind, type):
+            raise KeyError(kind)
+        found = self[kind] = copyreg.dispatch_table.get(kind) or reducer_of(kind)
+        return found
+
+
+@lru_cache(CLASSES_KEPT)
+def reducer_of(kind: Any) -> Reducer:
+    """How to take the instances of a class apart."""
+    modules = [getattr(getattr(kind, hook, None), "__module__", None) or "builtins" for hook in HOOKS]
+    if LIBRARIES.issuperset([module.partition(".")[0] for module in modules]):
+        if issubclass(kind, Enum):
+            return reduce_flags if issubclass(kind, Flag) else reduce_member
+        if issubclass(kind, msgspec.Struct | tuple):
+            if fields_of(kind):
+                return reduce_built
+        elif fields_of(kind) and kind.__new__ is object.__new__:
+            return reduce_filled
+    return methodcaller("__reduce_ex__", PROTOCOL)
+
+
+# Enums
+
+
+def reduce_member(value: Enum) -> Any:
+    kind = type(value)
+    is_named = kind.__members__.get(value._name_) is value  # `_missing_` can make others
+    return (member, (kind, value._name_)) if is_named else (kind, (value._value_,))
+
+
+def member(kind: Any, name: str) -> Any:
+    if name not in getattr(kind, "__members__", ()):
+        raise ClassChanged(f"{kind.__name__} has no member {name} any more")
+    return kind[name]
+
+
+def reduce_flags(value: Flag) -> Any:
+    named = [one for one in type(value) if one in value]
+    return flags, (type(value), [one.name for one in named], value.value - sum([one.value for one in named]))
+
+
+def flags(kind: Any, names: list[str], bits: int) -> Any:
+    """`bits` are those without a name."""
+    for name in names:
+        bits |= member(kind, name).value
+    return kind(bits)
+
+
+# Classes with fields
+
+
+@lru_cache(CLASSES_KEPT)
+def fields_of(kind: Any) -> dict[str, Default]:
+    """The fields of a dataclass, Struct, named tuple, attrs class or pydantic model. Empty for other classes."""
+    if issubclass(kind, msgspec.Struct | tuple):  # `build` leaves their defaults to them
+        return dict.fromkeys(getattr(kind, "_fields" if issubclass(kind, tuple) else "__struct_fields__", ()))
+    if is_model(kind):
+        fields = kind.model_fields.items()
+        return {name: None if field.is_required() else partial(model_default, field) for name, field in fields}
+    if dataclasses.is_dataclass(kind):
+        return {field.name: dataclass_default(field) for field in dataclasses.fields(kind)}
+    return {field.name: attrs_default(field.default) for field in getattr(kind, "__attrs_attrs__", ())}
+
+
+def is_model(kind: type) -> bool:
+    return hasattr(kind, "__pydantic_fields_set__")
+
+
+def dataclass_default(field: Any) -> Default:
+    if field.default_factory is not dataclasses.MISSING:
+        return lambda instance: field.default_factory()
+    return None if field.default is dataclasses.MISSING else lambda instance: field.default
+
+
+def attrs_default(default: Any) -> Default:
+    if hasattr(default, "takes_self"):
+        return lambda instance: default.factory(instance) if default.takes_self else default.factory()
+    return None if type(default).__name__ == "_Nothing" else lambda instance: default
+
+
+def model_default(field: Any, instance: object) -> object:
+    if getattr(field, "default_factory_takes_validated_data", False):
+        return field.default_factory(vars(instance))
+    return field.get_default(call_default_factory=True)
+
+
+def reduce_built(value: Any) -> Any:
+    """For Structs and named tuples, which get their fields when they are created."""
+    kind: type = type(value)
+    fields = {name: getattr(value, name) for name in fields_of(kind)}
+    return build, (kind, fields), getattr(value, "__dict__", None) or None
+
+
+def build(kind: Any, stored: dict[str, object]) -> object:
+    known = fields_of(kind)
+    fields = {name: value for name, value in stored.items() if name in known or not known}
+    try:
+        return kind._make(fields.values()) if tuple(fields) == getattr(kind, "_fields", None) else kind(**fields)
+    except TypeError as error:
+        raise ClassChanged(f"{kind.__name__} does not take the stored fields ({error})") from None
+
+
+def reduce_filled(value: Any) -> Any:
+    """The instance exists before its fields, so that they can refer to it."""
+    kind: type = type(value)
+    state: Any = object.__getstate__(value)
+    others = {**(state[0] or {}), **state[1]} if isinstance(state, tuple) else dict(state or {})
+    fields = {name: others.pop(name, Unset) for name in fields_of(kind)}
+    if "_attrs_cached_hash" in others:  # the hash of a text differs in each process
+        others["_attrs_cached_hash"] = None
+    return blank, (kind,), (fields, others or None), None, None, fill
+
+
+class Unset:
+    """Stands for the value of a field that has none yet."""
+
+
+def blank(kind: Any) -> object:
+    if issubclass(kind, msgspec.Struct | tuple):
+        raise ClassChanged(f"{kind.__name__} has become a Struct or a named tuple")
+    return object.__new__(kind)
+
+
+def fill(instance: object, state: tuple[dict[str, object], dict[str, object] | None]) -> None:
+    """Set the fields and other attributes of a `blank` instance. Like pickle, this calls no `__init__` or validator."""
+    kind: type = type(instance)
+    fields, others = state[0], state[1] or {}
+    if is_model(kind) != ("__pydantic_fields_set__" in others):
+        raise ClassChanged(f"only one version of {kind.__name__} is a pydantic model")
+    for name, value in others.items():
+        object.__setattr__(instance, name, value)
+    for name, default in (fields_of(kind) or dict.fromkeys(fields)).items():
+        if name in fields:
+            if fields[name] is not Unset:
+                object.__setattr__(instance, name, fields[name])
+        elif name not in others:
+            if default is None:
+                raise ClassChanged(f"the new field {kind.__name__}.{name} has no default")
+            object.__setattr__(instance, name, default(instance))
