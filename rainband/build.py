@@ -37,6 +37,7 @@ HOT = (
     "rainband/worker/trees/due_trees.py",
     "rainband/worker/tasks/outage.py",
     "rainband/worker/tasks/retries.py",
+    "rainband/worker/tasks/retrying.py",
     "rainband/worker/tasks/transactions.py",
     "rainband/worker/tasks/stateful.py",
     "rainband/worker/flow/edge_ids.py",

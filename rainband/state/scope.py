@@ -29,6 +29,8 @@ class Scope:
         """Set it to the name of the user's callback before calling that. Each callback can be out by itself."""
         self.changed: set[tuple[object, object]] = set()
         """The keys and records whose early result is due."""
+        self.callback = ""
+        """Set this to the name of a user's callback before calling it, so that it can be out by itself."""
         self.send_late = send_late
         """`send_late(tup, reason)` sends the tuple to the stream `late`."""
         self.cancel_timer = timers.cancel

@@ -38,6 +38,24 @@ class WorkerClocks:
             set(address_of.values()),
         )
 
+    def hold_back(self, task: int) -> Tree:
+        """A tree for tuples that `task` takes back. Event time waits until it is complete."""
+        worker = self.worker
+        trees = worker.tracker.due_trees.get(task)
+        if trees is None:
+            trees = worker.tracker.due_trees[task] = DueTrees(worker.wiring.pending_trees(task))
+        tree = trees.begin(BEGINNING, worker.run_queue.now)
+        self.restored_trees.append((trees, tree))
+        return tree
+
+    def resume(self) -> None:
+        """Continue with the clocks that the bolts have restored."""
+        for local_task in self.worker.wiring.tasks.values():
+            if isinstance(local_task.bolt, StatefulTask):
+                known = self.event_time.bolts[local_task.component]
+                # Tasks of one bolt may have saved different times, but the clock of the bolt must not go back.
+                known.clock = max(known.clock, local_task.bolt.event_clock)
+
     def advance(self, now: float) -> bool:
         """Report the clocks of the tasks here to the other workers, and advance the clocks of the bolts. Returns
         whether any has changed.

@@ -66,6 +66,8 @@ class Wiring:
         offloop: OffLoopCalls,
         errors: UserErrors,
         on_outage: Callable[[int, str], None],
+        topology_id: str,
+        survivors: dict[int, LocalTask],
     ) -> None:
         self.plan = plan
         self.config = config
@@ -85,9 +87,11 @@ class Wiring:
         self.credit_limit: int = config["topology.executor.receive.buffer.size"]
         self.pickle_types = frozenset(config["topology.pickle.types"])
         self.acking = config["topology.acker.executors"] != 0
-        self.survivors: dict[int, LocalTask] = {}  # spouts of the last generation that cannot return to a position
-        self.acks_wait = False
-        self.writer = plan.name
+        self.survivors = survivors  # spouts of the last generation that cannot return to a position
+        files = surroundings.state_files if plan.has_state else None
+        self.acks_wait = files is not None
+        # Sinks name their batches after it. A topology that is submitted again must not take old batches for its own.
+        self.writer = plan.name if files is None else f"{topology_id}{files.mark}"
         self.fencing_token = 0  # of the tasks that are made now
         self.every_try_counts = surroundings.every_try_counts
         self.virtual = surroundings.virtual
@@ -253,7 +257,8 @@ class Wiring:
             self.offloop.runner_of[local_task.task] = runner
         # Each task numbers its own batches, so the name of the writer contains the task.
         writer = f"{self.writer}-{local_task.component}-{local_task.task}"
-        task = SinkTask(emitter, local_task.instance.write, writer, runner, self.offloop.calls_in_flight)
+        write = local_task.instance.write
+        task = SinkTask(emitter, write, writer, runner, self.offloop.calls_in_flight, self.every_try_counts)
         task.emit_letter = local_task.instance.emit
         return task
 

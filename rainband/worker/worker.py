@@ -23,9 +23,10 @@ from rainband.messaging.topology_numbers import topology_number
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot, TopologyStatus
+from rainband.state.files import DamagedFile
 from rainband.topology.plan import Plan
 from rainband.topology.tuples import Tuple
-from rainband.worker.checkpoints import MARKER, WorkerCheckpoints, restore, survivors_of
+from rainband.worker.checkpoints import MARKER, WorkerCheckpoints
 from rainband.worker.clocks import WorkerClocks
 from rainband.worker.fencing import fencing_token
 from rainband.worker.flow.flush import Flusher
@@ -39,10 +40,13 @@ from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.reporting.errors import ErrorReports
 from rainband.worker.reporting.heartbeat import make_heartbeat
 from rainband.worker.reporting.user_errors import UserErrors
+from rainband.worker.restoring import explained, restore_tasks
+from rainband.worker.savepoints import records_of
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.outage import OUTAGE_ROWS
 from rainband.worker.tasks.run_ready import run_ready
+from rainband.worker.tasks.saving import Restoring
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.trees.backlog import Backlogs
 from rainband.worker.trees.peer_loss import forward_death, spouts_affected
@@ -102,10 +106,16 @@ class Worker:
             plan, self.errors, self.run_queue, clock, surroundings.raise_errors, surroundings.alone
         )
         pickles = frozenset(self.config["topology.pickle.types"])
-        self.lifecycle = ComponentLifecycle(self.offloop, surroundings.positions, pickles, self.user_errors.report)
+        files = surroundings.state_files if plan.has_state else None
+        # With checkpoints, spouts continue from the positions in those, and not from the ones stored on this host.
+        positions = surroundings.positions if files is None else None
+        self.lifecycle = ComponentLifecycle(self.offloop, positions, pickles, self.user_errors.report)
+        self.lifecycle.survivors = survivors = survivors or {}
+        # Their connections may belong to the threads and asyncio loops of the last generation.
+        self.offloop.continue_with(survivors.values())
         self.wiring = Wiring(
             plan, self.config, self.run_queue, self.tracker, surroundings, random, self.offloop, self.user_errors,
-            self.report_outage,
+            self.report_outage, assignment.topology_id, survivors,
         )
         self.address = assignment.address(slot)
         self.clocks = WorkerClocks(self, surroundings.virtual) if plan.has_state else None
@@ -121,8 +131,12 @@ class Worker:
         self.ticks: list[LocalTask] = []
         self.checkpoints: WorkerCheckpoints | None = None
         self.told_part: CheckpointPart | None = None
-        if plan.has_state and surroundings.state_files is not None:
-            self.checkpoints = WorkerCheckpoints(self, surroundings.state_files, survivors or {})
+        if files is not None:
+            self.checkpoints = WorkerCheckpoints(
+                files, slot, assignment, self.wiring.tasks, self.flusher, first_task=min(plan.root_tasks),
+                interval_s=float(self.config["topology.checkpoint.interval.secs"]), wall=clock.wall,
+                report=self.user_errors.report,
+            )  # fmt: skip
         self.install_assignment(assignment)
 
     def connect(self, pickle_types: frozenset[str]) -> None:
@@ -147,6 +161,8 @@ class Worker:
     def install_assignment(self, assignment: Assignment) -> None:
         """Adapt tasks and routes to the assignment. Tasks that stay here are not touched."""
         self.assignment = assignment
+        if self.checkpoints is not None:
+            self.checkpoints.assignment = assignment
         address_of: dict[int, str] = {}
         here: list[int] = []
         for task, placement in assignment.placements_by_task().items():
@@ -363,7 +379,7 @@ class Worker:
         if self.checkpoints is not None:
             try:
                 # This comes after open and prepare, because a spout must be open before it can seek.
-                restore(self, self.checkpoints.files)
+                self.restore(self.checkpoints)
             except BaseException as error:
                 self.user_errors.report(min(self.wiring.tasks), error, None)
                 self.state = WorkerState.CRASHED
@@ -376,11 +392,26 @@ class Worker:
             gc.freeze()
             gc.set_threshold(*GC_THRESHOLDS)
 
+    def restore(self, checkpoints: WorkerCheckpoints) -> None:
+        """Start the tasks from the checkpoint of the assignment. Raises StoreError."""
+        assert self.clocks is not None
+        checkpoint = self.assignment.checkpoint
+        read = self.read_blob if checkpoint is not None and checkpoint.plan else checkpoints.files.read
+        records = () if checkpoint is None else records_of(checkpoint, read, self.plan, self.wiring.tasks.keys())
+        now, wall = self.run_queue.now, self.clock.wall()
+        restoring = Restoring(checkpoints.number, now, wall, self.inbound.source, self.lifecycle.continue_from)
+        try:
+            restore_tasks(records, restoring, self.wiring, self.clocks)
+        except DamagedFile as error:
+            checkpoints.is_damaged = True
+            raise explained(error, checkpoint) from None
+
     def retire(self, now: float) -> dict[int, LocalTask]:
         """End this generation here: close the tasks that the next one creates again. Returns those that continue."""
         self.run_queue.now = now
-        # This depends on the state, which changes below.
-        survivors = survivors_of(self)
+        survivors = {task: local_task for task, local_task in self.wiring.tasks.items() if local_task.survives}
+        if self.state is WorkerState.STARTING:
+            survivors = self.wiring.survivors  # it has not taken over their rows yet
         self.state = WorkerState.DRAINING
         for local_task in survivors.values():
             assert local_task.spout is not None
@@ -476,10 +507,10 @@ class Worker:
             kind, address, payload = event
             # Markers are DATA, because they must not overtake the tuples sent before them.
             if kind == DATA and self.checkpoints is not None and payload.startswith(MARKER):
-                self.checkpoints.take_marker(address, payload)
+                self.checkpoints.take_marker(address, payload, self.run_queue.now)
             elif kind == DATA:
-                if self.checkpoints is not None and self.checkpoints.unmarked:
-                    self.checkpoints.save_in_flight(address, payload)
+                if self.checkpoints is not None and address in self.checkpoints.unmarked:
+                    self.checkpoints.save_in_flight(self.inbound.read(payload))
                 self.inbound.receive_tuples(address, payload)
             elif kind == ACKS:
                 self.inbound.receive_acks(payload)

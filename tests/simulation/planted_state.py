@@ -10,9 +10,10 @@ from rainband.worker import worker
 from rainband.worker.checkpoints import WorkerCheckpoints
 from rainband.worker.lifecycle import ComponentLifecycle
 from rainband.worker.offloop.bolts import OffLoopBoltTask
-from rainband.worker.offloop.sinks import SinkBatch, SinkTask
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.offloop.sinks import SinkTask
 from rainband.worker.tasks.retries import RetryQueue
+from rainband.worker.tasks.retrying import RetryingTask
+from rainband.worker.tasks.saving import Cut
 from rainband.worker.tasks.transactions import TransactionEmitter
 from simulation.planted import SPREAD, bug, faulty, put
 from simulation.planted_bounds import BUGS
@@ -35,31 +36,31 @@ def tuples_behind_a_marker_are_taken_before_the_cut() -> None:
     def cut_later(self: WorkerCheckpoints, now: float) -> None:
         for word in [word for word in late if word[0] is self]:
             late.remove(word)
-            marker(*word)
+            marker(*word, now)
         step(self, now)
 
-    put(WorkerCheckpoints, "take_marker", lambda self, address, payload: late.append((self, address, payload)))
+    put(WorkerCheckpoints, "take_marker", lambda self, address, payload, now: late.append((self, address, payload)))
     put(WorkerCheckpoints, "step", cut_later)
 
 
 @bug(STATE, delay_s=0.01)
 def what_comes_between_cut_and_marker_is_not_saved() -> None:
-    put(WorkerCheckpoints, "save_in_flight", lambda self, address, payload: None)
+    put(WorkerCheckpoints, "save_in_flight", lambda self, rows: None)
 
 
 @bug(STATE, rate=200.0, pass_s=0.01)
 def what_waits_in_an_inbox_is_not_saved() -> None:
-    put(WorkerCheckpoints, "_note_tuple", lambda self, task, tup: None)
+    put(Cut, "save_unexecuted", lambda self, task, tups: None)
 
 
 @bug(STATE, credit=1, rate=300.0, pass_s=0.01)
 def what_waits_for_credit_is_not_saved() -> None:
     real = WorkerCheckpoints.cut
 
-    def cut(self: WorkerCheckpoints, number: int) -> None:
-        run_queue = self.worker.run_queue
+    def cut(self: WorkerCheckpoints, number: int, now: float) -> None:
+        run_queue = self.flusher.run_queue
         waiting, run_queue.overflowing = run_queue.overflowing, {}
-        real(self, number)
+        real(self, number, now)
         run_queue.overflowing = {**waiting, **run_queue.overflowing}
 
     put(WorkerCheckpoints, "cut", cut)
@@ -72,18 +73,7 @@ def what_waits_for_another_try_is_not_saved() -> None:
 
 @bug(STATE)
 def calls_beside_the_loop_are_not_saved() -> None:
-    real = WorkerCheckpoints._cut_task
-
-    def cut_task(self: WorkerCheckpoints, task: int, local_task: LocalTask, whole: bool) -> None:
-        bolt: Any = local_task.bolt
-        if isinstance(bolt, OffLoopBoltTask):
-            calls, bolt.calls = bolt.calls, type(bolt.calls)()
-            real(self, task, local_task, whole)
-            bolt.calls = calls
-        else:
-            real(self, task, local_task, whole)
-
-    put(WorkerCheckpoints, "_cut_task", cut_task)
+    put(OffLoopBoltTask, "unexecuted", RetryingTask.unexecuted)
 
 
 @bug(STATE, pass_s=0.01)
@@ -144,10 +134,9 @@ def manifests_are_written_before_the_last_sync() -> None:
 def sinks_write_before_the_manifest() -> None:
     real = SinkTask.cut
 
-    def cut(self: SinkTask, number: int) -> list[SinkBatch]:
-        found = real(self, number)
-        self.confirm(number)
-        return found
+    def cut(self: SinkTask, saved: Cut) -> None:
+        real(self, saved)
+        self.confirm(saved.number)
 
     put(SinkTask, "cut", cut)
 

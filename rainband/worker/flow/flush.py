@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rainband.messaging.frames import DATA
 from rainband.messaging.links import Links
 from rainband.worker.flow.inbound import Inbound
 from rainband.worker.flow.outbound import Outbound
@@ -61,6 +62,19 @@ class Flusher:
                 self.outbound.send_reports(outbox, self.links.link(outbox.address))
                 if outbox.batches:
                     outbox.mark()
+
+    def send_marker(self, marker: bytes) -> set[str]:
+        """Send a checkpoint's marker to all other workers, and return their addresses."""
+        # Everything emitted so far must be in front of the marker, including tuples that wait for credit or a fuller
+        # frame. So their receivers save them, because a host cannot read the files of another.
+        for target in list(self.run_queue.overflowing.values()):
+            target.drain_overflow(beyond_credit=True)
+        for outbox in list(self.outboxes.values()):
+            link = self.links.link(outbox.address)
+            if outbox.batches:
+                self.outbound.send_tuples(outbox, link)
+            link.send(DATA, marker)
+        return set(self.outboxes)
 
     def flush_grants(self) -> None:
         """Put grants into the outboxes. Grants for senders that are not in our assignment yet have to wait."""

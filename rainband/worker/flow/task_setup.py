@@ -7,6 +7,7 @@ from collections.abc import Callable
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.targets import BackPressureGate
+from rainband.worker.letters.store import LetterStore
 
 
 class TaskSetup:
@@ -37,3 +38,4 @@ class TaskSetup:
         self.pickle_types = pickle_types
         self.level = level
         self.credit_limit = credit_limit
+        self.letters = LetterStore()

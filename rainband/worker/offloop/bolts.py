@@ -10,38 +10,46 @@ from mypy_extensions import i64
 from rainband.acker.tree import Tree, TreeGroup
 from rainband.errors import EmitRefused, FailTuple
 from rainband.topology.tuples import Tuple
-from rainband.worker.flow.emitters import Emitter, ManualEmitter
+from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter
+from rainband.worker.letters.letter import Letter
 from rainband.worker.offloop.call import CallsInFlight, OffLoopCall
 from rainband.worker.offloop.emits import DelayedEmit
 from rainband.worker.offloop.runners import CallRunner
 from rainband.worker.tasks.bolts import BoltTask
+from rainband.worker.tasks.retries import EXECUTE, NO_KEY, FailedWork, RetryQueue
+from rainband.worker.tasks.retrying import RetryingTask
 
 BLOCKING_AHEAD = 32  # single tuples that a thread has in its queue, so that it need not wait for the worker's loop
 BATCHES_AHEAD = 2  # for `execute_batch`: one batch runs, and a full one may wait behind it
 
 
-class OffLoopBoltTask(BoltTask):
+class OffLoopBoltTask(RetryingTask):
     """A bolt task whose calls run off the loop, at most `ahead` at a time.
 
     A thread runs one call at a time. So while it is busy, a batch stays here, where it can still grow. Only a full
     batch may queue behind the running call.
 
     `execute_s` is the total time of all calls from start to end, whether they compute, block or await.
+
+    With `retries`, in a topology with state, a call is a transaction: if it raises, its emits are dropped and it is
+    tried again here. Tuples of one key may overtake each other then. Otherwise the spouts replay what fails.
     """
 
     emits = True
 
     def __init__(
         self,
-        emitter: Emitter,
+        emitter: BoltEmitter | ManualEmitter,
         runner: CallRunner,
         calls_in_flight: CallsInFlight,
         execute: Callable[[Any], Any],
         ahead: int,
         batch_size: int,
         thread: bool,
+        retries: RetryQueue | None,
     ) -> None:
-        BoltTask.__init__(self, emitter)
+        RetryingTask.__init__(self, emitter, retries or RetryQueue(0), emitter.emit)
+        self.has_transactions = retries is not None
         self.runner = runner
         self.calls_in_flight = calls_in_flight
         self.execute = execute
@@ -49,7 +57,7 @@ class OffLoopBoltTask(BoltTask):
         self.batch_size = batch_size
         self.thread = thread
         self.concurrency = 1 if thread else ahead
-        self.calls: set[OffLoopCall] = set()
+        self.calls: dict[OffLoopCall, None] = {}  # oldest first
         self.returned_at = 0.0
         self.ticking = False
         self.notifications = 0
@@ -62,11 +70,20 @@ class OffLoopBoltTask(BoltTask):
     @property
     def queued(self) -> int:
         """How many tuples wait here, or in a call that has not started."""
-        return int(self.input()) + sum([len(call.tups) for call in self.calls if call.began is None])
+        unbegun = sum([len(call.tups) for call in self.calls if call.began is None])
+        return int(self.input()) + len(self.retries.heap) + unbegun
 
     @property
     def begun(self) -> int:
         return int(self.executed) + sum([len(call.tups) for call in self.calls if call.began is not None])
+
+    def report(self, now: float) -> dict[str, Any]:
+        return RetryingTask.report(self, now) | {"concurrency": self.concurrency}
+
+    def unexecuted(self) -> list[Tuple]:
+        # The emits of running calls will come after the cut.
+        running = [tup for call in self.calls for tup in call.tups]
+        return self.retried_tuples() + running + BoltTask.unexecuted(self)
 
     def timed(self, done: i64, spent: float) -> bool:
         """Do nothing, because `execute_some` only hands over the calls, and the runner times them."""
@@ -77,7 +94,10 @@ class OffLoopBoltTask(BoltTask):
 
     @property
     def waiting(self) -> bool:
-        return self.due_at != float("inf") or self.next_size() == 0
+        """Whether it has to wait: for a call to return, or until `due_at` for a retry or a fuller batch."""
+        if self.next_size() == 0:
+            return True
+        return self.due_at > self.run_queue.now and (self.due_at != float("inf") or not self.takes_input())
 
     def next_size(self) -> int:
         """How many tuples the next call may get, or 0 if no other call may start now."""
@@ -92,8 +112,10 @@ class OffLoopBoltTask(BoltTask):
 
     def waits_for_batch(self) -> bool:
         """As in BoltTask. But if no other call may start now, the batch waits for a call to return and not for a
-        timeout.
+        timeout. A retry that is due does not wait.
         """
+        if self.retries.next_at() <= self.run_queue.now:
+            return False
         if self.next_size():
             return BoltTask.waits_for_batch(self)
         self.since = min(self.since, self.run_queue.now)
@@ -101,37 +123,48 @@ class OffLoopBoltTask(BoltTask):
         return True
 
     def execute_some(self, limit: i64) -> i64:
+        retried = 0
+        while self.next_size() and (entry := self.retries.due(self.run_queue.now)) is not None:
+            assert isinstance(entry.work, Tuple)
+            self.start_call([entry.work], entry)
+            retried += 1
         start = self.position
         while self.position < len(self.batch) and self.gate.blocked == 0:
             size = self.next_size()
             if not size or (self.position > start and len(self.batch) - self.position < min(size, self.batch_wanted)):
                 break  # a batch that is not full may have to wait
             self.start_call(self.next_tuples(size))
-        return self.position - start
+        # While calls run or input waits, the task gets further turns anyway.
+        self.due_at = self.retries.next_at() if self.next_size() and not self.takes_input() else float("inf")
+        return retried + self.position - start
 
-    def start_call(self, tups: list[Tuple]) -> OffLoopCall:
+    def start_call(self, tups: list[Tuple], retry: FailedWork | None = None) -> None:
         if self.in_flight == 0:
             self.returned_at = self.run_queue.now
         self.calls_in_flight.calls += 1
         execute = self.execute
         callback, argument = ("execute_batch", tups) if self.batch_size else ("execute", tups[0])
         call = OffLoopCall(self, lambda: execute(argument), self.emitter.component, callback, tups)
-        if self.singles.left:
+        call.retry = retry
+        if self.singles.left and retry is None:
             self.singles.left -= 1
             call.alone = True
-        self.calls.add(call)
+        self.calls[call] = None
         self.runner.submit(call)
-        return call
 
     def call_returned(self, call: OffLoopCall) -> None:
         """Deliver the emits of a call that has returned, and ack or fail its tuples."""
         tups = call.tups
+        if self.has_transactions and call.error is not None:
+            call.ops, call.notes = [], []
+        for note in call.notes:
+            note()
         if call.callback == "tick":
             self.ticking = False
         elif call.callback == "on_end":
             self.calls_in_flight.calls -= 1
         if tups:
-            self.calls.remove(call)
+            del self.calls[call]
             self.calls_in_flight.calls -= 1
             self.execute_s += call.took_s
             self.call_s = call.took_s
@@ -162,15 +195,31 @@ class OffLoopBoltTask(BoltTask):
     def settle(self, call: OffLoopCall, tups: list[Tuple], trees: list[Tree]) -> int:
         """Ack or fail the tuples of a call. Returns how many must be retried."""
         again = 0
-        if call.error is not None:
-            again = self.reject_batch(tups, call.error)
-        else:
+        if call.error is None:
+            self.retries.succeeded(EXECUTE)
+            if call.retry is not None:
+                self.retries.ended(call.retry)
             self.acked += len(tups)
             for tree in trees:
                 self.run_queue.release(tree)
-        if call.alone and call.began is not None:
+        elif not self.has_transactions:
+            again = self.reject_batch(tups, call.error)
+        elif len(tups) > 1:
+            self.try_singly(tups, call.error)
+            again = len(tups)
+        elif not self.settle_failure(call.retry or FailedWork(tups[0], NO_KEY), EXECUTE, call.error):
+            again = 1
+        if call.alone and call.began is not None and not self.has_transactions:
             self.tried_alone(call.error, call.began + call.took_s)
         return again
+
+    def send_letter(self, letter: Letter, tree: Tree | None) -> None:
+        emitter = self.emitter
+        assert isinstance(emitter, BoltEmitter)
+        emitter.active, emitter.anchor = True, tree
+        self.post(letter)
+        emitter.active, emitter.anchor = False, None
+        self.letters.add(letter)
 
     def manual_call_returned(self, call: OffLoopCall, emitter: ManualEmitter, tups: list[Tuple]) -> None:
         for op in call.ops:

@@ -11,6 +11,7 @@ from typing import Any
 
 from rainband.topology.tuples import Tuple
 from rainband.worker.tasks.dead_letters import Unsent
+from rainband.worker.tasks.retries import FailedWork
 from rainband.worker.tasks.return_check import check_returned
 
 
@@ -45,6 +46,7 @@ class OffLoopCall:
         self.notes: list[Callable[[], None]] = []
         self.closed = False
         self.alone = False
+        self.retry: FailedWork | None = None
         self.done: threading.Event | None = None
 
     def check(self, result: object) -> None:

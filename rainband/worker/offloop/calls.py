@@ -14,7 +14,6 @@ from rainband.worker.flow.emitters import (
     OUTSIDE,
     OUTSIDE_FIX,
     BoltEmitter,
-    Emitter,
     ManualEmitter,
     SpoutEmitter,
     not_a_tuple,
@@ -25,7 +24,6 @@ from rainband.worker.offloop.call import CURRENT_CALL, CallResults, CallsInFligh
 from rainband.worker.offloop.emits import OffLoopEmitter
 from rainband.worker.offloop.runners import AsyncCallRunner, CallRunner, ThreadCallRunner
 from rainband.worker.offloop.spouts import OffLoopSpoutTask
-from rainband.worker.offloop.transactions import OffLoopTransactionTask
 from rainband.worker.offloop.virtual import VirtualCallRunner
 from rainband.worker.tasks.binding import bind_methods, with_batches
 from rainband.worker.tasks.instruments import Instruments, notifying
@@ -108,7 +106,7 @@ class OffLoopCalls:
     def make_bolt_task(
         self,
         instance: Bolt,
-        emitter: Emitter,
+        emitter: BoltEmitter | ManualEmitter,
         instruments: Instruments | None,
         executor: int,
         batch_size: int,
@@ -130,15 +128,9 @@ class OffLoopCalls:
         if instance.blocking:
             ahead = BLOCKING_AHEAD if batch is None else BATCHES_AHEAD
         size = batch_size if batch is not None else 0
-        common = emitter, runner, self.calls_in_flight, execute, ahead, size, instance.blocking
-        if retries is None:
-            task = OffLoopBoltTask(*common)
-        else:
-            assert isinstance(emitter, BoltEmitter)
-            emit: Callable[..., object] = emitter.emit
-            if instruments is not None:
-                emit = instruments.wrap_emit(emitter.component, emitter.task, emit)
-            task = OffLoopTransactionTask(*common, retries=retries, emit_letter=emit)
+        task = OffLoopBoltTask(emitter, runner, self.calls_in_flight, execute, ahead, size, instance.blocking, retries)
+        if instruments is not None:
+            task.emit_letter = instruments.wrap_emit(emitter.component, emitter.task, emitter.emit)
         if batch is not None:
             with_batches(task, batch_size, patience_s)
         self.runner_of[emitter.task] = runner

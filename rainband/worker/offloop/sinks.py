@@ -15,14 +15,16 @@ from functools import partial
 from typing import Any
 
 from rainband.errors import FailTuple, UsageError, describe_error
-from rainband.topology.streams import DEAD_LETTERS
+from rainband.state.files import SINK, encode_record
 from rainband.topology.tuples import Tuple
 from rainband.worker.offloop.call import CallsInFlight, OffLoopCall
 from rainband.worker.offloop.runners import CallRunner
-from rainband.worker.tasks.retries import RETRY_FACTOR, RETRY_S, RETRY_S_MAX, RetryQueue
+from rainband.worker.tasks.retries import RetryQueue, retry_delay_s
+from rainband.worker.tasks.saving import Cut, Restoring, inputs_of
 from rainband.worker.tasks.transactions import TransactionEmitter, TransactionTask
 
 NEVER = float("inf")
+WRITE = "write"
 MOVED = 0  # the number of a batch from a savepoint whose sink had another number of tasks
 UNWRITTEN_MAX = 100_000  # tuples in memory. Beyond that, a slow sink slows down its sources
 NAME_TUPLES = 'Write raise FailTuple("why", tups=[...]) with those tuples of `tups` that can never be written'
@@ -51,10 +53,11 @@ class SinkTask(TransactionTask):
         writer: str,
         runner: CallRunner | None,
         calls_in_flight: CallsInFlight,
+        every_try_counts: bool,
     ) -> None:
         self.gathered: list[Tuple] = []
         # For the rest of the worker, a sink executes each tuple at once, so its tree does not wait for the database.
-        TransactionTask.__init__(self, emitter, self.gather, {}, RetryQueue(0))
+        TransactionTask.__init__(self, emitter, self.gather, {}, RetryQueue(0, every_try_counts))
         self.write = write
         self.writer = writer
         self.runner = runner
@@ -65,24 +68,31 @@ class SinkTask(TransactionTask):
         self.is_writing = False
         self.failures = 0
         self.again_at = 0.0
+        self.began_at = 0.0
+        self.last_error = ""
         self.written = 0
+        self.merges = 0
         self.unwritten = 0
 
     def gather(self, tup: Tuple) -> None:
         self.gathered.append(tup)
         self.unwritten += 1
 
-    def restore(self, batch: SinkBatch) -> None:
-        """Continue with a batch from a checkpoint."""
-        self.batches.append(batch)
-        self.unwritten += len(batch.tups)
+    def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
+        if part != SINK:
+            return
+        for number, name, inputs in rows:
+            self.batches.append(SinkBatch(number, name, restoring.tuples(inputs)))
+            self.unwritten += len(inputs)
+        self.complete = restoring.number
+        self.run_queue.mark_ready(self)
 
     @property
     def holds_enough(self) -> bool:
         return self.unwritten >= UNWRITTEN_MAX
 
     @property
-    def has_moved_batches(self) -> bool:
+    def delays_checkpoints(self) -> bool:
         """Whether newer tuples with the same keys may now go to other tasks. Until these batches have been written, no
         checkpoint may become complete, because then the other tasks would write, and older rows could replace newer
         ones.
@@ -98,20 +108,29 @@ class SinkTask(TransactionTask):
     def queued(self) -> int:
         return int(self.input()) + self.unwritten
 
-    @property
-    def retrying(self) -> int:
-        return self.unwritten if self.failures else 0
+    def report(self, now: float) -> dict[str, Any]:
+        return TransactionTask.report(self, now) | {
+            "retrying": self.unwritten if self.failures else 0,
+            "outage": self.retries.outage or (self.last_error if self.failures > 1 else ""),
+            "call_s": now - self.began_at if self.is_writing else 0.0,
+        }
 
-    def cut(self, number: int) -> list[SinkBatch]:
-        """End a batch at checkpoint `number`. Returns all batches for the checkpoint, that is, those that may not have
-        been written yet.
-        """
-        self.last_cut = number
+    def work_done(self) -> int:
+        # A checkpoint without the written batches must follow, or a restart would write them again.
+        return TransactionTask.work_done(self) + self.written + self.merges
+
+    def cut(self, cut: Cut) -> None:
+        """End a batch, and save all batches that may not have been written yet."""
+        TransactionTask.cut(self, cut)
+        self.last_cut = number = cut.number
         if self.gathered:
             # The same tuples get the same name after a restart, because the number belongs to this cut.
             self.batches.append(SinkBatch(number, f"{self.writer}-{number}", self.gathered[:]))
             self.gathered.clear()
-        return list(self.batches)
+        for batch in self.batches:
+            if not batch.record:
+                batch.record = encode_record((self.task, SINK, [(batch.number, batch.name, inputs_of(batch.tups))]))
+            cut.records.append(batch.record)
 
     def confirm(self, number: int) -> None:
         """Allow writing the batches before checkpoint `number`, which is complete."""
@@ -128,8 +147,9 @@ class SinkTask(TransactionTask):
                 return
             self.due_at = NEVER
             self.is_writing = True
+            self.began_at = self.run_queue.now
             batch = self.batches[0]
-            call = OffLoopCall(self, partial(self.write, batch.tups, batch.name), self.emitter.component, "write")
+            call = OffLoopCall(self, partial(self.write, batch.tups, batch.name), self.emitter.component, WRITE)
             self.calls_in_flight.calls += 1
             if self.runner is not None:
                 self.runner.submit(call)
@@ -155,40 +175,60 @@ class SinkTask(TransactionTask):
         batch = self.batches[0]
         if error is None:
             self.failures = 0
+            self.retries.succeeded(WRITE)
             self.written += len(batch.tups)
             self.unwritten -= len(batch.tups)
             self.batches.popleft()
         elif isinstance(error, FailTuple) and (refused := {*map(id, error.tups)} & {*map(id, batch.tups)}):
-            self.give_up(batch, refused, error)
+            self.settle_refusal(batch, refused, error)
+        elif isinstance(error, FailTuple):
+            self.wait(UsageError(f"write raised FailTuple({str(error)!r}) without tuples of its batch", NAME_TUPLES))
         else:
-            if isinstance(error, FailTuple):
-                error = UsageError(f"write raised FailTuple({str(error)!r}) without tuples of its batch", NAME_TUPLES)
-            self.again_at = self.run_queue.now + min(RETRY_S_MAX, RETRY_S * RETRY_FACTOR ** min(self.failures, 10))
-            self.failures += 1
-            if self.failures == 1 and self.on_failed_try is not None:
-                self.on_failed_try(self.task, error, batch.tups[0], True, False)
-            elif self.failures == REPORT_AGAIN:
-                self.report_error(error, batch.tups[0])
+            self.wait(error)
         if self.input() > 0:  # it may have waited for room
             self.run_queue.mark_ready(self)
 
-    def give_up(self, batch: SinkBatch, refused: set[int], error: FailTuple) -> None:
+    def wait(self, error: BaseException) -> None:
+        """Write the first batch again later."""
+        self.failures += 1
+        self.last_error = describe_error(error)
+        self.again_at = self.run_queue.now + retry_delay_s(self.failures)
+        if self.failures == 1:
+            self.report_failed_try(error, self.batches[0].tups[0], True, False)
+        elif self.failures == REPORT_AGAIN:
+            self.report_error(error, self.batches[0].tups[0])
+
+    def settle_refusal(self, batch: SinkBatch, refused: set[int], error: FailTuple) -> None:
+        """Give up the refused rows, unless the sink refuses every row. Then it is out, and keeps them."""
+        why = error.reasons.get(batch.tups[0], str(error))
+        if len(refused) < len(batch.tups):
+            self.retries.succeeded(WRITE)
+        elif not self.retries.counts(WRITE, len(refused), why, self.run_queue.now):
+            self.wait(UsageError(f"write refuses every row: {why}", "They are kept. Correct the sink, and replace it"))
+            self.merge_batches()
+            return
+        self.failures = 0
+        self.remove_refused(batch, refused, error)
+
+    def merge_batches(self) -> None:
+        """Try all waiting rows together, so that a good one among the newer rows can end the outage.
+
+        None of them has been written. The new batch waits for a checkpoint, so that a restart finds the same one.
+        """
+        if len(self.batches) > 1 and not self.delays_checkpoints:
+            tups = [tup for batch in self.batches for tup in batch.tups]
+            self.batches = deque([SinkBatch(max(self.last_cut, self.complete) + 1, self.batches[-1].name, tups)])
+            self.merges += 1
+
+    def remove_refused(self, batch: SinkBatch, refused: set[int], error: FailTuple) -> None:
         """Send the rows that can never be written as dead letters, and write the others under the same name.
 
         The others wait for a checkpoint that has the dead letters. Otherwise a restart could lose those, because the
         batch would count as written. But a moved batch cannot wait, because that checkpoint waits for it.
         """
-        emitter = self.transaction
-        emitter.active = True
         for tup in batch.tups:
             if id(tup) in refused:
-                self.dead_letters += 1
-                self.failed += 1
-                emitter.call.time = tup.time if tup._source.timed else 0.0
-                own = FailTuple(error.reasons[tup]) if tup in error.reasons else error
-                self.letter(DEAD_LETTERS, tup.component, tup.stream, tup.values, 0, describe_error(own))
-        emitter.send(None)
-        emitter.active = False
+                self.give_up(tup, describe_error(FailTuple(error.reasons[tup]) if tup in error.reasons else error), 0)
         kept = [tup for tup in batch.tups if id(tup) not in refused]
         self.unwritten -= len(batch.tups) - len(kept)
         batch.tups, batch.record = kept, b""

@@ -240,6 +240,9 @@ class OffLoopSpoutTask(SpoutTask):
                 assert reliable is not None
                 reliable.reached(op.position, op.finished)
 
+    def retire(self, successor: SpoutTask) -> None:
+        self.successor = successor
+
     def hand_over(self, call: OffLoopCall, successor: SpoutTask) -> None:
         """Let the next generation repeat the rows of a call that has outlived this one."""
         while isinstance(successor, OffLoopSpoutTask) and successor.successor is not None:

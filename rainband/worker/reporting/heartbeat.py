@@ -7,14 +7,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rainband.records.heartbeats import EdgeCount, LinkCount, StreamCount, TaskCount, WorkerHeartbeat, WorkerState
-from rainband.worker.flow.emitters import ManualEmitter
-from rainband.worker.offloop.bolts import OffLoopBoltTask
 from rainband.worker.reporting.state_and_time import event_clock_of, state_size_of
-from rainband.worker.tasks.bolts import BoltTask
-from rainband.worker.tasks.dead_letters import LetterTrees
 from rainband.worker.tasks.local_task import LocalTask
-from rainband.worker.tasks.spouts import SpoutTask
-from rainband.worker.tasks.transactions import TransactionTask
 
 if TYPE_CHECKING:
     from rainband.worker.worker import Worker
@@ -93,88 +87,11 @@ def link_counts(worker: Worker) -> tuple[LinkCount, ...]:
 
 def task_count(worker: Worker, local_task: LocalTask, now: float) -> TaskCount:
     """Exact counters of one task since its worker started."""
-    errors = worker.errors.total.get(local_task.task, 0)
-    if local_task.spout is not None:
-        count = spout_count(local_task, local_task.spout, errors, now)
-    else:
-        assert local_task.bolt is not None
-        count = bolt_count(local_task, local_task.bolt, errors, now)
+    count = local_task.report(now, worker.errors.total.get(local_task.task, 0))
     if worker.clocks is None:
         return count
     event_clock, state = event_clock_of(worker.clocks, local_task, now), state_size_of(local_task)
     return msgspec.structs.replace(count, event_clock=event_clock, state=state)
-
-
-def spout_count(local_task: LocalTask, spout: SpoutTask, errors: int, now: float) -> TaskCount:
-    """Exact counters of a spout task."""
-    user = local_task.context.metrics
-    reliable = local_task.reliable
-    book, trees = (reliable.unfinished, reliable.letters.trees_of(spout)) if reliable else (None, LetterTrees())
-    # In a topology with state, all rows of a turn share one tree, and they are pending until a checkpoint has them.
-    emitter = spout.emitter
-    begun = emitter.tracked - spout.acked - spout.failed - spout.lost if emitter.by_turn else len(emitter.pending)
-    return TaskCount(
-        task=local_task.task,
-        component=local_task.component,
-        emitted=int(spout.emitter.emitted),
-        transferred=int(spout.emitter.transferred),
-        executed=int(spout.calls),
-        acked=int(spout.acked) - trees.acked,
-        failed=int(spout.failed) - trees.failed,
-        timed_out=int(spout.timed_out),
-        replayed=book.replayed if book is not None else 0,
-        dead_letters=book.dead_letters if book is not None else 0,
-        errors=errors,
-        pending=int(begun) - (trees.tracked - trees.acked - trees.failed),
-        tracked=int(spout.emitter.tracked) - trees.tracked,
-        retrying=len(book.retries) if book is not None else 0,
-        complete_s=spout.complete_s,
-        latency=spout.latency.counts(),
-        execute_s=spout.execute_s,
-        blocked_s=spout.blocked_until(now),
-        counters=user.counters(),
-        gauges=user.gauges(),
-        histograms=user.histograms(),
-        finished=(reliable.drained if reliable else spout.finished)
-        and not local_task.awaits_checkpoint,
-        raising=spout.pause_s > 0.0,
-    )
-
-
-def bolt_count(local_task: LocalTask, bolt: BoltTask, errors: int, now: float) -> TaskCount:
-    """Exact counters of a bolt task."""
-    user = local_task.context.metrics
-    emitter = bolt.emitter
-    acked, failed, second = int(bolt.acked), int(bolt.failed), 0
-    executed, letters, retrying = int(bolt.executed), 0, 0
-    if isinstance(bolt, TransactionTask):
-        executed, letters, retrying = executed - int(bolt.other_work), int(bolt.dead_letters), bolt.retrying
-    if isinstance(emitter, ManualEmitter):
-        acked, failed, second = int(emitter.acked), int(emitter.failed), int(emitter.second_acks)
-    return TaskCount(
-        task=local_task.task,
-        component=local_task.component,
-        emitted=int(emitter.emitted),
-        transferred=int(emitter.transferred),
-        executed=executed,
-        acked=acked,
-        failed=failed,
-        errors=errors,
-        queued=bolt.queued,
-        retrying=retrying,
-        second_acks=second,
-        execute_s=bolt.execute_s,
-        latency=bolt.latency.counts(),
-        dead_letters=letters,
-        finished=local_task.is_executed,
-        blocked_s=bolt.blocked_until(now),
-        concurrency=bolt.concurrency if isinstance(bolt, OffLoopBoltTask) else 0,
-        hot_keys=bolt.keys.shares() if bolt.keys is not None else {},
-        counters=user.counters(),
-        gauges=user.gauges(),
-        histograms=user.histograms(),
-        awaits_end=local_task.awaits_end,
-    )
 
 
 def stream_counts(worker: Worker) -> tuple[StreamCount, ...]:

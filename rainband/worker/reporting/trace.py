@@ -17,9 +17,8 @@ from rainband.worker.flow.emitters import ManualEmitter
 from rainband.worker.flow.spout_turns import Turn
 from rainband.worker.flow.wire import roots_of
 from rainband.worker.offloop.bolts import OffLoopBoltTask
-from rainband.worker.offloop.transactions import OffLoopTransactionTask
 from rainband.worker.tasks.bolts import BoltTask
-from rainband.worker.tasks.transactions import TransactionTask
+from rainband.worker.tasks.retrying import RetryingTask
 from rainband.worker.tasks.unfinished import DeadLetterId
 
 if TYPE_CHECKING:
@@ -97,7 +96,7 @@ def tuples_of(bolt: BoltTask, now: float) -> Iterator[Found]:
         for call in bolt.calls:
             why = "waits for its thread" if call.began is None else f"has been in a call for {now - call.began:.1f} s"
             yield from ((tup._anchor, why) for tup in call.tups)
-    if isinstance(bolt, TransactionTask | OffLoopTransactionTask):
+    if isinstance(bolt, RetryingTask):
         for due_at, _, entry in bolt.retries.heap:
             if isinstance(entry.work, Tuple):
                 times = "once" if entry.failures == 1 else f"{entry.failures} times"

@@ -8,7 +8,7 @@ spouts.py.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from mypy_extensions import i64, mypyc_attr
 
@@ -21,8 +21,8 @@ from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import BoltEmitter, Emitter, ManualEmitter
 from rainband.worker.flow.run_queue import Cause
 from rainband.worker.flow.task_runner import TaskRunner
-from rainband.worker.tasks.retries import FailedWork, RetryQueue
 from rainband.worker.tasks.return_check import check_returned
+from rainband.worker.tasks.saving import Cut, Restoring
 from rainband.worker.tasks.single_tries import SingleTries
 from rainband.worker.tasks.turns import PIECES, SLOW_CALL_S, TURN_S, OnError, OnFailedTry, adapted_budget
 
@@ -44,6 +44,7 @@ class BoltTask(TaskRunner):
         TaskRunner.__init__(self, setup.task, setup.level, setup.credit_limit, setup.run_queue, setup.gate)
         self.emitter = emitter
         self.clock = setup.clock
+        self.letters = setup.letters
         self.batch: list[Tuple] = []
         self.position: i64 = 0
         self.budget: i64 = 64  # calls in the next turn, adapted to how long they take
@@ -143,14 +144,6 @@ class BoltTask(TaskRunner):
         on_error = self.on_error
         if on_error is not None:
             on_error(self.task, error, tup)
-
-    def schedule_retry(self, retries: RetryQueue, entry: FailedWork, error: BaseException, tup: Tuple | None) -> bool:
-        """Schedule a retry of failed work. Returns False if there were enough tries, and the work is given up."""
-        again = retries.failed(entry, self.run_queue.now)
-        on_failed_try = self.on_failed_try
-        if on_failed_try is not None:
-            on_failed_try(self.task, error, tup, entry.failures == 1, not again)
-        return again
 
     def successes(self) -> int:
         emitter = self.emitter
@@ -272,16 +265,20 @@ class BoltTask(TaskRunner):
         # A ManualBolt may have acked some of them before it raised.
         rest = [tup for tup in tups if tup._open]
         if len(tups) > 1 and rest and isinstance(error, Exception) and self.target is not None:
-            self.batch = rest + self.batch[self.position :]
-            self.position = 0
-            # Do not report the error yet. If only one tuple is bad, its own error says more.
-            self.singles.add(len(rest), error)
+            self.try_singly(rest, error)
             return len(rest)
         # They all fail for the same reason, so report it only once, with the first tuple.
         for tup in tups[1:]:
             self.drop(tup, error)
         self.reject(tups[0], error)
         return 0
+
+    def try_singly(self, tups: list[Tuple], error: BaseException) -> None:
+        """Put back the tuples of a batch that raised, because nobody knows which of them was the cause."""
+        self.batch = tups + self.batch[self.position :]
+        self.position = 0
+        # Do not report the error yet. If only one tuple is bad, its own error says more.
+        self.singles.add(len(tups), error)
 
     def tried_alone(self, error: BaseException | None, ended_at: float) -> None:
         """Record the result of trying a tuple of a failed batch alone. If that looks hopeless, fail the others too."""
@@ -310,6 +307,64 @@ class BoltTask(TaskRunner):
         self.latency.end_turn()
         if spent > SLOW_CALL_S and done > 0:
             self.slow_s = max(self.slow_s, spent / int(done))
+
+    def report(self, now: float) -> dict[str, Any]:
+        """Its fields of a TaskCount."""
+        counts: dict[str, Any] = {
+            "executed": int(self.executed),
+            "acked": int(self.acked),
+            "failed": int(self.failed),
+            "queued": self.queued,
+            "execute_s": self.execute_s,
+            "latency": self.latency.counts(),
+            "blocked_s": self.blocked_until(now),
+            "hot_keys": self.keys.shares() if self.keys is not None else {},
+        }
+        emitter = self.emitter
+        if isinstance(emitter, ManualEmitter):
+            counts.update(acked=int(emitter.acked), failed=int(emitter.failed), second_acks=int(emitter.second_acks))
+        return counts
+
+    # Checkpoints: see saving.py
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether no work waits for the clock or for a checkpoint."""
+        return True
+
+    @property
+    def delays_checkpoints(self) -> bool:
+        """Whether no checkpoint may become complete now."""
+        return False
+
+    def work_done(self) -> int:
+        """A number that grows whenever there is something new to save."""
+        return int(self.acked + self.failed)
+
+    def unexecuted(self) -> list[Tuple]:
+        """The input whose effects are neither in the state nor in tuples that were sent, oldest first."""
+        return self.batch[self.position :] + self.inbox
+
+    def cut(self, cut: Cut) -> None:
+        cut.save_unexecuted(self.task, self.unexecuted())
+
+    def confirm(self, number: int) -> None:
+        """Checkpoint `number` is complete in all workers."""
+
+    def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
+        """Take back a record that `cut` has saved."""
+
+    def resume(self) -> None:
+        """Continue, because all records are back."""
+
+    def take_back(self, tups: list[Tuple], tree: Tree) -> None:
+        """Put saved tuples into the inbox. They take over the caller's hold on `tree`."""
+        for tup in tups:
+            tree.count += 1
+            tup._anchor = tree
+        self.inbox.extend(tups)
+        self.run_queue.mark_ready(self)
+        self.run_queue.release(tree)
 
 
 class PlainBoltTask(BoltTask):

@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from rainband.groupings.choosers import LocalOrShuffle
+from rainband.records.heartbeats import TaskCount
+from rainband.state.files import SPOUT
 from rainband.topology.context import TopologyContext
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.replay import ReplayingSpout
+from rainband.worker.tasks.saving import Cut, Restoring
 from rainband.worker.tasks.spouts import SpoutTask
-from rainband.worker.tasks.transactions import TransactionTask
 
 
 class LocalTask:
@@ -30,6 +32,12 @@ class LocalTask:
         self.tick_due = 0.0
         self.opened = False
         self.saved: tuple[object, bool] | None = None  # the state from which a spout that is not open yet will continue
+
+    @property
+    def runner(self) -> BoltTask | SpoutTask:
+        runner = self.bolt or self.spout
+        assert runner is not None
+        return runner
 
     def reading_state(self) -> tuple[object, bool] | None:
         """For a checkpoint: the position of its spout, and whether it has finished. None before it was opened."""
@@ -64,7 +72,7 @@ class LocalTask:
     def is_executed(self) -> bool:
         """Whether its bolt has no input left, and no tuples or timers that wait for their time."""
         bolt = self.bolt
-        return bolt is not None and bolt.idle and (not isinstance(bolt, TransactionTask) or bolt.is_complete)
+        return bolt is not None and bolt.idle and bolt.is_complete
 
     @property
     def awaits_end(self) -> bool:
@@ -77,3 +85,102 @@ class LocalTask:
         if self.reliable is not None:
             return self.reliable.finished and not self.reliable.unfinished.retries
         return self.spout is None or self.spout.finished
+
+    def report(self, now: float, errors: int = 0) -> TaskCount:
+        """Its exact counters since the worker started."""
+        emitter, user = self.runner.emitter, self.context.metrics
+        letters = emitter.setup.letters
+        counts = self.runner.report(now)
+        counts.update(dead_letters=letters.dead_letters, late=letters.late, late_by_s=letters.late_by_s)
+        if self.reliable is not None and self.spout is not None:
+            rows, trees = self.reliable.unfinished, self.reliable.letters.trees_of(self.spout)
+            counts.update(replayed=rows.replayed, retrying=len(rows.retries), finished=self.reliable.drained)
+            counts["dead_letters"] = rows.dead_letters
+            for name, of_letters in trees._asdict().items():
+                counts[name] -= of_letters
+            counts["pending"] -= trees.tracked - trees.acked - trees.failed
+        counts["finished"] = counts.get("finished", self.is_executed) and not self.awaits_checkpoint
+        counts["outage"] = counts.get("outage") or user.outage
+        return TaskCount(
+            self.task,
+            self.component,
+            emitted=emitter.emitted,
+            transferred=emitter.transferred,
+            errors=errors,
+            counters=user.counters(),
+            gauges=user.gauges(),
+            histograms=user.histograms(),
+            awaits_end=self.awaits_end,
+            **counts,
+        )
+
+    # Checkpoints: see saving.py
+
+    @property
+    def can_seek(self) -> bool:
+        """Whether it is a spout that can return to a position."""
+        return self.reliable is not None and self.reliable.position is not None
+
+    @property
+    def survives(self) -> bool:
+        """Whether the next generation continues with the same instance, because it is a spout that cannot seek."""
+        return self.spout is not None and self.opened and not self.can_seek
+
+    @property
+    def may_still_emit(self) -> bool:
+        """Whether a call of a paused spout may still emit rows that it cannot read again."""
+        return self.spout is not None and self.spout.busy and not self.can_seek
+
+    def work_done(self) -> int:
+        """A number that grows whenever there is something new to save."""
+        return self.runner.work_done()
+
+    def cut(self, cut: Cut) -> None:
+        if self.bolt is not None:
+            self.bolt.cut(cut)
+        if self.spout is not None:
+            emitter = self.spout.emitter
+            # The ids and the position must be of the same moment. Otherwise a row could be acked and then be lost.
+            emitter.cut(cut.number)
+            reading = self.reading_state()
+            if reading is not None:
+                if reading[0] is not None:
+                    cut.positions[self.task] = isinstance(reading[0], dict)
+                cut.save(self.task, SPOUT, [(*reading, emitter.event_clock.saved(cut.now, cut.wall))])
+
+    def confirm(self, number: int) -> None:
+        self.runner.confirm(number)
+
+    def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
+        if self.bolt is not None:
+            self.bolt.restore(part, rows, restoring)
+        elif self.spout is not None:
+            position, finished, clock = rows[0]
+            restoring.seek(self, position, finished)
+            own = self.reliable.current_position() if self.reliable and self.opened and self.can_seek else None
+            self.spout.emitter.event_clock.restore(clock, restoring.now, restoring.wall, own)
+
+    def take_over(self, survivor: LocalTask, restoring: Restoring) -> None:
+        """Continue a spout that cannot seek: it emits all rows again that the checkpoint does not cover."""
+        old, new = survivor.spout, self.spout
+        assert old is not None
+        assert new is not None
+        old.retire(new)
+        covered = old.emitter.take_covered(restoring.number)
+        new.emitter.tracked += len(covered)
+        new.acked += len(covered)
+        new.acked_ids = [*old.acked_ids, *[name for name in covered if name is not None]]
+        uncovered = old.emitter.uncovered()
+        if survivor.reliable is not None and self.reliable is not None:
+            self.reliable.unfinished = rows = survivor.reliable.unfinished
+            self.reliable.finished = survivor.reliable.finished
+            rows.repeat(uncovered, restoring.now)
+            return
+        new.finished, new.calls_left = old.finished, old.calls_left
+        if new.repeats:  # the rows may come back in any order, so event time has to wait for them
+            new.emitter.event_clock.wait_for({*old.emitter.event_clock.awaited, *uncovered} - {None}, restoring.now)
+        new.failed_ids.extend(old.failed_ids)
+        new.failure_reasons.extend(old.failure_reasons)
+        # The spout has sent these rows, but all workers have returned to a moment before.
+        for name in uncovered:
+            new.repeat_lost(name)

@@ -20,7 +20,7 @@ NEVER: Final = float("inf")
 
 
 class OutageTracker:
-    """Watches one bolt. It is *out* when OUTAGE_ROWS different rows have failed there since its last success.
+    """Watches one callback. It is *out* when OUTAGE_ROWS different rows have failed there since its last success.
 
     While it is out, tries do not count, for at most OUTAGE_S_MAX. Each row is counted here only once, at its first
     counted try. Otherwise ten bad rows that are retried after all others have succeeded would look like an outage. With
@@ -37,10 +37,9 @@ class OutageTracker:
         self.rows = 0
         self.out_since = NEVER
 
-    def failed(self, first: bool, now: float) -> bool:
-        """Record a failed try. Returns whether it counts. `first`: no earlier try of the row has counted."""
-        if first:
-            self.rows += 1
+    def failed(self, new_rows: int, now: float) -> bool:
+        """Record a failed try, and return whether it counts. No earlier try of `new_rows` of its rows has counted."""
+        self.rows += new_rows
         if self.rows >= OUTAGE_ROWS and self.out_since == NEVER and not self.every_try_counts:
             self.out_since = now
         return not self.out_since <= now < self.out_since + OUTAGE_S_MAX
@@ -79,7 +78,7 @@ class Outages:
             bolt.successes = successes
             tracker.succeeded()
         was_out = tracker.out_since != NEVER
-        counts = tracker.failed(first, now)
+        counts = tracker.failed(int(first), now)
         if not was_out and tracker.out_since != NEVER:
             self.on_outage(task, error)
         return counts

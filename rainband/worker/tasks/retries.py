@@ -20,6 +20,13 @@ RETRY_S: Final = 0.01
 RETRY_FACTOR: Final = 4.0
 RETRY_S_MAX: Final = 10.0
 NO_KEY: Final = object()
+EXECUTE: Final = "execute"
+
+
+def retry_delay_s(failures: int) -> float:
+    """How long to wait after that many failed tries."""
+    # The exponent is limited too: after hundreds of failures, the power would overflow.
+    return min(RETRY_S_MAX, RETRY_S * RETRY_FACTOR ** min(failures - 1, 10))
 
 
 class FailedWork:
@@ -36,29 +43,51 @@ class FailedWork:
 class RetryQueue:
     """The failed work of one task. The first retry comes after 10 ms, and each further delay is four times as long.
 
-    Later work of the same key waits in `behind`. Tries do not count while the bolt is out (see `outage`). So an outage
-    only costs time, while work that always fails is given up after `max_retries` retries.
+    Later work of the same key waits in `behind`. Tries do not count while their callback is out (see `outage.py`). So
+    an outage only costs time, while work that always fails is given up after `max_retries` retries.
     """
 
     def __init__(self, max_retries: int, every_try_counts: bool = False) -> None:
         self.max_retries = max_retries
-        self.outage = OutageTracker(every_try_counts)
+        self.every_try_counts = every_try_counts
+        self.failing: dict[str, OutageTracker] = {}  # the callbacks whose last call has failed
+        self.last_errors: dict[str, str] = {}
         self.heap: list[tuple[float, int, FailedWork]] = []
         self.behind: dict[object, deque[object]] = {}
         self.held: i64 = 0
         self.number = 0
 
-    def failed(self, entry: FailedWork, now: float) -> bool:
+    def succeeded(self, callback: str) -> None:
+        """One success shows that the callback works, so its failures count again."""
+        self.failing.pop(callback, None)
+
+    def counts(self, callback: str, new_rows: int, error: str, now: float) -> bool:
+        """Record a failed try, and return whether it counts. No earlier try of `new_rows` of its rows has counted."""
+        tracker = self.failing.get(callback)
+        if tracker is None:
+            tracker = self.failing[callback] = OutageTracker(self.every_try_counts)
+        self.last_errors[callback] = error
+        return tracker.failed(new_rows, now)
+
+    @property
+    def outage(self) -> str:
+        """Which callback is out and why, or '' if none is."""
+        for callback, tracker in self.failing.items():
+            if tracker.out_since != NEVER:
+                return f"every call of {callback} fails: {self.last_errors[callback]}"
+        return ""
+
+    def failed(self, entry: FailedWork, callback: str, error: str, now: float) -> bool:
         """Schedule the next try. Returns False if there were enough tries, and the work is given up."""
         entry.failures += 1
-        if self.outage.failed(entry.counted == 0, now):
+        if self.counts(callback, int(entry.counted == 0), error, now):
             entry.counted += 1
             if entry.counted > self.max_retries:
+                if entry.failures > 1:  # otherwise it was never in the queue
+                    self.ended(entry)
                 return False
-        # The exponent is limited too: after hundreds of failures, the power would overflow.
-        delay = min(RETRY_S_MAX, RETRY_S * RETRY_FACTOR ** min(int(entry.failures) - 1, 10))
         self.number += 1
-        heapq.heappush(self.heap, (now + delay, self.number, entry))
+        heapq.heappush(self.heap, (now + retry_delay_s(int(entry.failures)), self.number, entry))
         if entry.key is not NO_KEY and entry.key not in self.behind:
             # From now on, later work of this key waits here.
             self.behind[entry.key] = deque()

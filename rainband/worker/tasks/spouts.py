@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from mypy_extensions import i64, mypyc_attr
 
@@ -155,11 +155,43 @@ class SpoutTask(GatedTask):
                 self.acked += count
                 self.acked_ids.extend([name for name in turn.message_ids if name is not None])
 
+    def work_done(self) -> int:
+        """A number that grows whenever there is something new to save."""
+        return int(self.emitter.begun)
+
     def confirm(self, number: int) -> None:
         """Ack the rows that checkpoint `number` covers, which is now complete."""
         names = self.emitter.take_covered(number)
         self.acked += len(names)
         self.acked_ids.extend([name for name in names if name is not None])
+
+    @property
+    def busy(self) -> bool:
+        """Whether a call is running off the loop."""
+        return False
+
+    def retire(self, successor: SpoutTask) -> None:
+        """Leave what running calls still emit to the task of the next generation."""
+
+    def report(self, now: float) -> dict[str, Any]:
+        """Its fields of a TaskCount."""
+        emitter = self.emitter
+        # With state, all rows of a turn share one tree, and they are pending until a checkpoint has them.
+        uncovered = int(emitter.tracked - self.acked - self.failed - self.lost)
+        return {
+            "executed": int(self.calls),
+            "acked": int(self.acked),
+            "failed": int(self.failed),
+            "timed_out": int(self.timed_out),
+            "pending": uncovered if emitter.by_turn else len(emitter.pending),
+            "tracked": int(emitter.tracked),
+            "complete_s": self.complete_s,
+            "latency": self.latency.counts(),
+            "execute_s": self.execute_s,
+            "blocked_s": self.blocked_until(now),
+            "finished": self.finished,
+            "raising": self.pause_s > 0.0,
+        }
 
     def repeat_lost(self, message_id: object) -> None:
         """Let the spout repeat a row that was lost. If it has no `fail` of its own, count the row."""

@@ -18,19 +18,24 @@ from typing import Any, Final
 from mypy_extensions import i64
 
 from rainband.acker.tree import Tree
-from rainband.errors import StateRefused, describe_error
+from rainband.errors import StateRefused
 from rainband.state.clocks import BEGINNING, END
+from rainband.state.files import CLOCK, ORDERED, TIMERS
 from rainband.state.reading import state_of
 from rainband.state.rows import ABSENT
 from rainband.state.scope import Scope
 from rainband.state.tables import Table
 from rainband.state.timers import Timers
 from rainband.topology.tuples import Source, Tuple
-from rainband.worker.tasks.retries import NO_KEY, FailedWork, RetryQueue
+from rainband.worker.letters.letter import Letter, letter_of
+from rainband.worker.tasks.bolts import BoltTask
+from rainband.worker.tasks.retries import EXECUTE, NO_KEY, FailedWork, RetryQueue
 from rainband.worker.tasks.return_check import check_returned
-from rainband.worker.tasks.transactions import DEAD_LETTERS, LATE, TransactionEmitter, TransactionTask
+from rainband.worker.tasks.saving import Cut, Restoring, inputs_of
+from rainband.worker.tasks.transactions import TransactionEmitter, TransactionTask
 from rainband.worker.trees.due_trees import DueTrees
 
+ON_TIMER: Final = "on_timer"
 BROADCAST: Final = object()  # stands for the key of tuples that every task receives, so that retries keep their order
 
 
@@ -93,6 +98,7 @@ class StatefulTask(TransactionTask):
         self.last_input = BEGINNING
         self.ordered: list[tuple[float, int, Tuple]] = []
         self.number = 0
+        self.last_cut = 0
 
     def state_of(self, key: Sequence[object]) -> dict[str, Any]:
         """The state of a key, by attribute. For a window, the key is followed by the window's start."""
@@ -155,6 +161,37 @@ class StatefulTask(TransactionTask):
         continue with more rows.
         """
         return self.last_input if self.event_clock == END else self.event_clock
+
+    def cut(self, cut: Cut) -> None:
+        self.last_cut = cut.number
+        # The clock has passed ordered tuples that are being retried, so as new input they would be late.
+        due = self.retried_tuples() if self.in_order else []
+        cut.save_unexecuted(self.task, BoltTask.unexecuted(self) if self.in_order else self.unexecuted())
+        cut.save(self.task, CLOCK, [self.clock_to_save])
+        cut.save(self.task, ORDERED, inputs_of(due + [tup for _, _, tup in sorted(self.ordered)]))
+        for name, table in self.tables.items():
+            cut.save_table(self.task, name, table.rows)
+        cut.save_table(self.task, TIMERS, self.timers.rows)  # also those that are being retried
+
+    def confirm(self, number: int) -> None:
+        # After a newer cut, the tables already collect the changes for the next checkpoint.
+        if number == self.last_cut:
+            for table in self.tables.values():
+                table.rows.confirm()
+            self.timers.rows.confirm()
+
+    def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
+        if part == CLOCK:
+            self.event_clock = self.reached = self.scope.clock = rows[0]
+        elif part == ORDERED:
+            for tup in restoring.tuples(rows):
+                self.put_in_order(tup)
+        elif part == TIMERS and self.on_timer is not None:  # new code may have no timers any more
+            for row in rows:
+                self.timers.restore(row)
+        elif part in self.tables:
+            for row in rows:
+                self.tables[part].restore(row)
 
     def resume(self) -> None:
         """Continue with the work that was due at the checkpoint. Until it is done, the components downstream wait."""
@@ -236,8 +273,7 @@ class StatefulTask(TransactionTask):
 
     def send_late(self, tup: Tuple, reason: str) -> None:
         """Send a tuple that arrived too late to the stream `late`."""
-        self.late += 1
-        self.letter(LATE, tup.component, tup.stream, tup.values, 0, reason)
+        self.add_letter(letter_of(tup, reason, late_by_s=max(0.0, self.clock_to_save - tup.time)))
 
     def run_or_wait(self, work: object, key: object) -> None:
         if self.retries.behind and key in self.retries.behind:
@@ -273,9 +309,16 @@ class StatefulTask(TransactionTask):
         except BaseException as error:
             call.rollback()
             emitter.drop()
-            return self.failed_call(tup, key, error, again)
+            return self.settle_failure(again or FailedWork(tup, key), self.take_callback(EXECUTE), error)
+        if self.scope.callback:
+            self.retries.succeeded(self.take_callback(EXECUTE))
         self.succeeded_call(tup, again)
         return True
+
+    def take_callback(self, default: str) -> str:
+        """The user's callback that a library has named in the call that has just ended."""
+        callback, self.scope.callback = self.scope.callback, ""
+        return callback or default
 
     def attempt_again(self, work: object, key: object, again: FailedWork | None) -> bool:
         """As in TransactionTask. The clock may have passed timers that the call sets. They fire before later work."""
@@ -320,6 +363,8 @@ class StatefulTask(TransactionTask):
         self.other_work += 1
         if not self.timers.is_current(timer.key, timer.name, timer.number):
             # It waited behind a retry, which has moved or cancelled it.
+            if again is not None:
+                self.retries.ended(again)
             self.run_queue.release(timer.tree)
             return True
         call = self.call
@@ -337,9 +382,8 @@ class StatefulTask(TransactionTask):
         except BaseException as error:
             call.rollback()
             self.transaction.drop()
-            return self.failed_timer(timer, error, again)
-        if self.retries.outage.rows > 0:
-            self.retries.outage.succeeded()
+            return self.settle_failure(again or FailedWork(timer, timer.key), self.take_callback(ON_TIMER), error)
+        self.retries.succeeded(self.take_callback(ON_TIMER))
         if again is not None:
             self.retries.ended(again)
         self.transaction.send(timer.tree)
@@ -368,25 +412,22 @@ class StatefulTask(TransactionTask):
             self.transaction.send(tree)
         self.run_queue.release(tree)
 
-    def failed_timer(self, timer: Fired, error: BaseException, again: FailedWork | None) -> bool:
-        """Schedule a retry and return False, or send a dead letter with the key as its values and return True."""
-        if again is None:
-            again = FailedWork(timer, timer.key)
-        if self.schedule_retry(self.retries, again, error, None):
-            return False
-        # If it was given up at its first failure, it was never in the queue.
-        if again.failures > 1:
-            self.retries.ended(again)
-        self.dead_letters += 1
+    def give_up(self, work: object, reason: str, retries: int) -> None:
+        """As in RetryingTask. The letter of a timer has its key as values, and the state of its key or window."""
+        if not isinstance(work, Fired):
+            TransactionTask.give_up(self, work, reason, retries)
+            return
         # The rollback has brought the timer back, and it would fire again.
-        self.timers.put((timer.key, timer.name), None)
-        if self.on_timer_failed is not None:
-            self.call.begin(timer.key, timer.at)
-            self.on_timer_failed(timer.at, timer.name)
+        self.timers.put((work.key, work.name), None)
+        key = (work.key,) if self.call.bare else work.key
+        assert isinstance(key, tuple)
+        letter = Letter(self.emitter.component, "", (), key, reason, retries, work.at, timer=(work.key, work.name))
+        if self.on_timer_failed is None:
+            letter.state = self.state_of(key)
+        else:
+            self.call.begin(work.key, work.at)
+            letter.state = self.on_timer_failed(work.at, work.name)
             self.call.commit()
-        self.call.time = timer.at
-        key = (timer.key,) if self.call.bare else timer.key
-        self.letter(DEAD_LETTERS, self.emitter.component, "", key, int(again.failures) - 1, describe_error(error))
-        self.transaction.send(timer.tree)
-        self.run_queue.release(timer.tree)
-        return True
+            self.scope.callback = ""
+        self.send_letter(letter, work.tree)
+        self.run_queue.release(work.tree)

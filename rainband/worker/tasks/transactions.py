@@ -10,25 +10,23 @@ in one of two ways: its call has returned, or it is in `dead_letters`.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final
+from functools import partial
+from typing import Any
 
 from mypy_extensions import i64, mypyc_attr
 
 from rainband.acker.tree import Tree, TreeGroup
-from rainband.errors import describe_error
 from rainband.state.tables import Call
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import BoltEmitter
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.flow.targets import CYCLE_MAX, Target, cycle_is_full
 from rainband.worker.flow.task_setup import TaskSetup
-from rainband.worker.tasks.bolts import BoltTask
-from rainband.worker.tasks.retries import NO_KEY, FailedWork, RetryQueue
+from rainband.worker.letters.letter import Letter
+from rainband.worker.tasks.retries import EXECUTE, NO_KEY, FailedWork, RetryQueue
+from rainband.worker.tasks.retrying import RetryingTask
 from rainband.worker.tasks.return_check import check_returned
 
-HELD_MAX: Final = 4096
-LATE: Final = "late"
-DEAD_LETTERS: Final = "dead_letters"
 HeldEmit = tuple[Target, tuple[object, ...], OutputStream, bool]
 
 
@@ -49,7 +47,7 @@ class TransactionEmitter(BoltEmitter):
         self.delivered: i64 = 0
         self.at_once = False
         self.copies: list[tuple[OutputStream, int]] = []
-        self.notes: list[Callable[[], None]] = []  # for a test kit, called when the call has returned
+        self.notes: list[Callable[[], None]] = []  # called when the call has returned
 
     def begin(self, tup: Tuple) -> None:
         """`tup` is about to be executed, and what the call emits belongs to its tree."""
@@ -153,7 +151,7 @@ class TransactionEmitter(BoltEmitter):
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
-class TransactionTask(BoltTask):
+class TransactionTask(RetryingTask):
     """One task of a bolt in a topology with state. `key_fields` has the positions of the key's fields by stream."""
 
     def __init__(
@@ -163,28 +161,15 @@ class TransactionTask(BoltTask):
         key_fields: dict[int, tuple[int, ...]],
         retries: RetryQueue,
     ) -> None:
-        BoltTask.__init__(self, emitter)
+        RetryingTask.__init__(self, emitter, retries, emitter.emit)
         self.execute_batch: Callable[[list[Tuple]], object] | None = None
         self.batch_size: i64 = 1
         self.transaction = emitter
         self.execute = execute
         # For retries: tuples with the same key must stay in order.
         self.key_fields = key_fields
-        self.retries = retries
         self.in_order = False
-        self.emit_letter: Callable[..., object] = emitter.emit
-        self.dead_letters: i64 = 0
         self.other_work: i64 = 0  # timers fired and tuples set aside, which `executed` counts like tuples
-        self.late: i64 = 0
-
-    @property
-    def idle(self) -> bool:
-        return self.position >= len(self.batch) and not self.inbox and self.retries.is_empty
-
-    @property
-    def is_complete(self) -> bool:
-        """Whether no work waits for the clock or for a checkpoint."""
-        return True
 
     @property
     def waiting(self) -> bool:
@@ -192,29 +177,17 @@ class TransactionTask(BoltTask):
         return self.only_time_helps()
 
     def only_time_helps(self) -> bool:
-        return (
-            self.position >= len(self.batch)
-            and (not self.inbox or self.holds_enough)
-            and self.due_at > self.run_queue.now
-        )
-
-    @property
-    def holds_enough(self) -> bool:
-        """Whether so much work waits for a retry that new input has to wait too, because all of it is in memory."""
-        return self.retries.held >= HELD_MAX
-
-    def take_inbox(self) -> list[Tuple]:
-        # Input that stays in the inbox uses up credit, so the senders stop.
-        return [] if self.holds_enough else BoltTask.take_inbox(self)
+        return not self.takes_input() and self.due_at > self.run_queue.now
 
     @property
     def queued(self) -> int:
         return len(self.batch) - self.position + len(self.inbox) + int(self.retries.held)
 
-    @property
-    def retrying(self) -> int:
-        """How many tuples failed and wait for their next try, or wait behind such a tuple."""
-        return int(self.retries.held)
+    def report(self, now: float) -> dict[str, Any]:
+        return RetryingTask.report(self, now) | {"executed": int(self.executed - self.other_work)}
+
+    def work_done(self) -> int:
+        return int(self.acked + self.failed + self.other_work)
 
     def key_of(self, tup: Tuple) -> object:
         """The key of a tuple: one value, or a tuple of several. It is NO_KEY if its stream is not grouped by key."""
@@ -239,9 +212,13 @@ class TransactionTask(BoltTask):
         batch = self.batch
         has_batches = self.execute_batch is not None
         while self.position < end and gate.blocked == 0:
+            if has_batches and self.singles.left > 0:
+                self.singles.left -= 1
             # While a key waits for a retry, run single tuples, because a batch could overtake that key's earlier tuple.
-            if has_batches and not retries.behind:
+            elif has_batches and not retries.behind:
                 done += self.run_batch()
+                if self.batch is not batch:  # it raised, and its tuples were put back
+                    break
                 continue
             tup = batch[self.position]
             self.position += 1
@@ -268,12 +245,11 @@ class TransactionTask(BoltTask):
             result = self.execute_batch(tups)
             if result is not None:
                 check_returned(emitter.component, "execute_batch", result)
-        except BaseException:
-            # Nobody knows which tuple was the cause, so drop everything and try each alone.
+        except BaseException as error:
             emitter.drop()
-            for tup in tups:
-                self.accept(tup)
-            return len(tups)
+            self.try_singly(tups, error)
+            return 0
+        self.retries.succeeded(EXECUTE)
         trees: list[Tree] = []
         for tup in tups:
             tree = tup._anchor
@@ -344,7 +320,7 @@ class TransactionTask(BoltTask):
             emitter.at_once = False
         except BaseException as error:
             emitter.drop()
-            return self.failed_call(tup, self.key_of(tup), error, again)
+            return self.settle_failure(again or FailedWork(tup, self.key_of(tup)), EXECUTE, error)
         self.succeeded_call(tup, again)
         return True
 
@@ -352,9 +328,8 @@ class TransactionTask(BoltTask):
         """Send what the call emitted, and finish its tuple."""
         self.acked += 1
         retries = self.retries
-        if retries.outage.rows > 0:
-            # One success shows that the service is back, so failures count again.
-            retries.outage.succeeded()
+        if retries.failing:
+            retries.succeeded(EXECUTE)
         if again is not None:
             retries.ended(again)
         self.finish_tuple(tup)
@@ -376,23 +351,16 @@ class TransactionTask(BoltTask):
         if anchor.count == 0:
             self.run_queue.empty_trees.append(anchor)
 
-    def failed_call(self, tup: Tuple, key: object, error: BaseException, again: FailedWork | None) -> bool:
-        """Schedule a retry and return False, or send the tuple to the dead letters and return True."""
-        if again is None:
-            # Most work never fails, so it has no record before its first failure.
-            again = FailedWork(tup, key)
-        if self.schedule_retry(self.retries, again, error, tup):
-            return False
-        self.failed += 1
-        # If it was given up at its first failure, it was never in the queue.
-        if again.failures > 1:
-            self.retries.ended(again)
-        self.dead_letters += 1
-        self.letter(DEAD_LETTERS, tup.component, tup.stream, tup.values, int(again.failures) - 1, describe_error(error))
-        self.finish_tuple(tup)
-        return True
+    def add_letter(self, letter: Letter) -> None:
+        """Emit a letter as part of the current call. It counts once the call has returned."""
+        self.post(letter)
+        self.transaction.notes.append(partial(self.letters.add, letter))
 
-    def letter(self, stream: str, component: str, source: str, values: object, retries: int, reason: str) -> None:
-        """Send work that could not be processed to the stream `late` or `dead_letters`."""
-        # This is not `self.transaction.emit`, because a test kit may want to see what is emitted.
-        self.emit_letter([component, source, values, retries, reason], stream=stream)
+    def send_letter(self, letter: Letter, tree: Tree | None) -> None:
+        emitter = self.transaction
+        was_active, emitter.active = emitter.active, True
+        if letter.time is not None:
+            emitter.call.time = letter.time
+        self.add_letter(letter)
+        emitter.send(tree)
+        emitter.active = was_active

@@ -1,0 +1,1 @@
+"""Rows that were given up: dead letters and late rows, both called letters here."""

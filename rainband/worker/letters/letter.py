@@ -1,0 +1,40 @@
+"""`Letter`: a row, timer or window that was given up."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from rainband.topology.streams import DEAD_LETTERS, LATE
+from rainband.topology.tuples import Tuple
+
+
+@dataclass(slots=True)
+class Letter:
+    """`source` emitted the row on `stream`, with the event `time`. `origin` is its place in a file or topic.
+
+    `late_by_s` is how far a late row was behind the clock, and None in a dead letter. The letter of a `timer` has its
+    key and name. `state` is what the component needs besides to try again, such as the content of a window.
+    """
+
+    source: str
+    stream: str
+    fields: tuple[str, ...]
+    values: tuple[Any, ...]
+    reason: str
+    retries: int = 0
+    time: float | None = None
+    origin: str = ""
+    late_by_s: float | None = None
+    timer: tuple[object, object] | None = None
+    state: Any = None
+
+    @property
+    def kind(self) -> str:
+        """The stream on which it is emitted."""
+        return DEAD_LETTERS if self.late_by_s is None else LATE
+
+
+def letter_of(tup: Tuple, reason: str, retries: int = 0, late_by_s: float | None = None) -> Letter:
+    time = tup.time if tup._source.timed else None
+    return Letter(tup.component, tup.stream, tup.fields, tup.values, reason, retries, time, late_by_s=late_by_s)

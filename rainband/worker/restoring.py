@@ -1,0 +1,41 @@
+"""Starts the tasks of a worker from a checkpoint."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from rainband.errors import StoreError
+from rainband.records.checkpoints import Checkpoint
+from rainband.state.files import INPUTS, DamagedFile, SavedRows
+from rainband.worker.clocks import WorkerClocks
+from rainband.worker.tasks.saving import Input, Restoring
+from rainband.worker.wiring import Wiring
+
+
+def restore_tasks(records: Iterable[SavedRows], restoring: Restoring, wiring: Wiring, clocks: WorkerClocks) -> None:
+    """Give each record to its task. Raises StoreError."""
+    tasks = wiring.tasks
+    inputs: dict[int, list[Input]] = {}
+    for task, part, rows in records:
+        if task in tasks and part == INPUTS:
+            inputs.setdefault(task, []).extend(rows)
+        elif task in tasks:
+            tasks[task].restore(part, rows, restoring)
+    # This comes after all rows, because the files of other workers can contain tuples for the tasks here.
+    for task, found in sorted(inputs.items()):
+        bolt = tasks[task].bolt
+        assert bolt is not None
+        bolt.take_back(restoring.tuples(found), clocks.hold_back(task))
+    for bolt in wiring.bolts():
+        bolt.resume()
+    clocks.resume()
+    for task, survivor in wiring.survivors.items():
+        tasks[task].take_over(survivor, restoring)
+
+
+def explained(error: DamagedFile, checkpoint: Checkpoint | None) -> StoreError:
+    """The error, with what follows from it."""
+    fix = "There is no earlier checkpoint. Submit the topology again, from a savepoint if there is one"
+    if checkpoint is not None and checkpoint.before is not None:
+        fix = "All tasks return to an earlier checkpoint, and sinks repeat all rows since then"
+    return StoreError(str(error), fix)

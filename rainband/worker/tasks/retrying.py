@@ -1,0 +1,92 @@
+"""The one place that settles a failed call in a topology with state, wherever the call has run.
+
+The work is tried again, waits because its callback is out, or becomes a dead letter. `RetryQueue` decides which.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from mypy_extensions import mypyc_attr
+
+from rainband.acker.tree import Tree
+from rainband.errors import describe_error
+from rainband.topology.tuples import Tuple
+from rainband.worker.flow.emitters import Emitter
+from rainband.worker.letters.letter import Letter, letter_of
+from rainband.worker.tasks.bolts import BoltTask
+from rainband.worker.tasks.retries import FailedWork, RetryQueue
+
+HELD_MAX: Final = 4096
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class RetryingTask(BoltTask):
+    """A bolt task that tries failed work again by itself. `emit_letter` is its emit, as a test kit has wrapped it."""
+
+    def __init__(self, emitter: Emitter, retries: RetryQueue, emit_letter: Callable[..., object]) -> None:
+        BoltTask.__init__(self, emitter)
+        self.retries = retries
+        self.emit_letter = emit_letter
+
+    @property
+    def idle(self) -> bool:
+        return self.position >= len(self.batch) and not self.inbox and self.retries.is_empty
+
+    @property
+    def holds_enough(self) -> bool:
+        """Whether so much work waits for a retry that new input has to wait too, because all of it is in memory."""
+        return self.retries.held >= HELD_MAX
+
+    def takes_input(self) -> bool:
+        """Whether it has input that it may execute."""
+        return self.position < len(self.batch) or (len(self.inbox) > 0 and not self.holds_enough)
+
+    def take_inbox(self) -> list[Tuple]:
+        # Input that stays in the inbox uses up credit, so the senders stop.
+        return [] if self.holds_enough else BoltTask.take_inbox(self)
+
+    def settle_failure(self, entry: FailedWork, callback: str, error: BaseException) -> bool:
+        """Schedule a retry of work whose `callback` has raised and return False, or give it up and return True."""
+        reason = describe_error(error)
+        is_last = not self.retries.failed(entry, callback, reason, self.run_queue.now)
+        work = entry.work
+        self.report_failed_try(error, work if isinstance(work, Tuple) else None, entry.failures == 1, is_last)
+        if is_last:
+            self.give_up(work, reason, int(entry.failures) - 1)
+        return is_last
+
+    def report_failed_try(self, error: BaseException, tup: Tuple | None, is_first: bool, is_last: bool) -> None:
+        on_failed_try = self.on_failed_try
+        if on_failed_try is not None:
+            on_failed_try(self.task, error, tup, is_first, is_last)
+
+    def give_up(self, work: object, reason: str, retries: int) -> None:
+        """Finish a tuple by sending its dead letter."""
+        assert isinstance(work, Tuple)
+        self.failed += 1
+        tree, work._anchor = work._anchor, None
+        assert tree is None or isinstance(tree, Tree)
+        self.send_letter(letter_of(work, reason, retries), tree)
+        if tree is not None:
+            self.run_queue.release(tree)
+
+    def send_letter(self, letter: Letter, tree: Tree | None) -> None:
+        """Emit and count a letter between two calls, as part of `tree`."""
+        raise NotImplementedError
+
+    def post(self, letter: Letter) -> None:
+        """Emit a letter on its stream."""
+        row = [letter.source, letter.stream, letter.values, letter.retries, letter.reason]
+        self.emit_letter(row, stream=letter.kind)
+
+    def retried_tuples(self) -> list[Tuple]:
+        """The tuples that wait for a retry, or behind one."""
+        return [work for work in self.retries.all_work() if isinstance(work, Tuple)]
+
+    def unexecuted(self) -> list[Tuple]:
+        return self.retried_tuples() + BoltTask.unexecuted(self)
+
+    def report(self, now: float) -> dict[str, Any]:
+        return BoltTask.report(self, now) | {"retrying": int(self.retries.held), "outage": self.retries.outage}
