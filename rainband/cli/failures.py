@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from rainband.cli.output import one_line
 from rainband.metrics.causes import by_cause
+from rainband.metrics.health import lateness_advice, rows
 
 if TYPE_CHECKING:
     from rainband.client.running import Running
@@ -58,6 +59,17 @@ def rows_lost(statistics: Statistics) -> str:
     """Format the rows that were not processed, as '10 rows given up, 3 rows lost'. '' if there are none."""
     counts = (statistics.dead_letters, "given up"), (statistics.lost, "lost")
     return ", ".join([f"{count:,} row{'s' if count != 1 else ''} {what}" for count, what in counts if count])
+
+
+def late_rows(statistics: Statistics) -> list[str]:
+    """One line for each component with late rows, and how to keep them."""
+    late = [component for component in statistics.components.values() if component.late]
+    return [f"{rows(one.late)} came too late for `{one.component}`. {lateness_advice(one)}".strip() for one in late]
+
+
+def evictions(statistics: Statistics) -> str:
+    evicted = statistics.evicted
+    return f"The store of dead letters and late rows was full, and has evicted {rows(evicted)}." if evicted else ""
 
 
 class FirstErrors:

@@ -13,7 +13,7 @@ import click
 from rainband.cli import options
 from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
-from rainband.cli.failures import FirstErrors, describe_error, group_errors, rows_lost
+from rainband.cli.failures import FirstErrors, describe_error, evictions, group_errors, late_rows, rows_lost
 from rainband.cli.output import format_table, print_json, print_note, print_text
 from rainband.cli.submit import load_target, print_nothing, print_warnings, silence_user_code, topology_settings
 from rainband.clock import Clock, SystemClock
@@ -132,8 +132,9 @@ def never_ran(statistics: Statistics, processes: bool) -> bool:
 
 def progress(statistics: Statistics) -> str:
     """One line with the progress so far."""
-    names = ["acked", "pending", *(["retrying"] if statistics.retrying else []), "errors"]
-    return ", ".join(f"{getattr(statistics, name):,} {name}" for name in names)
+    unusual = [name for name in ("retrying", "dead_letters", "late") if getattr(statistics, name)]
+    names = ["acked", "pending", *unusual, "errors"]
+    return ", ".join(f"{getattr(statistics, name):,} {name.replace('_', ' ')}" for name in names)
 
 
 def gave_up(statistics: Statistics) -> bool:
@@ -157,12 +158,16 @@ def _summarise(
 ) -> None:
     names = ("name", "drained", "emitted", "acked", "failed", "replayed", "dead_letters", "lost", "pending", "errors")
     if as_json:
-        document = {name: getattr(statistics, name) for name in names}
+        document = {name: getattr(statistics, name) for name in (*names, "late", "evicted", "health")}
         document |= {"seconds": round(seconds, 3), "warnings": warnings}
         print_json({**document, "components": statistics.components, "failures": errors})
         return
-    rows = [(c.component, c.tasks, c.executed, c.emitted, c.acked, c.failed, c.errors) for c in _components(statistics)]
-    print_text(format_table(rows, ("component", "tasks", "executed", "emitted", "acked", "failed", "errors")))
+    columns = ["component", "tasks", "executed", "emitted", "acked", "failed", "errors"]
+    columns += [name for name in ("dead_letters", "late") if getattr(statistics, name)]
+    rows = [[getattr(component, name) for name in columns] for component in _components(statistics)]
+    print_text(format_table(rows, [name.replace("_", " ") for name in columns]))
+    for line in filter(None, [*late_rows(statistics), evictions(statistics)]):
+        print_text(line)
     for error, count in group_errors(errors, statistics):
         if count > 1 or verbose or first_errors.by_component.get(error.component) != error:
             print_note(describe_error(error, count))

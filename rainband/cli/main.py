@@ -20,6 +20,7 @@ COMMANDS = {
     "up": ("daemons", "Start a whole cluster on this machine; Ctrl-C stops it."),
     "submit": ("submit", "Run a topology on the cluster."),
     "list": ("topologies", "Show the topologies of the cluster."),
+    "health": ("health", "Say whether a topology is healthy, degraded or failing, also as the exit code."),
     "monitor": ("monitor", "Show every second what a topology does."),
     "top": ("top", "Show a topology live in the terminal."),
     "ui": ("ui", "Serve the web page and the REST API of the cluster."),

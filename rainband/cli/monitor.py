@@ -75,7 +75,8 @@ class Screen:
         """The text for one look, without the last newline."""
         found = now.diagnosis
         culprit = found.cause, found.component, found.task
-        words = now.status, now.workers_running, culprit, bool(now.standstill), *now.silent
+        wrong = [(finding.verdict, finding.kind, finding.component) for finding in now.health.findings]
+        words = now.status, now.workers_running, culprit, wrong, bool(now.standstill), *now.silent
         parts = []
         if self.verbose or words != self.shown:
             parts.append(("\n" if self.shown is not None else "") + monitor_text.headline(now, self.width) + "\n")

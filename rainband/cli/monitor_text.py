@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from rainband.cli.failures import evictions, late_rows
 from rainband.cli.output import format_duration, one_line
 from rainband.records.heartbeats import EventClock
 
@@ -24,18 +25,28 @@ FIRST_DATE = 1e8  # event times below are no dates, but numbers of a test
 
 
 def headline(now: Statistics, width: int) -> str:
-    """Name, status, workers, and what limits the topology, in words."""
+    """Name, status, workers, the verdict, and the reasons for it."""
     from rainband.client.running import status_text
 
     workers = f"{now.workers_running} of {now.workers_wanted} workers"
     silent = [f"{name} silent for {seconds:.0f} s" for name, seconds in now.silent.items()]
-    first = ", ".join([f"{now.name} {status_text(now)}", workers, f"up {format_duration(now.uptime_s)}", *silent])
-    texts = [first, f"{now.diagnosis.text} {now.diagnosis.cure}", now.standstill]
+    first = [f"{now.name} {status_text(now)}", workers, f"up {format_duration(now.uptime_s)}", *silent]
+    texts = [f"{', '.join(first)}: {now.health.verdict}", *explanations(now)]
     return "\n".join([line for text in texts for line in textwrap.wrap(one_line(text), width, break_long_words=False)])
 
 
+def explanations(now: Statistics) -> list[str]:
+    """What is wrong, the worst first, then what limits the speed, and the late rows of earlier minutes."""
+    texts = [f"{finding.text} {finding.cure}" for finding in now.health.findings]
+    texts += [f"{now.diagnosis.text} {now.diagnosis.cure}", now.standstill]
+    if all(finding.kind != "late_rows" for finding in now.health.findings):
+        texts += late_rows(now)
+    texts.append(evictions(now))
+    return [text for text in dict.fromkeys(map(one_line, texts)) if text]
+
+
 def summary(now: Statistics, width: int) -> tuple[str, str]:
-    """The header and the line of the numbers that matter most. Lag and retries only where there are any."""
+    """The header and the line of the numbers that matter most. Lag, retries and late rows only if there are any."""
     cells = {
         "emitted/s": number(now.emitted_per_s),
         "acked/s": number(now.acked_per_s),
@@ -46,6 +57,7 @@ def summary(now: Statistics, width: int) -> tuple[str, str]:
         "lag": number(now.lag or 0),
         "failed": number(now.failed),
         "given up": number(now.dead_letters),
+        "late": number(now.late),
         "lost": number(now.lost),
         "errors": number(now.errors),
     }
@@ -53,6 +65,8 @@ def summary(now: Statistics, width: int) -> tuple[str, str]:
         del cells["lag"]
     if now.retrying == 0:
         del cells["retrying"]
+    if now.late == 0:
+        del cells["late"]
     widths = {name: max(len(name), NUMBER_WIDTH) for name in cells}
     gap = "  " if sum(widths.values()) + 2 * (len(cells) - 1) <= width else " "
     header = gap.join([name.upper().rjust(widths[name]) for name in cells])
@@ -61,7 +75,7 @@ def summary(now: Statistics, width: int) -> tuple[str, str]:
 
 def past(points: Sequence[HistoryPoint]) -> str:
     """A line for each point of the history, with the local time at its end."""
-    names = ("until", "emitted/s", "acked/s", "p50", "p99", "pending", "failed", "given up", "lost", "errors")
+    names = ("until", "emitted/s", "acked/s", "p50", "p99", "pending", "failed", "given up", "late", "lost", "errors")
     rows = []
     for point in points:
         seconds = point.seconds or 1.0
@@ -74,6 +88,7 @@ def past(points: Sequence[HistoryPoint]) -> str:
             number(point.pending),
             number(point.failed),
             number(point.dead_letters),
+            number(point.late),
             number(point.lost),
             number(point.errors),
         ))
@@ -83,10 +98,12 @@ def past(points: Sequence[HistoryPoint]) -> str:
 def components(now: Statistics, width: int) -> str:
     """A line for each component, in the order of the flow."""
     rows = []
+    more = ("given up", "late") if any(one.dead_letters or one.late for one in now.components.values()) else ()
     for name in in_order(now):
         component = now.components[name]
-        rows.append((name, number(component.tasks), *flow(component, component.kind == "spout")))
-    return columns(("component", *FLOW), rows, width)
+        given_up = (number(component.dead_letters), number(component.late)) if more else ()
+        rows.append((name, number(component.tasks), *flow(component, component.kind == "spout"), *given_up))
+    return columns(("component", *FLOW, *more), rows, width, ("p50",) if more else ())
 
 
 def time_and_state(now: Statistics, width: int, wall: float) -> str:

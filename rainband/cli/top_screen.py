@@ -63,7 +63,10 @@ def headline(now: Statistics, width: int) -> list[Text]:
 
     workers = f"{now.workers_running} of {now.workers_wanted} workers"
     status = f"{status_text(now)}  {workers}  up {format_duration(now.uptime_s)}"
-    lines = [Text.assemble((now.name, "bold"), "  ", (status, QUIET))]
+    verdict = str(now.health.verdict), BAD if now.health.findings else ""
+    lines = [Text.assemble((now.name, "bold"), "  ", (status, QUIET), "  ", verdict)]
+    wrong = [found.text for found in now.health.findings[:1] if found.text != now.diagnosis.text]
+    lines += [Text(line, BAD) for text in wrong for line in textwrap.wrap(plain(text), width)]
     lines += [Text(line, "bold") for line in textwrap.wrap(plain(now.diagnosis.text), width)]
     lines += [Text(line) for line in textwrap.wrap(plain(now.diagnosis.cure), width)]
     return lines + [Text(line, "bold") for line in textwrap.wrap(plain(now.standstill), width)]
@@ -77,6 +80,7 @@ def ledger(now: Statistics) -> Text:
         " + ",
         (f"{now.lost:,} lost", BAD if now.lost else ""),
         f"   {now.replayed:,} replayed, {now.dead_letters:,} given up",
+        (f", {now.late:,} late" if now.late else "", BAD),
     )
 
 

@@ -16,6 +16,7 @@ from rainband.errors import TopologyNotFound, TopologyUnreadable
 
 if TYPE_CHECKING:
     from rainband.client.client import Client
+    from rainband.records.health import Health
     from rainband.records.placement import Assignment
     from rainband.records.statistics import ClusterSummary, Statistics, SupervisorSummary, TopologySummary
     from rainband.topology.plan import Plan
@@ -31,21 +32,22 @@ def list_command(client: Client, as_json: bool, verbose: bool) -> None:
     DONE means that the spouts have finished, and everything is processed. The topology stays until you kill it.
     """
     topologies, cluster = client.topologies(), client.cluster()
-    crashing = {t.topology_id: cause for t in topologies if (cause := _crashes(client, t))}
+    looks = [(t, *look) for t in topologies if (look := _look(client, t)) is not None]
     if as_json:
-        rows = [{**_row(t), "crashing": crashing.get(t.topology_id, "")} for t in topologies]
+        rows = [{**_row(t), "crashing": crashing, "health": health} for t, health, crashing in looks]
         print_json({"topologies": rows, "cluster": {"type": "cluster", **asdict(cluster)}})
         return
-    header = ("name", "status", "uptime", "workers", "executors", "tasks", "missing slots")
+    header = ("name", "status", "uptime", "workers", "executors", "tasks", "missing slots", "health")
     if topologies:
-        print_text(format_table([_cells(t, t.topology_id in crashing) for t in topologies], header))
+        cells = [(*_cells(t, bool(crashing)), health.verdict) for t, health, crashing in looks]
+        print_text(format_table(cells, header))
     else:
         print_text("there are no topologies; run one with: rainband submit FILE")
-    for t in topologies:
-        if t.topology_id in crashing:
-            print_text(
-                f"{t.name} keeps crashing: {one_line(crashing[t.topology_id])}; see: rainband errors {t.name} -v"
-            )
+    for t, health, crashing in looks:
+        if crashing:
+            print_text(f"{t.name} keeps crashing: {one_line(crashing)}; see: rainband errors {t.name} -v")
+        elif health.findings:
+            print_text(f"{t.name} is {health.verdict}: {one_line(health.findings[0].text)}")
     print_text(f"\n{_describe(cluster)}")
     if verbose:
         supervisors = [
@@ -59,19 +61,18 @@ def _row(topology: TopologySummary) -> dict[str, object]:
     return {name: getattr(topology, name) for name in (*names, "slots_missing", "due_s")}
 
 
-def _crashes(client: Client, topology: TopologySummary) -> str:
-    """Why the topology's workers keep crashing: the last error, or how they exited. '' if they do not."""
+def _look(client: Client, topology: TopologySummary) -> tuple[Health, str] | None:
+    """Its health, and why its workers keep crashing: the last error, how they exited, or '' if they do not."""
     from rainband.client.running import attributed, crash_loop
 
-    if topology.workers_running >= topology.workers:
-        return ""
     try:
         running = client.topology(topology.name)
-        cause = crash_loop(running.statistics())
+        now = running.statistics()
+        cause = crash_loop(now) if topology.workers_running < topology.workers else ""
         errors = running.errors()[-1:] if cause else ()
     except TopologyNotFound:  # it was killed since the list was made
-        return ""
-    return next(map(attributed, errors), cause)
+        return None
+    return now.health, next(map(attributed, errors), cause)
 
 
 def _cells(topology: TopologySummary, crashing: bool) -> tuple[object, ...]:

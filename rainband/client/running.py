@@ -33,6 +33,7 @@ from rainband.errors import (
     did_you_mean,
 )
 from rainband.messaging.values import decode_rows, encode_rows
+from rainband.metrics.health import crash_loop as crash_loop
 from rainband.records.checkpoints import Checkpoint, CheckpointSummary
 from rainband.records.heartbeats import ErrorRecord, WorkerState
 from rainband.records.history import History, HistoryPoint
@@ -74,7 +75,6 @@ from rainband.topology.plan import Plan
 AFTER_WAIT_S = 30.0
 ANSWERS_S = 5.0
 ERRORS_SHOWN = 3
-CRASHES_MIN = 2
 
 R = TypeVar("R", bound=Response)
 
@@ -435,12 +435,6 @@ def positioned(s: Statistics) -> tuple[str, ...]:
         known = worker.positions.keys() | (worker.part.positions.keys() if worker.part is not None else set())
         reporting |= {count.component for count in worker.tasks if count.task in known}
     return tuple(sorted(reporting))
-
-
-def crash_loop(s: Statistics) -> str:
-    """Why a worker that has been restarted more than once is down again, or '' if there is no such worker."""
-    down = [w for w in s.workers if w.note and w.restarts >= CRASHES_MIN and w.state is not WorkerState.RUNNING]
-    return max(down, key=lambda worker: worker.restarts).note if down else ""
 
 
 def status_text(s: Statistics) -> str:

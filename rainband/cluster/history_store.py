@@ -1,7 +1,7 @@
 """A day of history of all topologies, in an SQLite file of limited size. It is not synced, because it is not essential.
 
-The last hour is stored in full. Older points are merged to one per minute. The file also has the newest errors, so that
-Nimbus still knows them after a restart.
+The last hour is stored in full. Older points are merged to one per minute. The file also has the totals and the newest
+errors, so that Nimbus still knows them after a restart.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from rainband.cluster.sqlite_store import make_private, open_database
 from rainband.errors import Refused, StoreError
 from rainband.metrics.history import joined, stepped
 from rainband.records.heartbeats import ErrorRecord
-from rainband.records.history import HistoryPoint
+from rainband.records.history import HistoryPoint, SavedTotals
 
 FINE_S = 3600.0
 KEPT_S = 24 * 3600.0
@@ -27,6 +27,7 @@ PAGE_BYTES = 4096
 encode = msgspec.msgpack.Encoder().encode
 decode = msgspec.msgpack.Decoder(HistoryPoint).decode
 decode_errors = msgspec.msgpack.Decoder(tuple[ErrorRecord, ...]).decode
+decode_totals = msgspec.msgpack.Decoder(dict[str, SavedTotals]).decode
 
 
 class HistoryStore:
@@ -54,6 +55,7 @@ class HistoryStore:
             self._connection.execute(
                 "CREATE TABLE IF NOT EXISTS errors (topology_id TEXT PRIMARY KEY, at REAL, errors BLOB NOT NULL)"
             )
+            self._connection.execute("CREATE TABLE IF NOT EXISTS totals (id INTEGER PRIMARY KEY, totals BLOB NOT NULL)")
         except (sqlite3.Error, StoreError, Refused) as error:
             self._fail(error)
 
@@ -106,6 +108,25 @@ class HistoryStore:
         try:
             rows = self._connection.execute("SELECT topology_id, errors FROM errors").fetchall()
             return {topology_id: decode_errors(errors) for topology_id, errors in rows}
+        except (sqlite3.Error, msgspec.DecodeError) as error:
+            self._fail(error)
+            return {}
+
+    def save_totals(self, totals: dict[str, SavedTotals]) -> None:
+        """Replace the totals of all topologies."""
+        if self._connection is not None:
+            try:
+                self._connection.execute("INSERT OR REPLACE INTO totals VALUES (1, ?)", (encode(totals),))
+            except sqlite3.Error as error:
+                self._fail(error)
+
+    def totals(self) -> dict[str, SavedTotals]:
+        """The saved totals by topology id."""
+        if self._connection is None:
+            return {}
+        try:
+            row = self._connection.execute("SELECT totals FROM totals").fetchone()
+            return decode_totals(row[0]) if row else {}
         except (sqlite3.Error, msgspec.DecodeError) as error:
             self._fail(error)
             return {}

@@ -9,6 +9,8 @@ Nimbus adds them up over restarts, and subtracts an earlier report to see what h
 - `user`: the metrics that `context.counter`, `gauge` and `histogram` return.
 - `sums`: adds and subtracts reports of workers.
 - `summary`: turns them into numbers for people.
+- `diagnosis`: what limits the speed.
+- `trends`, `health`: the last minute, and the verdict: healthy, degraded or failing.
 
 The shape of `Statistics`
 

@@ -36,6 +36,8 @@ FAILS = 0.5  # of its tuples: the bolt has a bug, or a service that it needs is 
 FAILS_MIN = 1.0  # per second
 WAITS = 0.15  # of the time in calls that neither compute nor wait for a processor
 STARVED = 0.4  # of the time without a processor, although there is work
+QUEUE_S = 1.0  # of work that waits for a busy task: it does not keep up
+LAG_S = 10.0  # of rows that wait in a source: the topology does not keep up
 UNEVEN = 10  # the slowest hundredth of calls, as a multiple of the usual one: then both are shown
 
 
@@ -55,9 +57,11 @@ def diagnose(statistics: Statistics) -> Diagnosis:
     loads = [load for load in statistics.worker_loads if load.loop >= FULL or load.cpu + load.starved >= FULL_CPU]
     places = {(load.host, load.port) for load in loads}
     waits_for_turn = any(task.component in spouts and (task.host, task.port) in places for task in statistics.tasks)
-    if held_back.blocked < HELD_BACK and not waits_for_turn:
-        return _slow_source(max(spouts.values(), key=lambda spout: (spout.busy, spout.emitted_per_s)))
     beside = [task for task in statistics.tasks if task.concurrency > 0 and task.busy >= FULL]
+    # A queue takes a while to fill, and until then no spout is held back.
+    piles_up = any(task.queued > task.concurrency + QUEUE_S * task.executed_per_s for task in beside)
+    if held_back.blocked < HELD_BACK and not waits_for_turn and not piles_up:
+        return _slow_source(max(spouts.values(), key=lambda spout: (spout.busy, spout.emitted_per_s)))
     if beside:
         return _slow_bolt(statistics, max(beside, key=lambda task: task.busy).component, [])
     parts: dict[str, float] = {}
@@ -128,6 +132,8 @@ def _slow_source(spout: ComponentStatistics) -> Diagnosis:
         idle = 1.0 - spout.busy - spout.blocked
         text = f"The source is the limit: `{name}` has nothing to emit for {percent(idle)} of the time."
         cure = "The topology keeps up; it could take more."
+        if spout.lag and spout.lag > LAG_S * max(1.0, spout.emitted_per_s):
+            cure = f"But {spout.lag:,} rows wait in its source."
     return Diagnosis(Cause.SLOW_SOURCE, text, cure, name)
 
 

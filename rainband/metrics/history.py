@@ -12,7 +12,8 @@ from rainband.metrics.summary import latency_of
 from rainband.records.history import ComponentPoint, HistoryPoint
 from rainband.records.statistics import Statistics
 
-COUNTS = ("emitted", "acked", "failed", "dead_letters", "lost", "errors")
+COUNTS = ("emitted", "acked", "failed", "lost", "errors")
+TALLIES = ("dead_letters", "late")  # they continue over deploys
 COMPONENT_COUNTS = ("emitted", "executed", "failed", "errors")
 SHARES = ("busy", "blocked", "p50_s")
 
@@ -24,7 +25,7 @@ def totals(statistics: Statistics, at: float) -> HistoryPoint:
     return HistoryPoint(
         at,
         statistics.uptime_s,
-        **{name: getattr(statistics, name) for name in COUNTS},
+        **{name: getattr(statistics, name) for name in COUNTS + TALLIES},
         pending=statistics.pending,
         lag=statistics.lag,
         latency=statistics.latency,
@@ -43,14 +44,18 @@ def totals(statistics: Statistics, at: float) -> HistoryPoint:
     )
 
 
-def between(earlier: HistoryPoint, now: HistoryPoint) -> HistoryPoint:
+def between(earlier: HistoryPoint, now: HistoryPoint, is_new_version: bool = False) -> HistoryPoint:
     """What happened between two observations, both made by `totals`."""
+    tallies = {name: max(0, getattr(now, name) - getattr(earlier, name)) for name in TALLIES}
+    submitted_at = now.at - now.seconds
+    if is_new_version:
+        return msgspec.structs.replace(now, seconds=now.at - earlier.at, deployed_at=submitted_at, **tallies)
     components = {
         name: _less(component, earlier.components.get(name), COMPONENT_COUNTS)
         for name, component in now.components.items()
     }
     point = _less(now, earlier, COUNTS)
-    return msgspec.structs.replace(point, seconds=now.at - earlier.at, components=components)
+    return msgspec.structs.replace(point, seconds=now.at - earlier.at, components=components, **tallies)
 
 
 def _less(now: P, earlier: P | None, names: Sequence[str]) -> P:
@@ -80,7 +85,8 @@ def joined(points: Sequence[HistoryPoint]) -> HistoryPoint:
     return msgspec.structs.replace(
         last,
         seconds=seconds,
-        **{count: sum(getattr(point, count) for point in points) for count in COUNTS},
+        **{count: sum(getattr(point, count) for point in points) for count in COUNTS + TALLIES},
+        deployed_at=max((point.deployed_at for point in points if point.deployed_at is not None), default=None),
         latency=latency_of(buckets),
         latency_buckets=buckets,
         components=components,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from rainband.errors import without_passwords
 from rainband.metrics.histogram import added, quantile, value_of
 from rainband.records.heartbeats import EdgeCount, EventClock, StateSize, TaskCount
 from rainband.records.statistics import ComponentStatistics, Distribution, EdgeStatistics, Latency, TaskStatistics
@@ -17,6 +18,7 @@ SUMMED = (
     "emitted", "transferred", "executed", "acked", "failed", "errors", "execute_s", "queued", "retrying", "raising",
 )  # fmt: skip
 LAG = "lag"
+OUTAGE_MAX = 500  # characters
 
 
 def latency_of(buckets: Mapping[int, int]) -> Latency:
@@ -99,6 +101,8 @@ def component_statistics(
         blocked=sum(task.blocked for task in running) / max(1, len(running)),
         latency=latency_of(latency),
         lag=int(sum(gauges[LAG].values())) if kind == "spout" and LAG in gauges else None,
+        outage=without_passwords(next((total.outage for total in totals if total.outage), ""))[:OUTAGE_MAX],
+        call_s=max((total.call_s for total in totals), default=0.0),
         counters=counters,
         gauges=gauges,
         histograms={

@@ -52,7 +52,7 @@ def lasting(count: TaskCount) -> TaskCount:
 def without_histograms(beat: WorkerHeartbeat) -> WorkerHeartbeat:
     """The report without its large parts, which Statistics contains in readable form."""
     tasks = [
-        msgspec.structs.replace(count, latency={}, hot_keys={}, counters={}, gauges={}, histograms={})
+        msgspec.structs.replace(count, latency={}, hot_keys={}, counters={}, gauges={}, histograms={}, outage="")
         for count in beat.tasks
     ]
     edges = [msgspec.structs.replace(edge, queued={}) for edge in beat.edges]

@@ -14,6 +14,7 @@ import msgspec
 
 from rainband.cluster.store import EPOCH_MAX
 from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.given_up import tallies_at
 from rainband.nimbus.registry import SupervisorRegistry
 from rainband.nimbus.scheduler import Schedule, place
 from rainband.records.checkpoints import Checkpoint
@@ -58,7 +59,8 @@ def with_schedule(
     if entry.plan.has_state:
         # If any executor moves, all workers restart from the checkpoint, because its state belongs to one moment.
         generation = old.generation + (old.placements != placements) if old is not None else 0
-        new = msgspec.structs.replace(new, generation=generation, checkpoint=checkpoint)
+        tallies = old.tallies if old is not None and old.generation == generation else tallies_at(checkpoint)
+        new = msgspec.structs.replace(new, generation=generation, checkpoint=checkpoint, tallies=tallies)
     # The assignment contains the positions from now on, so the row need not repeat them at each write.
     if row.positions:
         row = msgspec.structs.replace(row, positions={})
@@ -95,8 +97,9 @@ def with_new_generation(entry: TopologyEntry, checkpoint: Checkpoint | None, epo
     old = entry.assignment
     assert old is not None
     new = msgspec.structs.replace(
-        old, version=old.version + 1, epoch=epoch, generation=old.generation + 1, checkpoint=checkpoint
-    )
+        old, version=old.version + 1, epoch=epoch, generation=old.generation + 1, checkpoint=checkpoint,
+        tallies=tallies_at(checkpoint),
+    )  # fmt: skip
     return replace(entry, assignment=new)
 
 

@@ -14,6 +14,7 @@ import msgspec
 
 from rainband.records.checkpoints import Checkpoint, CheckpointPart, CheckpointSummary, series
 from rainband.records.placement import Assignment, Slot
+from rainband.records.tallies import summed
 
 RECENT = 100
 INCOMPLETE = "a worker did not write its part in time"
@@ -60,7 +61,8 @@ class TopologyCheckpoints:
         # A heartbeat that was delayed may contain a part of a generation that has ended.
         if any(part.generation != assignment.generation for part in parts) or number <= self.number:
             return None
-        return Checkpoint(number, assignment.generation, tuple(parts), wall, before=self._spare(number, assignment))
+        spare, tallies = self._spare(number, assignment), summed([assignment.tallies, *[p.tallies for p in parts]])
+        return Checkpoint(number, assignment.generation, tuple(parts), wall, before=spare, tallies=tallies)
 
     def _spare(self, number: int, assignment: Assignment) -> Checkpoint | None:
         """The checkpoint to return to if a file of checkpoint `number` is damaged."""

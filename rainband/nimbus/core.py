@@ -34,6 +34,7 @@ from rainband.nimbus.entries import (
     unreadable,
 )
 from rainband.nimbus.event_log import EventLog
+from rainband.nimbus.given_up import inherited
 from rainband.nimbus.handover import carried, check_can_follow
 from rainband.nimbus.lifecycle import TopologyAction, TopologyEvent
 from rainband.nimbus.liveness import Liveness
@@ -45,6 +46,7 @@ from rainband.nimbus.statistics import TopologyStatistics
 from rainband.nimbus.worker_questions import WorkerQuestions
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.heartbeats import ErrorRecord, HeartbeatReply, SupervisorHeartbeat, WorkerHeartbeat
+from rainband.records.history import SavedTotals
 from rainband.records.placement import Slot, TopologyStatus
 from rainband.records.requests import (
     Activate,
@@ -62,6 +64,7 @@ from rainband.records.requests import (
     TakeSavepoint,
     Upload,
 )
+from rainband.records.tallies import summed
 from rainband.state.claims import Claims
 from rainband.topology.plan import Plan
 
@@ -75,7 +78,7 @@ class NimbusCore:
     """The leader. It takes the lead of `store` at once. Raises StoreError if the store cannot be read or written.
 
     `require_bundle=False` is for in-process workers, which have the code. For `each_error`, see ErrorLog. `above` is an
-    epoch that is already in use. `errors` are those that an earlier Nimbus has saved, by topology id.
+    epoch that is already in use. `errors` and `totals` are those that an earlier Nimbus has saved, by topology id.
     """
 
     def __init__(
@@ -90,6 +93,7 @@ class NimbusCore:
         each_error: bool = False,
         above: int = 0,
         errors: Mapping[str, tuple[ErrorRecord, ...]] = {},
+        totals: Mapping[str, SavedTotals] = {},
     ) -> None:
         self.config = Config.layer(config)
         self.address = address
@@ -103,8 +107,9 @@ class NimbusCore:
         self._entries, self.damaged = read_entries(state.values, state.unreadable)
         self._counter = read_counter(state.values, self._entries)
         self._new_statistics = partial(TopologyStatistics, each_error)
-        # Statistics are not stored. The next heartbeats of the supervisors bring them back within seconds.
         self._statistics_of = {i: self._new_statistics(errors.get(i, ())) for i in self._entries}
+        for topology_id in totals.keys() & self._entries.keys():
+            self._statistics_of[topology_id].continue_from(totals[topology_id], self._entries[topology_id].slots, now)
         self._reported_positions: dict[str, dict[int, bytes]] = {}  # of spouts, newer than those in the store
         self._checkpoints = {i: TopologyCheckpoints(last) for i, last in read_checkpoints(state.values).items()}
         self._missing: dict[str, int] = {}  # how many slots each topology lacks
@@ -209,6 +214,10 @@ class NimbusCore:
             self.troubles[name] = str(error)
             return False
         return True
+
+    def totals(self) -> dict[str, SavedTotals]:
+        """What the next Nimbus needs to count on, by topology id."""
+        return {topology_id: statistics.saved() for topology_id, statistics in self._statistics_of.items()}
 
     def paused(self, seconds: float) -> None:
         """Extend all leases by the time for which this process was stopped."""
@@ -425,7 +434,10 @@ class NimbusCore:
         """Remove `old` and place its successor in a single write, so that no crash can lose the spouts' positions."""
         plan = Plan.decode(following.plan)
         positions = carried(old.plan, plan, self._positions(old))
-        new = TopologyEntry(msgspec.structs.replace(following.row, positions=positions), plan)
+        in_savepoint = following.row.start is not None and plan.has_state
+        unsaved = {} if in_savepoint else self._statistics_of[old.topology_id].tallies(old)
+        tallies = inherited(summed([old.row.tallies, unsaved]))
+        new = TopologyEntry(msgspec.structs.replace(following.row, positions=positions, tallies=tallies), plan)
         schedule = self._schedule(new, rebalance=False)
         new = self._scheduled(new, schedule)
         self._store.write(self.epoch, [*changes(old, None), *changes(None, new)])

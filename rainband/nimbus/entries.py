@@ -17,6 +17,7 @@ from rainband.errors import InvalidTopology
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.placement import Assignment, Executor, Slot, TopologyStatus
 from rainband.records.record import Record
+from rainband.records.tallies import Tally
 from rainband.topology.plan import Plan
 
 COUNTER = "counter"
@@ -63,6 +64,7 @@ class TopologyRow(Record, frozen=True):
     positions: dict[int, bytes] = {}
     start: Checkpoint | None = None
     saving: str = ""
+    tallies: dict[str, Tally] = {}  # of earlier versions, unless they are in `start`
 
 
 @dataclass(frozen=True)

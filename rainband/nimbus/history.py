@@ -7,12 +7,13 @@ from collections.abc import Callable
 from rainband.cluster.history_store import HistoryStore
 from rainband.metrics.history import between, totals
 from rainband.records.heartbeats import ErrorRecord
-from rainband.records.history import History, HistoryPoint
+from rainband.records.history import History, HistoryPoint, SavedTotals
 from rainband.records.requests import GetErrors, GetHistory, GetStatistics, ListTopologies, Request, Response
 from rainband.records.statistics import Errors, Statistics, Topologies
 
 LOOK_S = 10.0
 TURNS = 10
+TOTALS_S = 3.0
 
 
 class HistoryRecorder:
@@ -20,11 +21,12 @@ class HistoryRecorder:
 
     def __init__(self, store: HistoryStore) -> None:
         self._store = store
-        self._last: dict[str, tuple[float, HistoryPoint]] = {}
+        self._last: dict[str, tuple[float, str, HistoryPoint]] = {}
         self._errors: dict[str, tuple[ErrorRecord, ...]] = {}
         self._names: list[str] = []
         self._turn = 1
         self._next_at = 0.0
+        self._totals_at = 0.0
 
     @property
     def trouble(self) -> str:
@@ -44,15 +46,15 @@ class HistoryRecorder:
             self._turn = max(1, -(-len(self._names) // TURNS))
         turn, self._names = self._names[: self._turn], self._names[self._turn :]
         for name in turn:
-            looked_at, earlier = self._last.get(name, (now - LOOK_S, None))
+            looked_at, topology_id, earlier = self._last.get(name, (now - LOOK_S, "", None))
             if now < looked_at + LOOK_S - LOOK_S / TURNS / 2:
                 continue
             statistics = ask(GetStatistics(name))
             if isinstance(statistics, Statistics):
                 found = totals(statistics, wall)
-                self._last[name] = now, found
+                self._last[name] = now, statistics.topology_id, found
                 if earlier is not None and found.at > earlier.at:
-                    self._store.append(name, between(earlier, found))
+                    self._store.append(name, between(earlier, found, topology_id != statistics.topology_id))
                 self._save_errors(name, statistics.topology_id, ask(GetErrors(name)), wall)
 
     def _save_errors(self, name: str, topology_id: str, answer: Response, wall: float) -> None:
@@ -63,6 +65,15 @@ class HistoryRecorder:
     def errors(self) -> dict[str, tuple[ErrorRecord, ...]]:
         """The saved errors by topology id, for a Nimbus that has just started."""
         return self._store.errors()
+
+    def save_totals(self, totals: Callable[[], dict[str, SavedTotals]], now: float) -> None:
+        """Store the totals of all topologies, if that is due."""
+        if now >= self._totals_at:
+            self._totals_at = now + TOTALS_S
+            self._store.save_totals(totals())
+
+    def totals(self) -> dict[str, SavedTotals]:
+        return self._store.totals()
 
     def answer(self, request: GetHistory, wall: float) -> History:
         """The requested points, even of a topology that no longer exists."""

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from rainband.metrics.sums import lasting, minus, plus
 from rainband.records.heartbeats import EdgeCount, StreamCount, TaskCount, WorkerHeartbeat
+from rainband.records.history import SavedTotals
 
 COUNTERS_MAX = 1000
 NUMBERS = ("emitted", "executed", "acked", "failed", "errors", "execute_s")
@@ -18,10 +19,10 @@ Stream = tuple[str, str]
 class Past:
     """`tasks`, `streams`, `edges` and `counters` are the sums of all reports that were added."""
 
-    def __init__(self) -> None:
-        self.tasks: dict[int, TaskCount] = {}
-        self.streams: dict[Stream, StreamCount] = {}
-        self.edges: dict[Edge, EdgeCount] = {}
+    def __init__(self, saved: SavedTotals) -> None:
+        self.tasks = {count.task: count for count in saved.tasks}
+        self.streams = {(count.component, count.stream): count for count in saved.streams}
+        self.edges = {(count.source, count.stream, count.target): count for count in saved.edges}
         self.counters: Counter[str] = Counter()
 
     def add(self, beat: WorkerHeartbeat) -> None:

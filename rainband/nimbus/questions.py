@@ -8,7 +8,10 @@ from typing import Any
 import msgspec
 
 from rainband.cluster.store import Store
+from rainband.config.settings import Config
 from rainband.metrics.diagnosis import stuck_workers
+from rainband.metrics.health import with_health
+from rainband.metrics.trends import LATELY_S
 from rainband.nimbus import views
 from rainband.nimbus.checkpoints import TopologyCheckpoints
 from rainband.nimbus.entries import TopologyEntry
@@ -26,7 +29,7 @@ from rainband.records.requests import (
     ListTopologies,
     Response,
 )
-from rainband.records.statistics import Errors, Topologies, TopologySummary
+from rainband.records.statistics import Errors, Statistics, Topologies, TopologySummary
 
 
 class Questions:
@@ -104,10 +107,20 @@ class Questions:
             uptime_s=views.uptime_s(entry, wall),
         )
         if silent := self._registry.silent_s(entry.supervisors, now):
-            return msgspec.structs.replace(statistics, silent=silent)
-        if stuck := reports.silent_s(now):
-            return msgspec.structs.replace(statistics, silent=stuck, diagnosis=stuck_workers(statistics.name, stuck))
-        return statistics
+            statistics = msgspec.structs.replace(statistics, silent=silent)
+        elif stuck := reports.silent_s(now):
+            statistics = msgspec.structs.replace(statistics, silent=stuck, diagnosis=stuck_workers(entry.name, stuck))
+        overdue_s = self._checkpoint_overdue_s(entry, statistics, wall) if entry.plan.has_state else 0.0
+        return with_health(statistics, reports.lately(now), entry.plan.has_state, overdue_s)
+
+    def _checkpoint_overdue_s(self, entry: TopologyEntry, statistics: Statistics, wall: float) -> float:
+        """For how long the workers have run without a checkpoint, or 0 while that is normal."""
+        last = self._checkpoints.get(entry.topology_id, TopologyCheckpoints()).last
+        age_s = min([worker.uptime_s for worker in statistics.workers], default=0.0)
+        if last is not None:
+            age_s = min(age_s, wall - last.at)
+        interval_s: float = Config(entry.plan.config)["topology.checkpoint.interval.secs"]
+        return age_s if age_s > LATELY_S + 2 * interval_s else 0.0
 
     def _errors(self, request: GetErrors, now: float, wall: float) -> Response:
         entry = self._find(request.name)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from rainband.metrics.sums import minus
+from rainband.metrics.trends import WorkerTrends
 from rainband.records.heartbeats import EdgeCount, TaskCount, WorkerHeartbeat
 
 MARK_S = 5.0
@@ -19,12 +20,14 @@ class RecentReports:
         self.older = beat
         self.newer = beat
         self.newest = beat
+        self.trends = WorkerTrends(beat)
 
     def hear(self, beat: WorkerHeartbeat) -> None:
         """Add the next report of the same process."""
         if beat.uptime_s >= self.newer.uptime_s + MARK_S:
             self.older, self.newer = self.newer, beat
         self.newest = beat
+        self.trends.hear(beat)
 
     @property
     def seconds(self) -> float:

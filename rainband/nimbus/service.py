@@ -209,6 +209,8 @@ class NimbusService:
         if self._copies is not None:
             self._copies.close()
         self._opened.store.close()
+        if self._nimbus is not None:
+            self._history.save_totals(self._nimbus.totals, float("inf"))
         self._history.close()
         self._server.close()
 
@@ -235,7 +237,7 @@ class NimbusService:
             settings = self.config.plain()
             self._nimbus = NimbusCore(
                 opened.store, opened.blobs, settings, now, address=self.address, above=self._above,
-                errors=self._history.errors(),
+                errors=self._history.errors(), totals=self._history.totals(),
             )  # fmt: skip
         except ClusterUnavailable as error:
             log.error("elected, but cannot lead: %s", error)
@@ -441,6 +443,7 @@ class NimbusService:
     def _record_history(self, nimbus: NimbusCore, now: float) -> None:
         wall, before = self.clock.wall(), self._history.trouble
         self._history.look(lambda request: nimbus.handle(request, now, wall), now, wall)
+        self._history.save_totals(nimbus.totals, now)
         if self._history.trouble and not before:
             log.warning("%s", self._history.trouble)
 

@@ -1,4 +1,4 @@
-"""Adds up the reports of workers, in memory only. A restarted Nimbus starts from the reports of the living workers.
+"""Adds up the reports of workers. A restarted Nimbus continues from the totals that it has saved with the history.
 
     worker 1 on a:6700 reports acked = 100 and dies, and worker 2 takes its place and reports acked = 20
     -> the slot's last 100 move into `Past`, and the total is 120
@@ -18,16 +18,21 @@ import msgspec
 from rainband.metrics.diagnosis import diagnose
 from rainband.metrics.standstill import standstill
 from rainband.metrics.sums import lasting, plus, without_histograms
+from rainband.metrics.trends import Lately, trends_of
+from rainband.nimbus.deaths import Deaths
 from rainband.nimbus.ending import EndOfInput
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.error_log import ErrorLog
+from rainband.nimbus.given_up import with_tallies
 from rainband.nimbus.numbers import Numbers
 from rainband.nimbus.past import Past, edges_with, streams_with
 from rainband.nimbus.quiescence import QuiescenceProof
 from rainband.nimbus.recent_reports import RecentReports
 from rainband.records.heartbeats import EdgeCount, ErrorRecord, StreamCount, TaskCount, WorkerHeartbeat, WorkerState
+from rainband.records.history import SavedTotals
 from rainband.records.placement import Slot, TopologyStatus
 from rainband.records.statistics import Statistics
+from rainband.records.tallies import Tally, summed, tallies_of
 
 ABSENT_S = 3.0
 STUCK_S = 10.0  # workers report once a second, unless a call blocks them
@@ -72,7 +77,8 @@ class TopologyStatistics:
         self._left: dict[Slot, AbandonedSlot] = {}
         self._displaced: dict[Slot, WorkerHeartbeat] = {}
         self._again: set[Slot] = set()
-        self._past = Past()
+        self._past = Past(SavedTotals())
+        self._deaths = Deaths()
         self._restarts = 0
         self._replaced: Counter[Slot] = Counter()
         self._awaited: dict[Slot, float] = {}
@@ -86,6 +92,21 @@ class TopologyStatistics:
         self._quiet = False
         self._ending = EndOfInput()
         self.end_level: int | None = None
+
+    def saved(self) -> SavedTotals:
+        """The totals for a later Nimbus. It will not know what became of the rows that are pending now."""
+        past, beats = self._past, [(slot, without_pending(heard.beat)) for slot, heard in self._heard.items()]
+        sums = tuple(past.tasks.values()), tuple(past.streams.values()), tuple(past.edges.values())
+        return SavedTotals(*sums, tuple(beats), tuple(self._seeking))
+
+    def continue_from(self, saved: SavedTotals, slots: Set[Slot], now: float) -> None:
+        """Take over the totals of an earlier Nimbus, before any worker has reported."""
+        self._past = Past(saved)
+        self._seeking.update(saved.seeking)
+        for slot, beat in saved.beats:
+            self.hear(slot, beat, now)
+        self.silence(self._heard)
+        self.keep_only(slots)
 
     def hear(self, slot: Slot, beat: WorkerHeartbeat, now: float = 0.0) -> None:
         """Process a report from a slot of the assignment.
@@ -122,7 +143,7 @@ class TopologyStatistics:
             elif last.beat.incarnation != beat.incarnation:
                 if self._has_checkpoints and last.beat.pid == beat.pid:
                     last.beat = without_pending(last.beat)  # its spouts continue, and will emit those rows again
-                self._fold(slot)
+                self._deaths.add(now, slot, self._fold(slot))
                 self._replaced[slot] += 1
                 self._displaced[slot] = last.beat
             elif beat.tasks and beat.uptime_s < last.beat.uptime_s:
@@ -270,7 +291,6 @@ class TopologyStatistics:
             failed=failed,
             timed_out=sum(count.timed_out for count in spouts),
             replayed=sum(count.replayed for count in spouts),
-            dead_letters=sum(count.dead_letters for count in own),
             pending=pending,
             retrying=sum(count.retrying for count in own),
             executed=sum(count.executed for count in own if not is_spout(entry, count)),
@@ -290,20 +310,35 @@ class TopologyStatistics:
             edges=numbers.edges(self._edges()),
             **numbers.fields(),
         )
+        found = with_tallies(found, summed([entry.row.tallies, self.tallies(entry, own)]), entry.plan)
         still = standstill(found.components) if found.status is TopologyStatus.ACTIVE and not found.drained else ""
         return msgspec.structs.replace(found, diagnosis=diagnose(found), standstill=still)
+
+    def tallies(self, entry: TopologyEntry, totals: Iterable[TaskCount] | None = None) -> dict[str, Tally]:
+        """The rows that were given up, without those in the topology's row (see `given_up`)."""
+        assignment = entry.assignment
+        if assignment is None or not entry.plan.has_state:
+            return tallies_of(self._totals().values() if totals is None else totals)
+        beats = [heard.beat for heard in self._heard.values() if heard.beat.generation == assignment.generation]
+        return summed([assignment.tallies, *[tallies_of(beat.tasks) for beat in beats]])
+
+    def lately(self, now: float) -> Lately:
+        trends = trends_of(heard.recent.trends for heard in self._heard.values() if heard.present)
+        return Lately(trends, self._deaths.in_a_row(now), self._deaths.lost(now))
 
     def _restarts_of(self, slot: Slot) -> int:
         """How often the worker of a slot was restarted. The supervisor also counts, but from zero after its restart."""
         return max(self._replaced[slot], self._heard[slot].beat.restarts)
 
-    def _fold(self, slot: Slot) -> None:
+    def _fold(self, slot: Slot) -> int:
+        """Move the counts of a slot into the past. Returns how many rows were lost with its worker."""
         last = self._heard.pop(slot)
         self._retired[slot] = last.beat.incarnation
         self._past.add(last.beat)
         # A spout that reports positions reads its rows again after a restart, so they are not lost.
         if lost := sum(count.pending for count in last.beat.tasks if count.task not in self._seeking):
             self._lost.append((slot, lost))
+        return lost
 
     def _take_back(self, slot: Slot, left: AbandonedSlot, beat: WorkerHeartbeat) -> None:
         """Continue the counts of a slot that came back before its process learned that it was given up."""

@@ -130,6 +130,7 @@ class TaskCount(Record, frozen=True):
     late_by_s: float = 0.0
     outage: str = ""
     call_s: float = 0.0
+    evicted: int = 0
 
 
 class LinkCount(Record, frozen=True):
@@ -196,6 +197,7 @@ class WorkerHeartbeat(Record, frozen=True):
     cpu_s: float = 0.0
     starved_s: float = 0.0
     exhausted: bool = False
+    generation: int = 0
 
 
 class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):

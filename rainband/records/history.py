@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from rainband.records.heartbeats import EdgeCount, StreamCount, TaskCount, WorkerHeartbeat
+from rainband.records.placement import Slot
 from rainband.records.record import Record
 from rainband.records.statistics import Latency
 
@@ -25,6 +27,7 @@ class HistoryPoint(Record, frozen=True):
 
     `pending`, `lag` and `queued` are the values at the end. `latency_buckets` is the histogram of complete latencies
     (see rainband/metrics/histogram.py). If several points were joined, a p99 is the highest of theirs.
+    `deployed_at` is set if a new version was submitted in that time.
     """
 
     at: float
@@ -40,9 +43,24 @@ class HistoryPoint(Record, frozen=True):
     latency: Latency = Latency()
     latency_buckets: dict[int, int] = {}
     components: dict[str, ComponentPoint] = {}
+    late: int = 0
+    deployed_at: float | None = None
 
 
 class History(Record, frozen=True, tag="history"):
     """Points in order of time. There are none for times when Nimbus did not lead or the topology did not run."""
 
     points: tuple[HistoryPoint, ...] = ()
+
+
+class SavedTotals(Record, frozen=True):
+    """What a restarted Nimbus needs to count on: the sums of workers that have ended, and the reports of the others.
+
+    `seeking` are the spout tasks that read their rows again after a restart.
+    """
+
+    tasks: tuple[TaskCount, ...] = ()
+    streams: tuple[StreamCount, ...] = ()
+    edges: tuple[EdgeCount, ...] = ()
+    beats: tuple[tuple[Slot, WorkerHeartbeat], ...] = ()
+    seeking: tuple[int, ...] = ()

@@ -6,6 +6,7 @@ from enum import StrEnum
 
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.record import Record
+from rainband.records.tallies import Tally
 
 
 class Slot(Record, frozen=True, order=True):
@@ -71,6 +72,7 @@ class Assignment(Record, frozen=True):
     generation: int = 0
     checkpoint: Checkpoint | None = None
     end_level: int | None = None
+    tallies: dict[str, Tally] = {}  # the rows that were given up before this generation
 
     def slots(self) -> list[Slot]:
         """Slots in use, sorted."""

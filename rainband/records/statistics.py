@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Any
 
+from rainband.records.health import Health
 from rainband.records.heartbeats import ErrorRecord, EventClock, StateSize, StreamCount, WorkerHeartbeat
 from rainband.records.placement import Assignment, TopologyStatus
 from rainband.records.record import Record
@@ -122,6 +123,9 @@ class ComponentStatistics(Record, frozen=True):
     spout pause, because their last `next_tuple` raised. `counters`, `gauges` (by task) and `histograms` are the
     component's own. `event_clock` is the clock of the task furthest behind, and `state` the sum over all tasks. Both
     are None if the tasks have none.
+
+    With `lateness_needed_s` as its lateness_s, none of this version's rows would have been `late`. `outage` says why
+    one of its tasks cannot work. `call_s` is the age of a sink's oldest `write` that has not returned.
     """
 
     component: str
@@ -149,6 +153,11 @@ class ComponentStatistics(Record, frozen=True):
     event_clock: EventClock | None = None
     state: StateSize | None = None
     raising: int = 0
+    dead_letters: int = 0
+    late: int = 0
+    lateness_needed_s: float | None = None
+    outage: str = ""
+    call_s: float = 0.0
 
 
 class Cause(StrEnum):
@@ -159,6 +168,7 @@ class Cause(StrEnum):
     PAUSED = "paused"
     FINISHED = "finished"
     FAILING = "failing"
+    DEGRADED = "degraded"
     SLOW_SOURCE = "slow_source"
     SLOW_BOLT = "slow_bolt"
     SLOW_SINK = "slow_sink"
@@ -194,6 +204,8 @@ class Statistics(Record, frozen=True, tag="statistics"):
     Rates (`..._per_s`), latencies and shares of the time cover the last `window_s` seconds: 5 to 10, less at the start.
     `latency_buckets` is `latency` as a histogram (rainband/metrics/histogram.py). `standstill` says why event time does
     not move, while something waits for it.
+
+    `dead_letters`, `late` and `evicted` (stored ones that made room for newer ones) also continue over deploys.
     """
 
     name: str
@@ -235,6 +247,9 @@ class Statistics(Record, frozen=True, tag="statistics"):
     worker_loads: tuple[WorkerLoad, ...] = ()
     diagnosis: Diagnosis = Diagnosis(Cause.STARTING, "")
     standstill: str = ""
+    late: int = 0
+    evicted: int = 0
+    health: Health = Health()
 
 
 class Errors(Record, frozen=True, tag="errors"):

@@ -9,15 +9,19 @@ from rainband.records.record import Record
 
 
 class Tally(Record, frozen=True):
-    """The rows that one component has given up. The latest of its `late` rows was `late_by_s` behind its clock."""
+    """The rows that one component has given up. The latest of its `late` rows was `late_by_s` behind its clock.
+
+    `evicted` counts the stored ones that had to make room for newer ones.
+    """
 
     dead_letters: int = 0
     late: int = 0
     late_by_s: float = 0.0
+    evicted: int = 0
 
     def __add__(self, other: Tally) -> Tally:
-        late_by_s = max(self.late_by_s, other.late_by_s)
-        return Tally(self.dead_letters + other.dead_letters, self.late + other.late, late_by_s)
+        late_by_s, evicted = max(self.late_by_s, other.late_by_s), self.evicted + other.evicted
+        return Tally(self.dead_letters + other.dead_letters, self.late + other.late, late_by_s, evicted)
 
 
 class Counted(Protocol):
@@ -31,11 +35,14 @@ class Counted(Protocol):
     def late(self) -> int: ...
     @property
     def late_by_s(self) -> float: ...
+    @property
+    def evicted(self) -> int: ...
 
 
 def tallies_of(counts: Iterable[Counted]) -> dict[str, Tally]:
     """The sums by component, without those that have given up nothing."""
-    return summed({c.component: Tally(c.dead_letters, c.late, c.late_by_s)} for c in counts if c.dead_letters or c.late)
+    tallies = [(one.component, Tally(one.dead_letters, one.late, one.late_by_s, one.evicted)) for one in counts]
+    return summed({component: tally} for component, tally in tallies if tally != Tally())
 
 
 def summed(parts: Iterable[Mapping[str, Tally]]) -> dict[str, Tally]:

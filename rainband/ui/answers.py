@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from rainband.records.health import Health
 from rainband.records.placement import TopologyStatus
 from rainband.records.record import Record
 from rainband.records.statistics import Diagnosis, Latency
@@ -16,7 +17,7 @@ class WorkerLogLevels(Record, frozen=True):
 
 
 class ListedTopology(Record, frozen=True):
-    """One topology in a list. Rates, latency, `pending`, `errors` and `diagnosis` come from its Statistics.
+    """One topology in a list. Rates, latency, counts, `diagnosis` and `health` come from its Statistics.
 
     `unreadable` is the reason why only its name is known. Such a topology can still be killed.
     """
@@ -39,6 +40,9 @@ class ListedTopology(Record, frozen=True):
     errors: int = 0
     diagnosis: Diagnosis | None = None
     unreadable: str = ""
+    health: Health | None = None
+    dead_letters: int = 0
+    late: int = 0
 
 
 class ListedTopologies(Record, frozen=True):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Iterator, Mapping
 
+from rainband.records.health import Verdict
 from rainband.records.statistics import ClusterSummary, ComponentStatistics, Latency, Statistics
 
 # name: (kind, description)
@@ -19,6 +20,10 @@ METRICS = {
     "topology_failed_total": ("counter", "Trees that failed or timed out"),
     "topology_replayed_total": ("counter", "Rows that were emitted again"),
     "topology_dead_letters_total": ("counter", "Rows that became dead letters"),
+    "topology_late_total": ("counter", "Rows that came too late for their window, join or order"),
+    "topology_evicted_total": ("counter", "Stored dead letters and late rows that made room for newer ones"),
+    "topology_health": ("gauge", "1 for the current verdict: healthy, degraded or failing"),
+    "topology_finding": ("gauge", "1 for each reason why the topology is not healthy"),
     "topology_lost_total": ("counter", "Rows whose spout died and does not read them again"),
     "topology_errors_total": ("counter", "Errors of user code"),
     "topology_restarts_total": ("counter", "Restarts of workers"),
@@ -31,6 +36,9 @@ METRICS = {
     "component_executed_total": ("counter", "Tuples that the bolt executed, or calls of next_tuple"),
     "component_failed_total": ("counter", "Tuples that the component failed"),
     "component_errors_total": ("counter", "Errors that the component raised"),
+    "component_dead_letters_total": ("counter", "Rows that the component gave up"),
+    "component_late_total": ("counter", "Rows that came too late for the component"),
+    "component_lateness_needed_seconds": ("gauge", "The lateness_s that would have kept its late rows"),
     "component_queued": ("gauge", "Tuples that wait for a call"),
     "component_busy_ratio": ("gauge", "Share of the time in calls of user code"),
     "component_blocked_ratio": ("gauge", "Share of the time held back by targets without room"),
@@ -45,9 +53,9 @@ METRICS = {
 }  # fmt: skip
 OF_TOPOLOGY = (
     "workers_running", "workers_wanted", "emitted", "acked", "failed", "replayed", "dead_letters", "lost", "errors",
-    "restarts", "pending",
+    "restarts", "pending", "late", "evicted",
 )  # fmt: skip
-OF_COMPONENT = ("emitted", "executed", "failed", "errors", "queued")
+OF_COMPONENT = ("emitted", "executed", "failed", "errors", "queued", "dead_letters", "late")
 RATIOS = ("busy", "blocked")
 ESCAPED = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
@@ -94,6 +102,10 @@ def of_topology(now: Statistics) -> Iterator[Sample]:
     if now.lag is not None:
         yield "topology_lag", labels, now.lag
     yield from latencies("topology", labels, now.latency)
+    for verdict in Verdict:
+        yield "topology_health", {**labels, "verdict": verdict.value}, int(verdict is now.health.verdict)
+    for finding in now.health.findings:
+        yield "topology_finding", {**labels, "kind": finding.kind, "component": finding.component}, 1
     found = now.diagnosis
     yield "topology_limit", {**labels, "cause": found.cause.value, "component": found.component}, 1
     for component in now.components.values():
@@ -112,6 +124,8 @@ def of_component(component: ComponentStatistics, labels: Mapping[str, str]) -> I
     """The metrics of one component, including the user's own."""
     for field in OF_COMPONENT:
         yield named("component", field), labels, getattr(component, field)
+    if component.lateness_needed_s is not None:
+        yield "component_lateness_needed_seconds", labels, component.lateness_needed_s
     for field in RATIOS:
         yield f"component_{field}_ratio", labels, getattr(component, field)
     yield from latencies("component", labels, component.latency)

@@ -29,17 +29,26 @@ groups:
         labels: {severity: warn}
         annotations:
           summary: "{{ $labels.topology }} gives rows up: look at its dead letters"
+      - alert: RainbandLateRows
+        expr: increase(rainband_topology_late_total[10m]) > 0
+        labels: {severity: warn}
+        annotations:
+          summary: "{{ $labels.topology }} has late rows: see rainband dead-letters {{ $labels.topology }} --late"
       - alert: RainbandFailing
-        expr: >
-          rate(rainband_topology_failed_total[5m]) > 0.05 * rate(rainband_topology_emitted_total[5m])
-          and rate(rainband_topology_emitted_total[5m]) > 0
+        expr: rainband_topology_health{verdict="failing"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.topology }} is failing: see rainband health {{ $labels.topology }}"
+      - alert: RainbandDegraded
+        expr: rainband_topology_health{verdict="degraded"} == 1
         for: 5m
         labels: {severity: warn}
         annotations:
-          summary: "{{ $labels.topology }} fails more than 5 % of its rows"
+          summary: "{{ $labels.topology }} is degraded: see rainband health {{ $labels.topology }}"
       - alert: RainbandFallsBehind
-        expr: deriv(rainband_topology_lag[15m]) > 0 and rainband_topology_lag > 10000
+        expr: rainband_topology_finding{kind="growing_lag"} == 1
         for: 15m
         labels: {severity: warn}
         annotations:
-          summary: "{{ $labels.topology }} is slower than its source: {{ $value }} more rows wait each second"
+          summary: "{{ $labels.topology }} is slower than its source {{ $labels.component }}"

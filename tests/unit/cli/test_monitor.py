@@ -66,7 +66,7 @@ NOW = Statistics(
 def test_the_sentence_comes_first_and_again_when_it_has_changed() -> None:
     screen = Screen(0, 80, CLOCK)
     assert screen.next(NOW).splitlines() == [
-        "word-count ACTIVE, 2 of 2 workers, up 4m05s",
+        "word-count ACTIVE, 2 of 2 workers, up 4m05s: healthy",
         "`count` is the bottleneck: task 1 gets 61 % of its tuples, because of the key",
         "'the'. More tasks will not help. Use partial_key_grouping, or a key that divides",
         "them better.",
@@ -159,5 +159,5 @@ def test_numbers_are_short() -> None:
 def test_the_past_has_a_line_for_each_point() -> None:
     points = [HistoryPoint(1_700_000_000.0 + 60 * n, 60.0, emitted=6000, acked=6000, latency=SLOW) for n in range(2)]
     header, first, _ = past(points).splitlines()
-    assert header.split() == "UNTIL EMITTED/S ACKED/S P50 P99 PENDING FAILED GIVEN UP LOST ERRORS".split()
-    assert first.split()[2:] == "100 100 310 ms 2.4 s 0 0 0 0 0".split()
+    assert header.split() == "UNTIL EMITTED/S ACKED/S P50 P99 PENDING FAILED GIVEN UP LATE LOST ERRORS".split()
+    assert first.split()[2:] == "100 100 310 ms 2.4 s 0 0 0 0 0 0".split()

@@ -14,6 +14,8 @@ from rainband.cli.main import run
 from rainband.cli.topologies import described_moves, lost_by_kill, moved_tasks
 from rainband.client.running import attributed
 from rainband.metrics.diagnosis import diagnose
+from rainband.metrics.health import with_health
+from rainband.metrics.trends import Lately
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import ErrorRecord, TaskCount, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
@@ -108,7 +110,7 @@ class Crashing:
 
     def statistics(self) -> Statistics:
         found = Statistics("flow", workers=(self.beat,), workers_wanted=1)
-        return msgspec.structs.replace(found, diagnosis=diagnose(found))
+        return with_health(msgspec.structs.replace(found, diagnosis=diagnose(found)), Lately())
 
     def errors(self, component: str | None = None) -> tuple[ErrorRecord, ...]:
         return (self.error,)
@@ -136,8 +138,9 @@ def test_a_crash_loop_shows_in_list_and_monitor(
     assert run(["list", "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["topologies"][0]["crashing"].startswith("bolt task 2")
     assert run(["monitor", "flow", "--timeout", "0"]) == 0
-    first, second, *_ = capsys.readouterr().out.splitlines()
-    assert first == "flow ACTIVE CRASHING, 0 of 1 workers, up 0.0s"
+    first, reason, second, *_ = capsys.readouterr().out.splitlines()
+    assert first == "flow ACTIVE CRASHING, 0 of 1 workers, up 0.0s: failing"
+    assert reason.startswith("A worker keeps crashing: exit code 1.")
     assert second.startswith("0 of 1 workers run; the one on ")
     assert second.endswith("ended: exit code 1. See: rainband errors flow")
 
@@ -152,7 +155,7 @@ def test_a_machine_that_does_not_report_does_not_look_healthy(
             return ClusterSummary("here", (), tuple(found))
 
         def statistics(self) -> Statistics:
-            return Statistics("flow", workers_running=2, workers_wanted=2, silent={"b": 9.2})
+            return with_health(Statistics("flow", workers_running=2, workers_wanted=2, silent={"b": 9.2}), Lately())
 
     monkeypatch.setattr(options, "connect", lambda *given: Silent())
     assert run(["list", "-v"]) == 0
@@ -160,7 +163,7 @@ def test_a_machine_that_does_not_report_does_not_look_healthy(
     assert "nimbus here: 2 supervisors, 0 of 2 slots used\nsupervisor b at host-b: silent for 9 s\n" in out
     assert [line.split(maxsplit=4)[4] for line in out.splitlines()[-3:]] == ["alive", "silent for 9 s", "lost"]
     assert run(["monitor", "flow", "--timeout", "0"]) == 0
-    assert capsys.readouterr().out.startswith("flow ACTIVE, 2 of 2 workers, up 0.0s, b silent for 9 s\n")
+    assert capsys.readouterr().out.startswith("flow ACTIVE, 2 of 2 workers, up 0.0s, b silent for 9 s: degraded\n")
 
 
 def test_an_error_of_no_component_is_told_of_its_worker(

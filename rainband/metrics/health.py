@@ -1,0 +1,159 @@
+"""Decides whether a topology is healthy, degraded or failing, and says why. Pure.
+
+`diagnosis` names what limits the speed, and every topology has such a limit. This names what is wrong.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+import msgspec
+
+from rainband.metrics.diagnosis import FAILS, FAILS_MIN, FULL, HELD_BACK, how_to_add_slots, listed, percent
+from rainband.metrics.trends import LATELY_S, STUCK_S, Lately, Trend
+from rainband.records.health import Finding, Health, Verdict
+from rainband.records.heartbeats import WorkerState
+from rainband.records.placement import TopologyStatus
+from rainband.records.statistics import Cause, ComponentStatistics, Diagnosis, Statistics
+
+CRASHES_MIN = 2  # restarts of a worker that is down again
+CRASH_LOOP = 3  # recent restarts, even if all workers run at this moment
+MANY_ROWS = 10  # fewer rows may all be bad by chance
+SOME_FAIL = 0.05  # of the tuples
+BACKLOG_S = 3.0  # a backlog that takes less time to process is not worth a word
+SILENT_S = 10.0
+
+failing = partial(Finding, Verdict.FAILING)
+degraded = partial(Finding, Verdict.DEGRADED)
+
+
+def with_health(now: Statistics, lately: Lately, has_state: bool = False, overdue_s: float = 0.0) -> Statistics:
+    """Add the verdict. `overdue_s` is the age of the last checkpoint, if the next should long have come."""
+    findings = list(of_workers(now, lately, has_state))
+    for component in now.components.values():
+        trend = lately.trends.get(component.component, Trend())
+        if not now.drained and (obstacle := obstacle_of(now, component, trend)) is not None:
+            findings.append(obstacle)
+        findings += given_up(now.name, component, trend)
+    findings += of_progress(now, overdue_s)
+    if not findings:
+        return now
+    # Trees fail at the spout because of what is wrong below it, so that comes first.
+    findings.sort(key=lambda found: (found.verdict is not Verdict.FAILING, found.kind == "trees_fail"))
+    worst, diagnosis = findings[0], now.diagnosis
+    if diagnosis.cause in (Cause.SLOW_SOURCE, Cause.PENDING_LIMIT):
+        # These two are concluded from idle components, and something that is broken is idle too.
+        if worst.verdict is Verdict.FAILING:
+            diagnosis = Diagnosis(Cause.FAILING, worst.text, worst.cure, worst.component)
+        elif diagnosis.cause is Cause.SLOW_SOURCE and now.components[diagnosis.component].busy < FULL:
+            diagnosis = Diagnosis(Cause.DEGRADED, worst.text, worst.cure, worst.component)
+    return msgspec.structs.replace(now, health=Health(worst.verdict, tuple(findings)), diagnosis=diagnosis)
+
+
+def crash_loop(now: Statistics) -> str:
+    """Why a worker that has been restarted more than once is down again, or '' if there is no such worker."""
+    down = [w for w in now.workers if w.note and w.restarts >= CRASHES_MIN and w.state is not WorkerState.RUNNING]
+    return max(down, key=lambda worker: worker.restarts).note if down else ""
+
+
+def of_workers(now: Statistics, lately: Lately, has_state: bool) -> Iterator[Finding]:
+    """Workers that crash, are missing or do not report."""
+    see_errors = f"See: rainband errors {now.name} -v"
+    running = f"{now.workers_running} of {now.workers_wanted} workers run"
+    if reason := crash_loop(now):
+        yield failing("crash_loop", f"A worker keeps crashing: {reason}.", see_errors)
+    elif lately.crashes >= CRASH_LOOP:
+        yield failing("crash_loop", f"Workers keep crashing: {lately.crashes} restarts in a row.", see_errors)
+    elif now.slots_missing:
+        found = degraded if now.workers_running else failing
+        yield found("missing_workers", f"{running}, for lack of slots.", how_to_add_slots(now.slots_missing))
+    elif now.workers_running < now.workers_wanted and now.status in (TopologyStatus.ACTIVE, TopologyStatus.INACTIVE):
+        is_gone = len(now.workers) < now.workers_wanted and now.uptime_s >= STUCK_S  # one that starts has reported
+        found = failing if is_gone and (has_state or not now.workers_running) else degraded
+        yield found("missing_workers", f"{running}.", see_errors if is_gone or now.restarts else "")
+    if now.silent:
+        found = failing if max(now.silent.values()) >= SILENT_S else degraded
+        silent = listed([f"{name} for {seconds:.0f} s" for name, seconds in now.silent.items()])
+        yield found("silent", f"There is no report from {silent}.", f"See: rainband stacks {now.name}")
+    if lately.lost:
+        cure = "Give the spout position() and seek(), so that it reads them again."
+        yield degraded("lost_rows", f"A worker died and lost {rows(lately.lost)}.", cure)
+
+
+def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend) -> Finding | None:
+    """The worst thing that keeps a component from its work."""
+    name, is_spout = component.component, component.kind == "spout"
+    see_errors, see_stacks = f"See: rainband errors {now.name} {name}", f"See: rainband stacks {now.name}"
+    if component.outage:
+        kind, state = ("source_down", "is down") if is_spout else ("stuck", "is stuck")
+        return failing(kind, f"`{name}` {state}: {component.outage.rstrip('.')}.", see_errors, name)
+    if component.raising:
+        found = degraded if component.emitted_per_s else failing
+        return found("source_down", f"`{name}` pauses, because its next_tuple raises errors.", see_errors, name)
+    if component.call_s >= STUCK_S:
+        text = f"`{name}` is stuck: a write has not returned for {component.call_s:.0f} s."
+        return failing("stuck", text, see_stacks, name)
+    if (failures := failures_of(now, component)) is not None:
+        return failures
+    is_off_loop = any(task.concurrency for task in now.tasks if task.component == name)
+    if trend.stands and is_off_loop and not is_spout and component.blocked < HELD_BACK:
+        return failing("stuck", f"`{name}` is stuck: no call has succeeded for {STUCK_S:.0f} s.", see_stacks, name)
+    if not trend.backlog_grows:
+        return None
+    if component.lag is not None and component.lag > max(MANY_ROWS, BACKLOG_S * component.emitted_per_s):
+        text = f"`{name}` falls behind: its lag has grown to {rows(component.lag)}."
+        return degraded("growing_lag", text, "", name)
+    if component.busy >= FULL and component.queued > max(MANY_ROWS, BACKLOG_S * component.executed_per_s):
+        text = f"`{name}` falls behind: its queue has grown to {rows(component.queued)}."
+        return degraded("growing_queue", text, "", name)
+    return None
+
+
+def failures_of(now: Statistics, component: ComponentStatistics) -> Finding | None:
+    """Tuples that fail, or wait for another try."""
+    name, failed_per_s, is_spout = component.component, component.failed_per_s, component.kind == "spout"
+    kind = "trees_fail" if is_spout else "tuples_fail"
+    cure = f"See: rainband errors {now.name}" + ("" if is_spout else f" {name}")
+    rows_per_s = component.emitted_per_s if is_spout else component.executed_per_s
+    if failed_per_s >= max(FAILS_MIN, SOME_FAIL * rows_per_s):
+        part = failed_per_s / max(failed_per_s, rows_per_s)
+        text = f"{percent(part)} of the rows of `{name}` fail{' or time out' if is_spout else ''}."
+        return (failing if part >= FAILS else degraded)(kind, text, cure, name)
+    if component.retrying > rows_per_s:
+        found = failing if component.retrying >= MANY_ROWS else degraded
+        return found(kind, f"`{name}` has {rows(component.retrying)} waiting for a retry.", cure, name)
+    return None
+
+
+def given_up(topology: str, component: ComponentStatistics, trend: Trend) -> Iterator[Finding]:
+    """The dead letters and late rows of the last minute."""
+    name, see = component.component, f"See: rainband dead-letters {topology}"
+    most = max(MANY_ROWS, FAILS * (trend.emitted if component.kind == "spout" else trend.executed))
+    if trend.dead_letters:
+        text = f"`{name}` has given up {rows(trend.dead_letters)} in the last minute."
+        yield (failing if trend.dead_letters >= most else degraded)("dead_letters", text, see, name)
+    if trend.late:
+        text = f"{rows(trend.late)} came too late for `{name}` in the last minute."
+        cure = f"{lateness_advice(component)} {see} --late".strip()
+        yield (failing if trend.late >= most else degraded)("late_rows", text, cure, name)
+
+
+def of_progress(now: Statistics, overdue_s: float) -> Iterator[Finding]:
+    """Rows flow in, but no results can come out."""
+    if overdue_s and now.pending:
+        text = f"No checkpoint has been completed for {overdue_s:.0f} s, so no sink writes."
+        yield failing("no_checkpoint", text, f"See: rainband checkpoints {now.name}")
+    clocks = [one.event_clock for one in now.components.values() if one.state and one.executed_per_s]
+    if now.standstill and any(clock is not None and clock.still_s >= LATELY_S for clock in clocks):
+        yield degraded("standstill", now.standstill)
+
+
+def lateness_advice(component: ComponentStatistics) -> str:
+    """The sentence that says how to keep a component's late rows, or ''."""
+    needed_s = component.lateness_needed_s
+    return "" if needed_s is None else f"lateness_s = {needed_s:.0f} would have kept them."
+
+
+def rows(count: int) -> str:
+    return f"{count:,} row{'' if count == 1 else 's'}"

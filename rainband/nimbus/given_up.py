@@ -1,0 +1,46 @@
+"""The totals of dead letters and late rows, over restarts and deploys. Pure.
+
+    total = versions that left no savepoint (in the row) + earlier generations (in the assignment) + the workers' counts
+
+With state, a new generation processes again all that came after its checkpoint. So it continues from the tallies of
+that checkpoint, and no row counts twice.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+
+import msgspec
+
+from rainband.records.checkpoints import Checkpoint
+from rainband.records.statistics import Statistics
+from rainband.records.tallies import Tally
+from rainband.topology.plan import Plan
+
+
+def inherited(tallies: Mapping[str, Tally]) -> dict[str, Tally]:
+    """The tallies for a new version. It may have another lateness_s, so how late rows were means nothing to it."""
+    return {name: msgspec.structs.replace(tally, late_by_s=0.0) for name, tally in tallies.items()}
+
+
+def tallies_at(checkpoint: Checkpoint | None) -> dict[str, Tally]:
+    """The tallies with which a generation begins that starts from this checkpoint or savepoint."""
+    if checkpoint is None:
+        return {}
+    return inherited(checkpoint.tallies) if checkpoint.plan else checkpoint.tallies
+
+
+def with_tallies(statistics: Statistics, tallies: Mapping[str, Tally], plan: Plan) -> Statistics:
+    """Add the totals. Those of the topology include components that a deploy has removed."""
+    components = dict(statistics.components)
+    for name in tallies.keys() & components.keys() & plan.components.keys():
+        tally, lateness_s = tallies[name], plan.components[name].lateness_s
+        needed_s = float(math.ceil(lateness_s + tally.late_by_s)) if 0 < tally.late_by_s < math.inf else None
+        components[name] = msgspec.structs.replace(
+            components[name], dead_letters=tally.dead_letters, late=tally.late, lateness_needed_s=needed_s
+        )
+    whole = sum(tallies.values(), Tally())
+    return msgspec.structs.replace(
+        statistics, components=components, dead_letters=whole.dead_letters, late=whole.late, evicted=whole.evicted
+    )
