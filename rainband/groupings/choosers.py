@@ -18,6 +18,7 @@ from mypy_extensions import i64
 
 from rainband.errors import EmitRefused, ValueRefused
 from rainband.groupings.hashing import (
+    HASH_VERSION,
     INT_MAX,
     canonical,
     hash_of_canonical,
@@ -149,6 +150,7 @@ class Keyed(Chooser):
         self.fields: tuple[str, ...] = tuple(fields)
         self.cache: dict[object, int] = {}
         self.where = ""  # the subscription, for error messages
+        self.hash_version: i64 = HASH_VERSION  # of the plan; set it before the first key is cached
 
     def key_of(self, values: tuple[object, ...]) -> object:
         if self.single:
@@ -164,7 +166,7 @@ class Keyed(Chooser):
             data = canonical(key)
         except ValueRefused as error:
             raise self.refusal(values, error) from None
-        found = self.answer(hash_of_canonical(data))
+        found = self.answer(hash_of_canonical(data, self.hash_version))
         if len(data) <= CACHED_KEY_BYTES_MAX:
             if len(self.cache) >= CACHE_ENTRIES_MAX:
                 self.cache.clear()
@@ -198,10 +200,10 @@ class Fields(Keyed):
 
     def choose(self, values: tuple[object, ...]) -> int:
         key = values[self.position] if self.single else self.key_of(values)
-        if COMPILED and type(key) is str:
+        if COMPILED and type(key) is str and self.hash_version == HASH_VERSION:
             assert isinstance(key, str)
             return (spread_of_str(key) & self.group_mask) * self.tasks // self.groups
-        if COMPILED and type(key) is int:
+        if COMPILED and type(key) is int and self.hash_version == HASH_VERSION:
             assert isinstance(key, int)
             if -INT_MAX <= key <= INT_MAX:
                 return (spread_of_int(key) & self.group_mask) * self.tasks // self.groups

@@ -360,6 +360,7 @@ class Wiring:
             fields=subscription.fields,
         )
         if isinstance(chooser, Keyed):
+            chooser.hash_version = self.plan.hash_version
             chooser.where = f"'{local_task.component}' emitted on stream '{edge.stream}' to '{edge.consumer}', "
         if subscription.kind in (FIELDS, GLOBAL, ALL):
             self.shared_choosers[id(edge)] = chooser
