@@ -19,6 +19,8 @@ COMMANDS = {
     "local": ("local", "Run a topology in this process, until it is drained or you press Ctrl-C."),
     "up": ("daemons", "Start a whole cluster on this machine; Ctrl-C stops it."),
     "submit": ("submit", "Run a topology on the cluster."),
+    "versions": ("versions", "Show the versions of a topology that are kept."),
+    "rollback": ("versions", "Undo a deploy: run an earlier version of a topology again."),
     "list": ("topologies", "Show the topologies of the cluster."),
     "health": ("health", "Say whether a topology is healthy, degraded or failing, also as the exit code."),
     "monitor": ("monitor", "Show every second what a topology does."),

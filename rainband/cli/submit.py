@@ -6,6 +6,7 @@ import contextlib
 import logging
 import sys
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -92,18 +93,20 @@ def topology_settings(config_file: str | None, settings: tuple[str, ...], worker
     return select_scopes(options.load_settings(config_file, settings, topology_workers=workers), TOPOLOGY, COMPONENT)
 
 
+def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """The options that say what a new version does with the state of the old one."""
+    option = partial(click.option, multiple=True)
+    command = option("--rename-state", metavar="OLD=NEW", help="State that has a new name (repeatable).")(command)
+    return option("--drop-state", metavar="COMPONENT[.NAME]", help="State to leave out (repeatable).")(command)
+
+
 @click.command("submit")
 @click.argument("target", metavar="FILE[:NAME]")
 @click.argument("arguments", metavar="[-- ARGS]", nargs=-1, type=click.UNPROCESSED)
 @click.option("--name", help="Name to run it under (default: the topology's own).")
 @click.option("--replace", is_flag=True, help="Replace the running topology; keep its state and positions.")
 @click.option("--from", "start_from", metavar="FILE", help="Continue from this savepoint.")
-@click.option(
-    "--drop-state", multiple=True, metavar="COMPONENT[.NAME]", help="State to leave out (repeatable)."
-)
-@click.option(
-    "--rename-state", multiple=True, metavar="OLD=NEW", help="State that has a new name (repeatable)."
-)
+@state_options
 @options.wait_option
 @options.workers_option
 @options.settings_options
@@ -134,9 +137,9 @@ def submit_command(
     (for a module, the current directory) is uploaded, without the files that .gitignore and .rainbandignore exclude.
     Returns when all workers run and every open and prepare has returned, or with exit code 6 if that takes too long.
 
-    With --replace, the running topology of the same name keeps running until the new one is accepted. Then its spouts
-    pause until nothing is pending, for at most --wait seconds. The new spouts continue from there if they have position
-    and seek. The new bolts get the state of the old ones.
+    With --replace, the running topology of the same name keeps running until the new code has been loaded on the
+    cluster. Then its spouts pause until nothing is pending, for at most --wait seconds. The new spouts continue from
+    there if they have position and seek. The new bolts get the state of the old ones. `rainband rollback` undoes it.
 
     State belongs to a component and an attribute. If the new topology lacks one of them, it is refused until you drop
     or rename that state.
@@ -271,13 +274,23 @@ def promise_of(sink: Sink) -> str:
 
 
 def stopped_at(client: Client, name: str) -> tuple[str, ...] | None:
-    """The spouts of the running topology `name` that report positions. None if there is no such topology."""
+    """The spouts of the running topology `name` that have positions. None if there is no such topology."""
     from rainband.client.running import positioned
+    from rainband.client.savepoints import spouts_of
+    from rainband.topology.plan import Plan
 
     try:
-        return positioned(client.topology(name).statistics())
+        running = client.topology(name)
+        summary, found = running.summary(), set(positioned(running.statistics()))
     except TopologyNotFound:
         return None
+    # Workers that cannot start report nothing, but the positions that they were given are handed on.
+    if (assignment := summary.assignment) is not None:
+        component_of = Plan.decode(summary.plan).component_of
+        found |= {component_of[task] for task in assignment.positions}
+        if assignment.checkpoint is not None:
+            found |= set(spouts_of(assignment.checkpoint, summary.plan))
+    return tuple(sorted(found))
 
 
 def saved_spouts(file: str | None) -> tuple[str, ...] | None:
@@ -338,9 +351,10 @@ def wait_for_workers(running: Running, timeout_s: float, report: Callable[[str],
         first_errors.update(running, statistics)
         if crashes := crash_loop(statistics):
             errors = running.errors()
+            undo = f". To undo the deploy: rainband rollback {running.name}" if running.versions()[1:] else ""
             raise NotReached(
                 f"{running.name} keeps crashing: {describe_error(errors[-1]) if errors else crashes}",
-                f"See: rainband errors {running.name} -v. Correct it, then use submit --replace",
+                f"See: rainband errors {running.name} -v. Correct it, then use submit --replace{undo}",
             )
         return placed(statistics) and statistics.workers_running == statistics.workers_wanted
 

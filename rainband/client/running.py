@@ -5,16 +5,18 @@ from __future__ import annotations
 import contextlib
 import secrets
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
 from rainband.client.blobs import Control, RetryingControl
+from rainband.client.deploys import deploy, rollback_target
 from rainband.client.profile import joined_profiles
 from rainband.client.savepoints import (
     POLL_FIRST_S,
     POLL_GROWTH,
     POLL_MAX_S,
+    Adjustments,
     check_path,
     take_savepoint,
     write_savepoint,
@@ -35,6 +37,7 @@ from rainband.errors import (
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.metrics.health import crash_loop as crash_loop
 from rainband.records.checkpoints import Checkpoint, CheckpointSummary
+from rainband.records.deploys import GetVersions, Version, Versions
 from rainband.records.heartbeats import ErrorRecord, WorkerState
 from rainband.records.history import History, HistoryPoint
 from rainband.records.placement import TopologyStatus
@@ -67,6 +70,7 @@ from rainband.records.requests import (
     Rebalance,
     Request,
     Response,
+    Submit,
     TakeSavepoint,
 )
 from rainband.records.statistics import Errors, Statistics, TopologySummary
@@ -275,6 +279,37 @@ class Running:
         if timeout_s is None:
             timeout_s = (self.summary().due_s or 0.0) + AFTER_WAIT_S
         return self._wait(lambda s: s.topology_id == topology_id, timeout_s, "the old topology was not removed")
+
+    def versions(self) -> tuple[Version, ...]:
+        """The versions that `rollback` can return to, oldest first, followed by the running one."""
+        found = self._call(GetVersions(self.name), Versions)
+        return (*[kept.version for kept in found.earlier], found.running)
+
+    def rollback(
+        self,
+        to: int | None = None,
+        *,
+        with_state: bool = False,
+        wait_s: float | None = None,
+        drop_state: Sequence[str] = (),
+        rename_state: Mapping[str, str] | None = None,
+    ) -> Version:
+        """Replace the topology by its version `to` (default: the one before), and return that version.
+
+        The old code continues with the current state, as in `Client.submit(replace=True)`. `with_state` also returns to
+        the state and positions with which that version ended, so sinks repeat all results since then. Raises Refused,
+        and then nothing has changed.
+        """
+        if with_state and (drop_state or rename_state):
+            raise UsageError("a version's own state needs no dropping or renaming", "Leave these options out")
+        kept = rollback_target(self._control, self.name, to, with_state)
+        request = Submit(
+            self.name, kept.plan, token=secrets.token_hex(16), replace=True, wait_s=check_seconds(wait_s),
+            rollback_to=kept.version.number, with_state=with_state,
+        )  # fmt: skip
+        adjustments = Adjustments(drop_state, rename_state or {})
+        self.wait_replaced(deploy(RetryingControl(self._control), request, adjustments, self._pause).topology_id)
+        return kept.version
 
     def state(self, component: str, *key: Any) -> dict[str, Any]:
         """The state that a bolt has for a key, by attribute, `{}` if none.

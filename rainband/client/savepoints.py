@@ -124,9 +124,9 @@ def check_path(path: Path | str) -> Path:
     return found
 
 
-def spouts_of(savepoint: Checkpoint) -> tuple[str, ...]:
-    """The spouts whose positions are in the savepoint."""
-    component_of = Plan.decode(savepoint.plan).component_of
+def spouts_of(savepoint: Checkpoint, plan: bytes = b"") -> tuple[str, ...]:
+    """The spouts whose positions are in the savepoint, or in a checkpoint of the encoded `plan`."""
+    component_of = Plan.decode(savepoint.plan or plan).component_of
     return tuple(sorted({component_of[task] for part in savepoint.parts for task in part.positions}))
 
 

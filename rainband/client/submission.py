@@ -5,13 +5,16 @@ from __future__ import annotations
 import contextlib
 import secrets
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
-from rainband.client.blobs import Control, RetryingControl, expect, is_uploaded, upload
+from rainband.client.blobs import Control, RetryingControl, is_uploaded, upload
+from rainband.client.deploys import deploy
 from rainband.client.running import check_seconds, sleep
-from rainband.client.savepoints import UNCHANGED, Adjustments, take_over_state, upload_start_savepoint
+from rainband.client.savepoints import UNCHANGED, Adjustments, upload_start_savepoint
 from rainband.errors import NotCopied, NotUploaded
-from rainband.records.requests import Done, Submit
+from rainband.records.deploys import CheckLoad
+from rainband.records.requests import Done, Request, Response, Submit
 from rainband.topology.graph import Topology
 
 SUBMIT_TRIES = 4
@@ -36,43 +39,48 @@ def submit(
     savepoint = upload_start_savepoint(control, start_from, replace)
     wait_s = check_seconds(wait_s)
     plan, bundle = pack(topology, Path(project) if project is not None else topology.project)
-    name, token = topology.name, secrets.token_hex(16)
-    if not replace:
-        if savepoint is not None:
-            savepoint = adjustments.apply(savepoint)
-        request = Submit(name, plan.encode(), active=active, token=token, start_from=savepoint)
-        return deliver(control, request, plan.bundle, bundle, progress)
-    if not is_uploaded(control, plan.bundle):
-        upload(control, plan.bundle, bundle, progress)  # before the old topology is paused, to keep the pause short
-    with take_over_state(control, name, wait_s, pause) as (savepoint, paused):
-        if savepoint is not None:
-            savepoint = adjustments.apply(savepoint)
-        request = Submit(
-            name, plan.encode(), active=active, token=token, replace=True, wait_s=wait_s, start_from=savepoint,
-            savepoint=paused,
-        )  # fmt: skip
-        return deliver(control, request, plan.bundle, bundle, progress)
+    request = Submit(
+        topology.name, plan.encode(), active=active, token=secrets.token_hex(16), replace=replace, wait_s=wait_s,
+        start_from=savepoint,
+    )  # fmt: skip
+    return deliver(control, request, plan.bundle, bundle, progress, adjustments, pause)
 
 
 def deliver(
-    control: Control, request: Submit, digest: str, bundle: bytes, progress: Callable[[int, int], None] | None = None
+    control: Control,
+    request: Submit,
+    digest: str,
+    bundle: bytes,
+    progress: Callable[[int, int], None] | None = None,
+    adjustments: Adjustments = UNCHANGED,
+    pause: Callable[[float], None] = sleep,
 ) -> Done:
-    """Upload the bundle if Nimbus does not have it, then submit. Raises at once if the cluster does not answer at all.
+    """Upload the bundle if Nimbus does not have it, then deploy."""
+    is_uploaded(control, digest)  # without retries, so that it raises at once if the cluster does not answer
+    uploading = UploadingControl(RetryingControl(control), digest, bundle, progress)
+    return deploy(uploading, request, adjustments, pause)
+
+
+@dataclass(frozen=True)
+class UploadingControl:
+    """Uploads the bundle before the requests that need it.
 
     Nimbus accepts a topology only when a second Nimbus has its code, and waits some seconds for that. If the second one
     has just died, we try again. We also try again if the leader changes, because the new one may lack what we uploaded.
     """
-    is_uploaded(control, digest)  # without retries, so that it raises at once
-    retrying = RetryingControl(control)
-    for _ in range(SUBMIT_TRIES - 1):
-        with contextlib.suppress(NotCopied, NotUploaded):
-            return _deliver_once(retrying, request, digest, bundle, progress)
-    return _deliver_once(retrying, request, digest, bundle, progress)
 
+    control: Control
+    digest: str
+    bundle: bytes
+    progress: Callable[[int, int], None] | None = None
 
-def _deliver_once(
-    control: Control, request: Submit, digest: str, bundle: bytes, progress: Callable[[int, int], None] | None
-) -> Done:
-    if not is_uploaded(control, digest):
-        upload(control, digest, bundle, progress)
-    return expect(control.call(request), Done)
+    def call(self, request: Request) -> Response:
+        for _ in range(SUBMIT_TRIES - 1):
+            with contextlib.suppress(NotCopied, NotUploaded):
+                return self._call_once(request)
+        return self._call_once(request)
+
+    def _call_once(self, request: Request) -> Response:
+        if isinstance(request, Submit | CheckLoad) and not is_uploaded(self.control, self.digest):
+            upload(self.control, self.digest, self.bundle, self.progress)
+        return self.control.call(request)

@@ -120,6 +120,7 @@ def _daemon_options() -> Iterator[Option]:
     yield _seconds("nimbus.task.launch.secs", 120.0, launch, DAEMON)
     yield _seconds("nimbus.client.timeout.secs", 4.0, "how long a client tries all seeds", DAEMON)
     yield _seconds("nimbus.upload.expiry.secs", 600.0, "an incomplete upload is deleted after this time", DAEMON)
+    yield _whole("nimbus.versions.kept", 5, 1, 50, "earlier versions of a topology kept for rollbacks", scope=DAEMON)
     yield Option("supervisor.id", "str", None, "name of the supervisor; none: the one in its state directory", DAEMON)
     yield Option("supervisor.host", "str", "127.0.0.1", "address that its workers listen on", DAEMON)
     ports = (6700, 6701, 6702, 6703)

@@ -13,6 +13,7 @@
         stacks-<port>                     Python stacks, which that worker writes on SIGUSR1
         executing-<port>                  with state: the rows that this worker executes, if the last one crashed
         suspects-<port>                   the rows that a worker was executing when it crashed
+    <topologies>/.check-<random>/         a home in which new code is only loaded, with the request and its result
 
 The supervisor creates and removes homes. A worker whose home is gone stops.
 """
@@ -40,6 +41,8 @@ SAVEPOINT = "savepoint"
 GENERATION = "generation"
 EXECUTING = "executing"
 SUSPECTS = "suspects"
+LOAD_CHECK = "load-check.msgpack"
+LOAD_RESULT = "load-result.msgpack"
 CONTROL = "control"
 NIMBUS = "nimbus"
 _ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}")

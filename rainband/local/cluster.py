@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from secrets import randbits
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeGuard, TypeVar
 
+from rainband.client.deploys import deploy
 from rainband.client.running import Running, check_seconds
-from rainband.client.savepoints import Adjustments, take_over_state, upload_start_savepoint
+from rainband.client.savepoints import Adjustments, upload_start_savepoint
 from rainband.clock import SystemClock, VirtualClock
 from rainband.errors import TopologyNotFound, UsageError, did_you_mean
 from rainband.local.drivers import Driver, ThreadDriver, VirtualDriver
@@ -17,7 +19,7 @@ from rainband.local.engine import Engine, RunOptions, SubmittedTopology
 from rainband.local.recording import ACKED, EMITTED, EXECUTED, FAILED, RecordedEvent
 from rainband.records.history import HistoryPoint
 from rainband.records.placement import Slot
-from rainband.records.requests import Request, Response, Submit
+from rainband.records.requests import Done, Request, Response, Submit
 from rainband.topology.graph import Topology, checked_topology
 from rainband.topology.secrets import Secrets
 from rainband.topology.streams import DEFAULT
@@ -134,15 +136,11 @@ class LocalCluster:
         if self._processes is not None:
             topology_id = self._processes.submit(topology, active, replace, wait_s, start_from, adjustments)
         else:
-            savepoint = upload_start_savepoint(self, start_from, replace)
-            wait_s = check_seconds(wait_s)
-            with take_over_state(self, topology.name if replace else "", wait_s, self.pause) as (state, token):
-                start = savepoint or state
-                request = Submit(
-                    topology.name, topology.plan.encode(), active=active, replace=replace, wait_s=wait_s,
-                    start_from=None if start is None else adjustments.apply(start), savepoint=token,
-                )  # fmt: skip
-                topology_id = self.do(lambda engine: engine.submit(topology, request=request))
+            request = Submit(
+                topology.name, topology.plan.encode(), active=active, replace=replace, wait_s=check_seconds(wait_s),
+                start_from=upload_start_savepoint(self, start_from, replace),
+            )  # fmt: skip
+            topology_id = deploy(Submitting(self, topology), request, adjustments, self.pause).topology_id
         if replace:
             running.wait_replaced(topology_id)
         return running
@@ -266,6 +264,19 @@ class LocalCluster:
     def _check_open(self) -> None:
         if self._closed:
             raise UsageError("this LocalCluster is closed", "Use it inside its `with` block")
+
+
+@dataclass(frozen=True)
+class Submitting:
+    """Sends the requests of a deploy. In one process nothing is uploaded: the code goes with the Submit."""
+
+    cluster: LocalCluster
+    topology: Topology
+
+    def call(self, request: Request) -> Response:
+        if isinstance(request, Submit):
+            return Done(self.cluster.do(lambda engine: engine.submit(self.topology, request=request)))
+        return self.cluster.call(request)
 
 
 class LocalRunning(Running):

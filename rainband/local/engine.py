@@ -14,6 +14,8 @@ from dataclasses import dataclass, field
 from itertools import count
 from random import Random
 
+from rainband.client.blobs import PIECE_BYTES
+from rainband.client.deploys import rollback_target
 from rainband.clock import Clock
 from rainband.cluster.blobs import MemoryBlobs
 from rainband.cluster.memory_store import MemoryStore
@@ -24,6 +26,7 @@ from rainband.messaging.memory_network import MemoryHub
 from rainband.messaging.rpc import error_of
 from rainband.nimbus.bundle_replication import read_bundle
 from rainband.nimbus.core import NimbusCore
+from rainband.records.deploys import CheckLoad
 from rainband.records.heartbeats import HeartbeatReply, WorkerState
 from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import Answer, AskStacks, Question, StacksText, WorkerAnswer
@@ -41,11 +44,13 @@ from rainband.records.requests import (
 )
 from rainband.state.files import MemoryStateFiles
 from rainband.topology.graph import Topology
+from rainband.topology.plan import Plan
 from rainband.topology.secrets import Secrets
 from rainband.topology.sources import FixedRows
 from rainband.worker.reporting.answers import answer_to
 from rainband.worker.reporting.diagnostics import SlowCalls, UnsettledTuples
 from rainband.worker.reporting.stacks import python_stacks
+from rainband.worker.savepoints import check_savepoint
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
@@ -148,11 +153,17 @@ class Engine:
     def call(self, request: Request) -> Response:
         """Nimbus's answer to a request, based on fresh heartbeats. Raises the RainbandError of a Failure."""
         now, wall = self.clock.now(), self.clock.wall()
+        if isinstance(request, Submit) and request.rollback_to:
+            version = rollback_target(self, request.name, request.rollback_to, request.with_state).version
+            earlier = self.submitted_topologies[version.topology_id]
+            return Done(self.submit(earlier.topology, earlier.load, request))
         if isinstance(request, GetStatistics | GetErrors | GetTopology | ListTopologies):
             self.report()
         answer = self.nimbus.handle(request, now, wall)
         if isinstance(answer, Failure):
             raise error_of(answer)
+        if isinstance(request, CheckLoad) and request.savepoint is not None:  # the code is in this process already
+            check_savepoint(request.savepoint, self._read_blob, Plan.decode(request.plan))
         self._push(now, wall)
         return answer
 
@@ -327,7 +338,8 @@ class Engine:
         now, wall = self.clock.now(), self.clock.wall()
         data = self.submitted_topologies[topology_id].state_files.read(name)
         digest = hashlib.sha256(data).hexdigest()
-        self._blobs.add_piece(digest, 0, data, True, now)
+        for at in range(0, len(data), PIECE_BYTES):
+            self._blobs.add_piece(digest, at, data[at : at + PIECE_BYTES], at + PIECE_BYTES >= len(data), now)
         self.nimbus.handle(StateCopied(topology_id, {name: digest}), now, wall)
 
     def _report_problems(self, host: LocalSupervisor) -> None:

@@ -18,7 +18,7 @@ from rainband.cluster.blobs import Blobs
 from rainband.cluster.store import Change, Put, Store
 from rainband.config.settings import Config
 from rainband.errors import NotUploaded, RainbandError, Refused, TopologyExists, TopologyUnreadable
-from rainband.nimbus import admission, assignments, ending, lifecycle, savepoints, views
+from rainband.nimbus import admission, assignments, ending, lifecycle, savepoints, versions, views
 from rainband.nimbus.bundle_store import BundleStore
 from rainband.nimbus.checkpoints import TopologyCheckpoints
 from rainband.nimbus.entries import (
@@ -38,6 +38,7 @@ from rainband.nimbus.given_up import inherited
 from rainband.nimbus.handover import carried, check_can_follow
 from rainband.nimbus.lifecycle import TopologyAction, TopologyEvent
 from rainband.nimbus.liveness import Liveness
+from rainband.nimbus.load_checks import LoadChecks
 from rainband.nimbus.questions import Questions
 from rainband.nimbus.registry import SupervisorRegistry, check_cluster
 from rainband.nimbus.savepoints import Savepoints, check_last
@@ -45,6 +46,7 @@ from rainband.nimbus.scheduler import Schedule
 from rainband.nimbus.statistics import TopologyStatistics
 from rainband.nimbus.worker_questions import WorkerQuestions
 from rainband.records.checkpoints import Checkpoint
+from rainband.records.deploys import CheckLoad, GetVersions, LoadChecked
 from rainband.records.heartbeats import ErrorRecord, HeartbeatReply, SupervisorHeartbeat, WorkerHeartbeat
 from rainband.records.history import SavedTotals
 from rainband.records.placement import Slot, TopologyStatus
@@ -123,10 +125,13 @@ class NimbusCore:
         self._registry = SupervisorRegistry(Liveness(self.config["nimbus.supervisor.timeout.secs"], expected, now))
         self.worker_questions, self.news, self._savepoints = WorkerQuestions(), EventLog(), Savepoints()
         self._to_notify: set[str] = set()  # the supervisors for which there is news
+        self._load_checks = LoadChecks(lambda supervisors: self._to_notify.update(supervisors))
         self._saved_at = self._watched_at = now
         self.troubles: dict[str, str] = {}
         self._handlers: dict[type, Callable[..., Response]] = {
             Submit: self._submit,
+            CheckLoad: self._check_load,
+            GetVersions: lambda request, now, wall: versions.versions_of(self._find(request.name)),
             Kill: self._kill,
             Rebalance: self._rebalance,
             Activate: partial(self._set_status, TopologyEvent.ACTIVATE),
@@ -159,7 +164,7 @@ class NimbusCore:
         self._advance(now)
         self._save_waits(now)
         # A bundle may belong to several topologies, so look at all of them before deleting one.
-        named = {digest for entry in self._entries.values() for digest in entry.bundles}
+        named = {digest for entry in self._entries.values() for digest in entry.bundles} | self._savepoints.blobs()
         self._attempt("bundles", lambda: self._bundles.clean(named, now))
         notified, self._to_notify = self._to_notify, set()
         return sorted(notified)
@@ -250,20 +255,16 @@ class NimbusCore:
         if len(self._entries) >= TOPOLOGIES_MAX:
             raise Refused(f"there are already {TOPOLOGIES_MAX} topologies", "Kill one first")
         plan = admission.admit_topology(request.name, request.plan, request.config)
-        if (plan.bundle or self._require_bundle) and not self._bundles.has(plan.bundle):
-            what = f"the code bundle {plan.bundle[:12] or '(none)'} was not uploaded"
-            raise NotUploaded(what, "Upload it, then submit")
-        admission.check_versions(plan, self._registry.alive_heartbeats())
         # Check everything before the first write, so that a refused submit has changed nothing.
-        if (start := request.start_from) is not None:
-            Claims(start, plan).check()
-            if not all(map(self._bundles.has, start.blobs)):
-                raise NotUploaded("files of the savepoint were not uploaded", "Upload them, then submit")
+        start = versions.start_of(request, before)
+        self._check_can_start(plan, start)
         number = self._counter + 1
         status = TopologyStatus.ACTIVE if request.active else TopologyStatus.INACTIVE
         topology_id = f"{request.name}-{number}-{int(wall)}"
         row = TopologyRow(request.name, topology_id, number, status, status, wall, token=request.token, start=start)
         if before is not None:
+            kept = self.config["nimbus.versions.kept"]
+            row = versions.following(before, row, request, self._last_checkpoint(before), kept)
             return self._replace(before, TopologyEntry(row, plan), request, now)
         schedule = self._schedule(TopologyEntry(row, plan), rebalance=False)
         entry = self._scheduled(TopologyEntry(row, plan), schedule)
@@ -273,14 +274,37 @@ class NimbusCore:
         self._missing[topology_id] = schedule.missing
         return views.submit_answer(entry, schedule.missing)
 
+    def _check_can_start(self, plan: Plan, start: Checkpoint | None) -> None:
+        if (plan.bundle or self._require_bundle) and not self._bundles.has(plan.bundle):
+            what = f"the code bundle {plan.bundle[:12] or '(none)'} was not uploaded"
+            raise NotUploaded(what, "Upload it, then submit")
+        admission.check_versions(plan, self._registry.alive_heartbeats())
+        if start is not None:
+            Claims(start, plan).check()
+            if not all(map(self._bundles.has, start.blobs)):
+                raise NotUploaded("files of the savepoint were not uploaded", "Upload them, then submit")
+
+    def _check_load(self, request: CheckLoad, now: float, wall: float) -> Response:
+        """Ask the supervisors on which the topology would be placed."""
+        plan = admission.admit_topology(Plan.decode(request.plan).name, request.plan, {})
+        self._check_can_start(plan, request.savepoint)
+        if self._registry.awaits():
+            return LoadChecked(False)
+        row = TopologyRow(plan.name, "", 0, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, wall)
+        slots = self._schedule(TopologyEntry(row, plan), rebalance=False).slots.values()
+        able = {beat.supervisor for beat in self._registry.alive_heartbeats() if beat.load_results is not None}
+        return self._load_checks.ask(request, able & {slot.supervisor for slot in slots}, now)
+
     def _replace(self, old: TopologyEntry, new: TopologyEntry, request: Submit, now: float) -> Response:
         """End `old`, then start `new`. Raises Refused if `new` could not continue. Then `old` keeps running."""
         wait_s = admission.check_wait(request.wait_s, admission.timeout_s(old))
-        if new.row.start is None:
-            check_can_follow(old.plan, new.plan, self._positions(old))
-        else:
+        if request.start_from is not None:
             # Rows after the savepoint would be processed twice, so `old` must not have gone on since.
-            wait_s = check_last(old, request.savepoint, new.row.start.number, self._last_checkpoint(old), wait_s)
+            wait_s = check_last(old, request.savepoint, request.start_from.number, self._last_checkpoint(old), wait_s)
+        elif request.with_state:
+            wait_s = 0.0  # what is pending will be read again
+        else:
+            check_can_follow(old.plan, new.plan, self._positions(old))
         # Once `old` has ended, it is too late to find out that `new` has no room.
         self._check_slots(new, views.workers_wanted_by(new))
         following = Successor(new.row, new.plan.encode(), new.plan.bundle)
@@ -433,11 +457,12 @@ class NimbusCore:
     def _hand_over(self, old: TopologyEntry, following: Successor) -> None:
         """Remove `old` and place its successor in a single write, so that no crash can lose the spouts' positions."""
         plan = Plan.decode(following.plan)
-        positions = carried(old.plan, plan, self._positions(old))
+        reached = self._positions(old)
         in_savepoint = following.row.start is not None and plan.has_state
         unsaved = {} if in_savepoint else self._statistics_of[old.topology_id].tallies(old)
         tallies = inherited(summed([old.row.tallies, unsaved]))
-        new = TopologyEntry(msgspec.structs.replace(following.row, positions=positions, tallies=tallies), plan)
+        row = versions.taking_over(following.row, reached, carried(old.plan, plan, reached))
+        new = TopologyEntry(msgspec.structs.replace(row, tallies=tallies), plan)
         schedule = self._schedule(new, rebalance=False)
         new = self._scheduled(new, schedule)
         self._store.write(self.epoch, [*changes(old, None), *changes(None, new)])
@@ -582,7 +607,8 @@ class NimbusCore:
         # The supervisor stops the workers of every topology that is not in this list. Those of topologies that cannot
         # be read must keep running.
         known = tuple(sorted([*wanted, *[i for i in beat.known if f"topology/{i}" in self.damaged]]))
-        return HeartbeatReply(changed, known, self.epoch, self._store.cluster_id, lacking, done, state)
+        checks = self._load_checks.hear(beat, now)
+        return HeartbeatReply(changed, known, self.epoch, self._store.cluster_id, lacking, done, state, checks)
 
     def _check_known_assignments(self, beat: SupervisorHeartbeat) -> None:
         """Rewrite assignments of which a supervisor has a later version."""

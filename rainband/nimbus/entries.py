@@ -15,6 +15,7 @@ import msgspec
 from rainband.cluster.store import Change, Delete, Put
 from rainband.errors import InvalidTopology
 from rainband.records.checkpoints import Checkpoint
+from rainband.records.deploys import KeptVersion
 from rainband.records.placement import Assignment, Executor, Slot, TopologyStatus
 from rainband.records.record import Record
 from rainband.records.tallies import Tally
@@ -48,6 +49,7 @@ class TopologyRow(Record, frozen=True):
     it is REBALANCING and has its new placements. `token` is that of the Submit. `successor` starts when a KILLED
     topology has ended. `positions` (encoded, by task) are the first positions of the spouts, which move to the first
     assignment. `start` is the savepoint from which it starts, and `saving` the token of the last savepoint requested.
+    `earlier` are the versions before its `version`. `rollback_to` and `with_state` are those of the Submit.
     """
 
     name: str
@@ -64,6 +66,10 @@ class TopologyRow(Record, frozen=True):
     positions: dict[int, bytes] = {}
     start: Checkpoint | None = None
     saving: str = ""
+    version: int = 1
+    earlier: tuple[KeptVersion, ...] = ()
+    rollback_to: int = 0
+    with_state: bool = False
     tallies: dict[str, Tally] = {}  # of earlier versions, unless they are in `start`
 
 
@@ -99,10 +105,11 @@ class TopologyEntry:
 
     @property
     def bundles(self) -> set[str]:
-        """The bundles and files of savepoints to keep for it and its successor."""
+        """The bundles and files of savepoints to keep for it, its successor and its earlier versions."""
         following = self.row.successor
         rows = [self.row] if following is None else [self.row, following.row]
         state = {digest for row in rows if row.start is not None for digest in row.start.blobs}
+        state |= {digest for row in rows for kept in row.earlier for digest in kept.blobs}
         return {self.plan.bundle, *([following.bundle] if following is not None else []), *state} - {""}
 
     @property

@@ -182,6 +182,10 @@ class Savepoints:
             upload.waits_until = now + PAUSE_S
         return Done(request.topology_id)
 
+    def blobs(self) -> set[str]:
+        """What has arrived of the savepoints. A large one may take longer than unused blobs are kept."""
+        return {digest for upload in self._uploads.values() for digest in upload.digests.values()}
+
     def forget(self, topology_id: str) -> None:
         self._uploads.pop(topology_id, None)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from rainband.records.checkpoints import CheckpointPart
+from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.logs import LogQuery
 from rainband.records.placement import Assignment
 from rainband.records.questions import Question, WorkerAnswer
@@ -205,7 +206,7 @@ class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):
 
     `answers` has what its workers answer to questions of clients, by topology id. `cluster_id` is the
     cluster it works for, '' while it has no work. `leader` is the cluster whose leaders it knows, and their highest
-    epoch.
+    epoch. `load_results` answers `load_checks`, by token. It is None if this supervisor cannot make such checks.
     """
 
     supervisor: str
@@ -221,6 +222,7 @@ class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):
     answers: dict[str, tuple[WorkerAnswer, ...]] = {}
     cluster_id: str = ""
     leader: tuple[str, int] = ("", 0)
+    load_results: dict[str, LoadResult] | None = None
 
 
 class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
@@ -238,6 +240,7 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     lacking: tuple[str, ...] = ()
     checkpoints: dict[str, int] = {}
     state_wanted: dict[str, tuple[str, ...]] = {}
+    load_checks: tuple[CheckLoad, ...] = ()
 
 
 class HeartbeatWanted(Record, frozen=True, tag="progress"):

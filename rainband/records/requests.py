@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Union
 
 from rainband.records.checkpoints import Checkpoint, CheckpointSummary
+from rainband.records.deploys import CheckLoad, GetVersions, LoadChecked, Versions
 from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat
 from rainband.records.history import History
 from rainband.records.logs import FoundLogs, GetLogs, Logs
@@ -53,6 +54,9 @@ class Submit(Record, frozen=True, tag="submit"):
     request arrives again, with the same `token`, it gets the same answer and has no other effect. `start_from` is a
     savepoint whose files have been uploaded. `savepoint` is the token of a savepoint of the topology to replace: the
     request is refused if its spouts have continued since then.
+
+    `rollback_to` is the earlier version whose plan this is. `with_state`: it starts from the state with which that
+    version ended, and `start_from` is only kept.
     """
 
     name: str
@@ -64,6 +68,8 @@ class Submit(Record, frozen=True, tag="submit"):
     wait_s: float | None = None
     start_from: Checkpoint | None = None
     savepoint: Token = ""
+    rollback_to: int = 0
+    with_state: bool = False
 
 
 class Kill(Record, frozen=True, tag="kill"):
@@ -154,7 +160,7 @@ class GetCluster(Record, frozen=True, tag="get_cluster"):
 Request = Union[
     SupervisorHeartbeat, Upload, Download, Submit, Kill, Activate, Deactivate, Rebalance,
     ListTopologies, GetStatistics, GetErrors, GetTopology, GetAnswers, GetHistory,
-    GetCluster, TakeSavepoint, StateCopied, GetCheckpoints, GetLogs, FoundLogs,
+    GetCluster, TakeSavepoint, StateCopied, GetCheckpoints, GetLogs, FoundLogs, CheckLoad, GetVersions,
 ]
 
 
@@ -189,5 +195,5 @@ class Failure(Record, frozen=True, tag="failure"):
 
 Response = Union[
     Done, Failure, HeartbeatReply, Piece, Topologies, TopologySummary, Statistics, Errors, Answers, History,
-    ClusterSummary, Savepoint, Checkpoints, Logs,
+    ClusterSummary, Savepoint, Checkpoints, Logs, LoadChecked, Versions,
 ]

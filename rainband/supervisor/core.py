@@ -26,6 +26,7 @@ import msgspec
 
 from rainband.host.messages import Assign, CheckpointDone, PeerDied, ToWorker
 from rainband.messaging import frames, topology_numbers
+from rainband.records.deploys import CheckLoad
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted, SupervisorHeartbeat, WorkerHeartbeat
 from rainband.records.logs import LogQuery
 from rainband.records.placement import Assignment, Slot
@@ -116,6 +117,13 @@ class UploadState:
 
 
 @dataclass(frozen=True, slots=True)
+class WantLoadChecks:
+    """Check whether this code loads here, and end all other checks."""
+
+    checks: tuple[CheckLoad, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class SaveAssignment:
     """Write the assignment for the workers to read, if the topology's home is here."""
 
@@ -152,6 +160,7 @@ SupervisorAction = (
     | ForgetReported
     | OfferBundle
     | UploadState
+    | WantLoadChecks
     | SaveAssignment
     | RemoveAssignment
     | SaveMemory
@@ -188,6 +197,7 @@ class SupervisorCore:
         self.heard = False  # whether Nimbus has answered since this supervisor started
         self.replaced_at = math.inf  # since when another supervisor has been using our id
         self.trouble = ""
+        self.load_checks: tuple[CheckLoad, ...] = ()
         self.death_notices: list[DeathNotice] = []
         self.recent_deaths: dict[int, tuple[str, PeerDied, float]] = {}
 
@@ -258,6 +268,9 @@ class SupervisorCore:
             return actions
         actions += [ForgetReported(), *(OfferBundle(digest) for digest in reply.lacking)]
         actions += [UploadState(of, name) for of, names in reply.state_wanted.items() for name in names]
+        if reply.load_checks != self.load_checks:
+            self.load_checks = reply.load_checks
+            actions.append(WantLoadChecks(reply.load_checks))
         first, self.heard = not self.heard, True
         before = (memory.cluster_id, memory.epoch)
         memory.cluster_id, memory.epoch = reply.cluster_id, reply.epoch

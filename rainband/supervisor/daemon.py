@@ -41,6 +41,7 @@ from rainband.supervisor import core, ports, processes, slot
 from rainband.supervisor.cleanup import DirectoryCleanup
 from rainband.supervisor.core import ReportTimes, SupervisorAction, SupervisorCore
 from rainband.supervisor.disk import SupervisorDisk, WorkerRecord
+from rainband.supervisor.load_checks import LoadChecker
 from rainband.supervisor.localizer import Localizer
 from rainband.supervisor.log_search import LogSearch
 from rainband.supervisor.nimbus_link import HeartbeatAnswered, HeartbeatUnanswered, NimbusLink, NimbusPush, patience_s
@@ -107,6 +108,10 @@ class Supervisor:
         self.downloads = RpcClient(seeds, keys=keys)
         self.localizer = Localizer(disk.topologies, self.downloads.call, self._arrived, self.downloads.events)
         self.log_search = LogSearch(disk.logs, disk.memory.supervisor, self.host, self.downloads.call)
+        self.load_checker = LoadChecker(
+            disk.memory.supervisor, disk.topologies, self.environment, self.limits.start_timeout_s,
+            self.downloads.call, self.control.wake,
+        )  # fmt: skip
 
     # What the slot controllers need from their supervisor
 
@@ -250,6 +255,8 @@ class Supervisor:
                     self.localizer.offer(digest)
                 case core.UploadState(topology_id=topology_id, name=name):
                     self.localizer.offer_state(topology_id, name)
+                case core.WantLoadChecks(checks=checks):
+                    self.load_checker.want(checks)
                 case core.Warn(text=text):
                     logger.warning("%s", text)
                 case slot.LogLine(text=text):
@@ -329,7 +336,7 @@ class Supervisor:
 
     def _report(self, now: float) -> None:
         news = any(controller.changed for controller in self.controllers.values()) or bool(self.answers)
-        if self.core.heartbeat_due(now, news):
+        if self.core.heartbeat_due(now, news or bool(self.load_checker.results())):
             self.core.asked(now)
             self.nimbus_link.report(self._heartbeat())
 
@@ -344,6 +351,7 @@ class Supervisor:
             public_key=self.keys.public.decode() if self.keys is not None else "",
             stopping=stopping,
             answers=answers,
+            load_results=self.load_checker.results(),
         )
 
     # Peers elsewhere
@@ -389,6 +397,7 @@ class Supervisor:
     def _close(self) -> None:
         goodbye = self._heartbeat(stopping=True) if self.stop_workers else None
         self.localizer.close()
+        self.load_checker.close()
         self.nimbus_link.close(goodbye)
         self.downloads.close()
         for controller in self.controllers.values():

@@ -168,14 +168,19 @@ def localize(topologies: Path, topology_id: str, call: Call) -> None:
     answer = call(GetTopology(topology_id))
     if not isinstance(answer, TopologySummary) or not answer.plan:
         raise StoreError(f"Nimbus has no plan of {topology_id}")
-    plan = Plan.decode(answer.plan)
+    prepare_home(home, answer.plan, answer.assignment.checkpoint if answer.assignment is not None else None, call)
+
+
+def prepare_home(home: Path, encoded_plan: bytes, start: Checkpoint | None, call: Call) -> None:
+    """Bring everything into `home` that a worker or a load check needs. Raises a RainbandError or OSError."""
+    plan = Plan.decode(encoded_plan)
     data = download_bundle(plan.bundle, call)
     shutil.rmtree(home, ignore_errors=True)
     open_bundle(data, home)
     write_file(home / BUNDLE, data)
-    if answer.assignment is not None and answer.assignment.checkpoint is not None:
-        fetch_savepoint(home, answer.assignment.checkpoint.blobs, call)
-    write_file(home / PLAN, answer.plan)
+    if start is not None:
+        fetch_savepoint(home, start.blobs, call)
+    write_file(home / PLAN, encoded_plan)
 
 
 def fetch_savepoint(home: Path, digests: frozenset[str], call: Call) -> None:

@@ -53,7 +53,7 @@ class ComponentPlan(msgspec.Struct, frozen=True):
     spouts. `dated`: the spout has `event_time`.
     `states`: the states of a StatefulBolt, and whether all keys share them. `state_kinds`: how each was declared, such
     as "MapState". `has_records`: it has several records per key, as windows do. `layout`: what its state means, such
-    as its window, in entries that a deploy must not change.
+    as its window, in entries that a deploy must not change. `sink_key` is None unless it is a sink.
     """
 
     id: str
@@ -76,6 +76,7 @@ class ComponentPlan(msgspec.Struct, frozen=True):
     has_records: bool = False
     state_kinds: dict[str, str] = {}
     layout: dict[str, str] = {}
+    sink_key: tuple[str, ...] | None = None
 
     @property
     def key_fields(self) -> tuple[str, ...]:

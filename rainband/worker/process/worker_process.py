@@ -35,7 +35,6 @@ from rainband.cluster.state_files import HostStateFiles, RemoteStateFiles
 from rainband.errors import RainbandError, Refused, StoreError, describe_error
 from rainband.groupings.specs import CustomGrouping
 from rainband.host.directories import (
-    CODE,
     POSITIONS,
     SAVEPOINT,
     STATE,
@@ -60,10 +59,8 @@ from rainband.host.messages import (
 from rainband.host.signals import handle_signals
 from rainband.messaging.keys import Keys
 from rainband.messaging.network import ZmqNetwork
-from rainband.messaging.value_types import trust_code
 from rainband.metrics.causes import thinned
-from rainband.packaging import imports
-from rainband.packaging.bundle import check_component, import_path, load_component
+from rainband.packaging.bundle import load_component
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment
 from rainband.records.questions import AskProfile, AskStacks, SetLogLevel, StacksText
@@ -72,6 +69,7 @@ from rainband.topology.plan import Plan
 from rainband.topology.secrets import Secrets
 from rainband.worker.offloop.runners import AsyncCallRunner
 from rainband.worker.process.arguments import WorkerArguments, stacks_file
+from rainband.worker.process.code import enter_code, new_instance
 from rainband.worker.process.deadly_rows import ExecutingRows
 from rainband.worker.process.log_levels import LogLevels
 from rainband.worker.process.logfile import LogFile, capture_output
@@ -157,7 +155,7 @@ class WorkerProcess:
         try:
             self.progress = LoopProgress(self.home, self.port, write=True)
             # This changes the directory, so relative paths have another meaning from here on.
-            self._enter_code()
+            enter_code(self.home)
             self.guard = ThreadGuard()
             self.plan = plan
             if plan.has_state:
@@ -233,26 +231,11 @@ class WorkerProcess:
             raise Refused(f"no task of {assignment.topology_id} is assigned to {self.slot.supervisor}:{self.port}")
         return plan, assignment
 
-    def _enter_code(self) -> None:
-        """Put the topology's own modules before all installed ones, and change to the directory of its files.
-
-        Write no .pyc files into its home. With an open umask, other users could put code there that the next worker
-        runs.
-        """
-        sys.dont_write_bytecode = True
-        code = self.home / CODE
-        os.chdir(code)
-        for directory in reversed(import_path(code)):
-            imports.add_to_path(str(directory))
-            trust_code(str(directory))
-
     def _make_worker(self, plan: Plan, assignment: Assignment, survivors: dict[int, LocalTask]) -> Worker:
         def load(component: str) -> object:
             # If the import kills the process, the error names this component.
             self.loading = component
-            loaded = load_component(self.home, plan.components[component].digest, plan.python)
-            check_component(loaded, plan.components[component])
-            return loaded
+            return new_instance(self.home, plan.components[component])
 
         def custom(digest: str) -> CustomGrouping:
             grouping = load_component(self.home, digest, plan.python)

@@ -1,0 +1,98 @@
+"""Commands that show and undo deploys: `versions` and `rollback`."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+import click
+
+from rainband.cli import options
+from rainband.cli.output import format_table, print_json, print_note, print_text
+from rainband.cli.submit import parse_renames, print_nothing, state_options, wait_for_workers
+
+if TYPE_CHECKING:
+    from rainband.client.client import Client
+    from rainband.topology.plan import Plan
+
+
+@click.command("versions")
+@click.argument("name")
+@options.cluster_options
+@options.json_option
+@options.verbose_option
+def versions_command(name: str, client: Client, as_json: bool, verbose: bool) -> None:
+    """Show the running version of topology NAME, and the earlier ones that rollback can return to."""
+    found = client.topology(name).versions()
+    if as_json:
+        print_json({"name": name, "versions": found})
+        return
+    rows = [
+        (
+            one.number, moment(one.started_at), "running" if one.ended_at is None else moment(one.ended_at),
+            one.code[:12], "kept" * one.has_savepoint, f"rollback to {one.rollback_to}" * bool(one.rollback_to),
+        )
+        for one in found
+    ]  # fmt: skip
+    print_text(format_table(rows, ("version", "started", "ended", "code", "savepoint", "note")))
+
+
+@click.command("rollback")
+@click.argument("name")
+@click.option("--to", type=int, metavar="VERSION", help="The version to return to (default: the one before).")
+@click.option("--with-state", is_flag=True, help="Also return to the state and positions with which it ended.")
+@state_options
+@options.wait_option
+@options.cluster_options
+@options.timeout_option(120.0, "How long to wait for the workers.")
+@options.json_option
+@options.verbose_option
+def rollback_command(
+    name: str,
+    to: int | None,
+    with_state: bool,
+    drop_state: tuple[str, ...],
+    rename_state: tuple[str, ...],
+    wait_s: float | None,
+    client: Client,
+    timeout_s: float,
+    as_json: bool,
+    verbose: bool,
+) -> None:
+    """Replace topology NAME by the code and settings of an earlier version, which continues with the current state.
+
+    With --with-state, all rows since the end of that version are read again, and sinks repeat their results. A rollback
+    makes a new version, so another one undoes it.
+    """
+    from rainband.topology.plan import Plan
+
+    running = client.topology(name)
+    version = running.rollback(
+        to, with_state=with_state, wait_s=wait_s, drop_state=drop_state, rename_state=parse_renames(rename_state)
+    )
+    since = moment(version.ended_at or 0.0)
+    repeats = repeated(Plan.decode(running.summary().plan), since) if with_state else []
+    if not as_json:
+        state = f"the state and positions of {since}" if with_state else "the current state and positions"
+        print_text("\n".join([f"{name} runs the code of version {version.number} again, with {state}", *repeats]))
+    wait_for_workers(running, timeout_s, print_nothing if as_json else print_note)
+    if as_json:
+        done = {"name": name, "done": "rolled back", "rollback_to": version.number, "with_state": with_state}
+        print_json({**done, "version": running.versions()[-1].number, "repeats": repeats})
+
+
+def repeated(plan: Plan, since: str) -> list[str]:
+    """Say what happens a second time when a topology returns to its state of `since`."""
+    lines = [f"spouts that have a position read the rows since {since} again, and bolts repeat their side effects"]
+    for name, component in sorted(plan.components.items()):
+        if component.sink_key is not None:
+            key = ", ".join(component.sink_key)
+            effect = f"they replace the rows with the same {key}" if key else "they are added to what it has written"
+            lines.append(f"sink {name} will repeat the results since {since}: {effect}")
+        elif component.stateful and not (component.states or component.waits or component.has_records):
+            lines.append(f"{name} will repeat the results since {since}")  # earlier releases did not mark sinks
+    return lines
+
+
+def moment(wall: float) -> str:
+    return f"{datetime.fromtimestamp(wall):%Y-%m-%d %H:%M:%S}"

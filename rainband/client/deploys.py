@@ -1,0 +1,66 @@
+"""The steps of a deploy whose code has been uploaded. Until the last one, the old version can simply continue.
+
+    load the new code on the cluster        the old version runs
+    take a savepoint of the old version     its spouts pause
+    load the savepoint with the new code
+    submit                                  Nimbus ends the old version, keeps it for a rollback, and starts the new one
+"""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from rainband.client.blobs import Control, expect
+from rainband.client.savepoints import POLL_MAX_S, Adjustments, take_over_state
+from rainband.errors import Refused
+from rainband.records.checkpoints import Checkpoint
+from rainband.records.deploys import CheckLoad, GetVersions, KeptVersion, LoadChecked, Versions
+from rainband.records.requests import Done, Submit, TakeSavepoint
+from rainband.topology.plan import Plan
+
+
+def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: Callable[[float], None]) -> Done:
+    """Complete `request` with the state that it starts from, and send it. Raises Refused."""
+    savepoint, token = request.start_from, ""
+
+    def wait() -> None:
+        pause(POLL_MAX_S)
+        if token:
+            control.call(TakeSavepoint(request.name, token))  # keeps the spouts paused
+
+    with contextlib.ExitStack() as stack:
+        if request.replace:
+            check_load(control, request.plan, None, wait)
+            # A return to earlier state must also work when the present state is beyond saving.
+            with contextlib.suppress(Refused) if request.with_state else contextlib.nullcontext():
+                savepoint, token = stack.enter_context(take_over_state(control, request.name, request.wait_s, pause))
+        if savepoint is not None and not request.with_state:
+            savepoint = adjustments.apply(savepoint)
+            check_load(control, request.plan, savepoint, wait)
+        return expect(control.call(replace(request, start_from=savepoint, savepoint=token)), Done)
+
+
+def check_load(control: Control, plan: bytes, savepoint: Checkpoint | None, wait: Callable[[], None]) -> None:
+    request = CheckLoad(secrets.token_hex(16), plan, savepoint)
+    while not expect(control.call(request), LoadChecked).done:
+        wait()
+
+
+def rollback_target(control: Control, name: str, number: int | None, with_state: bool) -> KeptVersion:
+    """The version `number`, by default the one before the running one. Raises Refused if it is not kept."""
+    earlier = expect(control.call(GetVersions(name)), Versions).earlier
+    if not earlier:
+        raise Refused(f"{name} has no earlier version", "Each submit --replace keeps the version that it replaces")
+    found = [kept for kept in earlier if number in (None, kept.version.number)]
+    if not found:
+        known = ", ".join([str(kept.version.number) for kept in earlier])
+        raise Refused(f"{name} has no earlier version {number!r:.40}", f"These are kept: {known}")
+    kept = found[-1]
+    if with_state and kept.savepoint is None and Plan.decode(kept.plan).has_state:
+        what = f"the state of version {kept.version.number} of {name} could not be saved when it ended"
+        raise Refused(what, "Choose another version, or leave out --with-state")
+    return kept

@@ -1,0 +1,57 @@
+"""Keeps the versions that a topology has replaced, for rollbacks. Pure.
+
+They are part of the row of the running version. So they pass to its successor in the same write, and go with a kill.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from rainband.errors import Refused
+from rainband.nimbus.entries import TopologyEntry, TopologyRow
+from rainband.records.checkpoints import Checkpoint
+from rainband.records.deploys import KeptVersion, Version, Versions
+from rainband.records.requests import Submit
+
+
+def versions_of(entry: TopologyEntry) -> Versions:
+    row = entry.row
+    running = Version(row.version, row.topology_id, row.submitted_at, None, entry.plan.bundle, False, row.rollback_to)
+    return Versions(running, row.earlier)
+
+
+def start_of(request: Submit, old: TopologyEntry | None) -> Checkpoint | None:
+    """The savepoint from which a submitted topology starts. Raises Refused if it returns to a version that is gone."""
+    return kept_version(old, request).savepoint if request.with_state else request.start_from
+
+
+def kept_version(old: TopologyEntry | None, request: Submit) -> KeptVersion:
+    for kept in old.row.earlier if old is not None else ():
+        if kept.version.number == request.rollback_to:
+            return kept
+    raise Refused(f"{request.name} has no version {request.rollback_to}", f"See: rainband versions {request.name}")
+
+
+def following(old: TopologyEntry, row: TopologyRow, request: Submit, last: Checkpoint | None, kept: int) -> TopologyRow:
+    """`row` as the version after `old`, whose newest checkpoint is `last`. It keeps `kept` earlier versions."""
+    savepoint = None
+    if last is not None and last.plan:
+        savepoint = last  # it has changed nothing since its start, and still needs the renames of then
+    elif request.start_from is not None:
+        savepoint = replace(request.start_from, dropped=(), renamed={}, before=None)
+    ended = replace(versions_of(old).running, ended_at=row.submitted_at, has_savepoint=savepoint is not None)
+    earlier = (*old.row.earlier, KeptVersion(ended, old.plan.encode(), savepoint))
+    return replace(
+        row,
+        version=ended.number + 1,
+        earlier=earlier[-kept:],
+        rollback_to=request.rollback_to,
+        with_state=request.with_state,
+        positions=kept_version(old, request).positions if request.with_state else {},
+    )
+
+
+def taking_over(row: TopologyRow, reached: dict[int, bytes], carried: dict[int, bytes]) -> TopologyRow:
+    """`row` when its predecessor has ended with the positions `reached`, which are `carried` for the new tasks."""
+    earlier = (*row.earlier[:-1], *[replace(last, positions=reached) for last in row.earlier[-1:]])
+    return replace(row, earlier=earlier, positions=row.positions if row.with_state else carried)

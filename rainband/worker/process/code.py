@@ -1,0 +1,32 @@
+"""Loads the code of a topology from its home into this process."""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+
+from rainband.host.directories import CODE
+from rainband.messaging.value_types import trust_code
+from rainband.packaging import imports
+from rainband.packaging.bundle import check_component, load_component
+from rainband.topology.plan import ComponentPlan
+
+
+def enter_code(home: Path) -> None:
+    """Put the topology's own modules before all installed ones, and change to the directory of its files.
+
+    Write no .pyc files into its home. With an open umask, other users could put code there that the next worker runs.
+    """
+    sys.dont_write_bytecode = True
+    code = home / CODE
+    os.chdir(code)
+    imports.add_to_path(str(code))
+    trust_code(str(code))
+
+
+def new_instance(home: Path, component: ComponentPlan) -> object:
+    """Raises InvalidTopology if the component cannot be loaded, or is not what was submitted."""
+    loaded = load_component(home, component.digest)
+    check_component(loaded, component)
+    return loaded

@@ -1,0 +1,191 @@
+"""A deploy keeps the meaning of state or is refused, and it can be undone."""
+
+import enum
+
+import pytest
+
+from rainband import (
+    Bolt,
+    JoinBolt,
+    Last,
+    LocalCluster,
+    Refused,
+    ReliableSpout,
+    Sessions,
+    State,
+    StatefulBolt,
+    TopologyBuilder,
+    Tumbling,
+    WindowedBolt,
+)
+from rainband.state.pickles import member
+
+
+class Rows(ReliableSpout):
+    outputs = ("key", "at")
+    event_time = "at"
+    idle_s = 1e6
+
+    def __init__(self, keys, ends=False):
+        self.keys, self.ends, self.next = list(keys), ends, 0
+
+    def next_tuple(self):
+        if self.next < len(self.keys):
+            self.emit([self.keys[self.next], 1], message_id=self.next)
+            self.next += 1
+        elif self.ends:
+            self.finish()
+
+    def position(self):
+        return self.next
+
+    def seek(self, position):
+        self.next = position
+
+
+class Add(StatefulBolt):
+    total = State(0)
+
+    def __init__(self, step=1):
+        self.step = step
+
+    def execute(self, tup):
+        self.total += self.step
+
+
+def job(bolt, keys, tasks=1, ends=False, by="key", name="bolt"):
+    builder = TopologyBuilder("job")
+    builder.set_spout("rows", Rows(keys, ends))
+    builder.set_bolt(name, bolt, parallelism=tasks).fields_grouping("rows", [by])
+    return builder.create_topology()
+
+
+@pytest.fixture
+def cluster():
+    with LocalCluster(virtual_clock=True, record=True, slots=1, config={"nimbus.versions.kept": 2}) as made:
+        yield made
+
+
+@pytest.fixture
+def deploy(cluster):
+    def deploy(topology, **options):
+        running = cluster.submit(topology, replace=True, **options)
+        cluster.advance(1.5)
+        return running
+
+    return deploy
+
+
+@pytest.mark.parametrize(("with_state", "total"), [(False, 102), (True, 2)])
+def test_a_rollback_runs_the_old_code_and_can_be_undone(cluster, deploy, with_state, total):
+    deploy(job(Add(1), "aa"))
+    running = deploy(job(Add(100), "aaa", tasks=3))
+    assert running.rollback(with_state=with_state).number == 1
+    cluster.advance(1)
+    assert ([bolt.step for bolt in running.instances("bolt")], running.state("bolt", "a")) == ([1], {"total": total})
+    running.rollback(with_state=True)
+    cluster.advance(1)
+    assert running.state("bolt", "a") == {"total": 102}
+    assert [(one.number, one.rollback_to) for one in running.versions()] == [(2, 0), (3, 1), (4, 2)]
+    with pytest.raises(Refused, match="These are kept: 2, 3"):
+        running.rollback(1)
+
+
+class Plain(Bolt):
+    def execute(self, tup):
+        pass
+
+
+@pytest.mark.parametrize(("with_state", "position"), [(False, 3), (True, 2)])
+def test_without_state_a_rollback_can_return_to_the_positions(cluster, deploy, with_state, position):
+    deploy(job(Plain(), "ab"))
+    running = deploy(job(Plain(), "abc", tasks=2))
+    running.rollback(with_state=with_state)
+    cluster.advance(1)
+    assert (running.instances("rows")[0].next, running.executed("bolt")) == (position, [])
+
+
+def test_versions_outlast_unused_uploads_but_not_a_kill(cluster, deploy):
+    for step in 1, 10, 100:
+        running = deploy(job(Add(step), "a" * len(str(step))))
+    cluster.do(lambda engine: [engine.nimbus._bundles.clean(named(engine), at) for at in (1e4, 2e4)])
+    running.rollback(1, with_state=True)
+    cluster.advance(1)
+    assert running.state("bolt", "a") == {"total": 1}
+    running.kill()
+    with pytest.raises(Refused, match="no earlier version"):
+        deploy(job(Add(), "")).rollback()
+
+
+def named(engine):
+    return {digest for entry in engine.nimbus._entries.values() for digest in entry.bundles}
+
+
+class Sizes(WindowedBolt):
+    outputs = ("key", "size")
+    lateness_s = 0
+
+    def __init__(self, window):
+        self.window = window
+
+    def execute_window(self, window):
+        self.emit([self.key[0], len(window.tuples)])
+
+
+ODD_KEYS = [(), None, *[(n, 1.0) for n in range(4)], *[((n, 2), (0.0, 60.0)) for n in range(4)]]
+
+
+@pytest.mark.parametrize("window", [Tumbling(60), Sessions(gap_s=50), Last(3, every=3)], ids=repr)
+def test_any_key_keeps_its_window(deploy, window):
+    deploy(job(Sizes(window), ODD_KEYS))
+    deploy(job(Sizes(window), ODD_KEYS * 2, tasks=4))
+    running = deploy(job(Sizes(window), ODD_KEYS * 3, tasks=3, ends=True))
+    assert sorted(running.emitted("bolt"), key=repr) == sorted([(key, 3) for key in ODD_KEYS], key=repr)
+
+
+class Paid(JoinBolt):
+    outputs = ("key",)
+    left, right, within_s, lateness_s = "orders", "payments", (0, 60), 0
+
+    def match(self, order, payment):
+        self.emit([order["key"]])
+
+
+def test_any_key_finds_its_match(deploy):
+    for payments in [], ODD_KEYS:
+        builder = TopologyBuilder("job")
+        builder.set_spout("orders", Rows(ODD_KEYS))
+        builder.set_spout("payments", Rows(payments))
+        paid = builder.set_bolt("paid", Paid(), parallelism=4)
+        paid.fields_grouping("orders", ["key"]).fields_grouping("payments", ["key"])
+        running = deploy(builder.create_topology())
+    assert {key for (key,) in running.emitted("paid")} == set(ODD_KEYS)
+
+
+def assert_refused(running, deploy, topology, problem, **options):
+    before = running.summary().topology_id
+    with pytest.raises(Refused, match=problem):
+        deploy(topology, **options)
+    assert (running.summary().topology_id, running.summary().status) == (before, "ACTIVE")
+
+
+def test_another_key_is_refused(deploy):
+    assert_refused(deploy(job(Add(), "a")), deploy, job(Add(), "a", by="at"), r"was \['key'\], but is now \['at'\]")
+
+
+Status = enum.Enum("Status", "OPEN PAID")
+
+
+class Pay(StatefulBolt):
+    status = State(None)
+
+    def execute(self, tup):
+        self.status = Status.PAID
+
+
+def test_classes_that_do_not_fit_the_state_are_refused(deploy, monkeypatch):
+    running = deploy(job(Pay(), "a"))
+    monkeypatch.delitem(Status._member_map_, "PAID")
+    monkeypatch.setattr("rainband.state.pickles.reducer_of", lambda kind: lambda value: (member, (kind, value.name)))
+    assert_refused(running, deploy, job(Pay(), "a"), "'bolt.status' for the key 'a' .* no member PAID")
+    assert deploy(job(Pay(), "a"), drop_state=["bolt.status"]).state("bolt", "a") == {}
