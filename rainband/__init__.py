@@ -43,6 +43,9 @@ if TYPE_CHECKING:
     from rainband.groupings.specs import CustomGrouping
     from rainband.joins import JoinBolt
     from rainband.local import LocalCluster
+    from rainband.state.list_editor import ListEditor
+    from rainband.state.operator import Operator
+    from rainband.state.scope import Scope
     from rainband.testing import complete_topology, run_bolt
     from rainband.topology.builder import TopologyBuilder
     from rainband.topology.components import Bolt, DirectStream, ManualBolt, ReliableSpout, Sink, Spout, StatefulBolt
@@ -78,6 +81,9 @@ _HOMES = {
     "rainband.groupings.specs": ("CustomGrouping",),
     "rainband.local": ("LocalCluster",),
     "rainband.client.client": ("Client", "Running"),
+    "rainband.state.list_editor": ("ListEditor",),
+    "rainband.state.operator": ("Operator",),
+    "rainband.state.scope": ("Scope",),
     "rainband.testing": ("complete_topology", "run_bolt"),
     "rainband.topology.builder": ("TopologyBuilder",),
     "rainband.joins": ("JoinBolt",),
@@ -124,6 +130,7 @@ __all__ = [
     "InvalidTopology",
     "JoinBolt",
     "Last",
+    "ListEditor",
     "ListState",
     "LocalCluster",
     "ManualBolt",
@@ -132,10 +139,12 @@ __all__ = [
     "NotAllowed",
     "NotEnoughSlots",
     "NotReached",
+    "Operator",
     "RainbandError",
     "Refused",
     "ReliableSpout",
     "Running",
+    "Scope",
     "Sessions",
     "Sink",
     "Sliding",

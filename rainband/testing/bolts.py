@@ -24,7 +24,7 @@ from rainband.testing.completion import (
 )
 from rainband.topology import inspection
 from rainband.topology.builder import streams_of
-from rainband.topology.components import Bolt, Spout, StatefulBolt, overrides
+from rainband.topology.components import Bolt, Spout, StatefulBolt, operator_of, overrides
 from rainband.topology.declared import Declaration, DeclaredComponent, Snapshot, Subscription
 from rainband.topology.event_times import EventTime
 from rainband.topology.graph import Topology
@@ -36,7 +36,7 @@ BOLT = "bolt"
 TICK = "topology.tick.tuple.freq.secs"
 NEVER_S = 86400.0 * 365
 BOUND = (
-    "emit", "emit_many", "emit_direct", "ack", "fail", "reset_timeout", "set_timer", "cancel_timer", "_scope",
+    "emit", "emit_many", "emit_direct", "ack", "fail", "reset_timeout", "set_timer", "cancel_timer",
 )  # fmt: skip
 
 
@@ -172,7 +172,7 @@ def topology_around(
         raise InvalidTopology(f"{type(bolt).__name__} is a spout, but run_bolt runs bolts", "Use complete_topology")
     problems += inspection.problems_of_event_time(event_time, names)
     problems += inspection.problems_of_kind(bolt, Bolt)
-    if hasattr(bolt, "_sides"):
+    if (operator := operator_of(bolt)) is not None and len(operator.inputs()) > 1:
         problems.append("a JoinBolt has two inputs, but run_bolt has rows for only one: use complete_topology")
     if problems:
         raise InvalidTopology(problems[:10])

@@ -7,7 +7,7 @@ raise EmitRefused. Every callback may be `async def`. Optional callbacks (`tick`
 
 from __future__ import annotations
 
-from collections.abc import Collection, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NoReturn, Union
 
@@ -204,12 +204,17 @@ class StatefulBolt(Bolt):
     """If True, `execute` gets the tuples in order of event time, each when the clock has reached it."""
     lateness_s: float | None = None
     """How much disorder to wait for. Required for bolts that wait for their clock."""
+    __operator__: Callable[[Any], object] | None = None
 
     if TYPE_CHECKING:
         key: tuple[Any, ...]
         """The key of the current call."""
-        _scope: Any
-        """For libraries: see rainband/state/scope.py."""
+
+    def __init_subclass__(cls, operator: Callable[[Any], object] | None = None, **options: Any) -> None:
+        """A new kind of bolt names the `Operator` that drives it: `class Kind(StatefulBolt, operator=...)`."""
+        super().__init_subclass__(**options)
+        if operator is not None:
+            cls.__operator__ = operator
 
     def set_timer(self, at: float | datetime, name: str = "") -> None:
         """Call `on_timer(at, name)` with the same key when the clock has passed `at`. Moves the timer if it exists."""
@@ -218,10 +223,6 @@ class StatefulBolt(Bolt):
     def cancel_timer(self, name: str = "") -> None:
         """Remove the timer with this name for the current key, if there is one."""
         _refuse(self, "cancel_timer")
-
-    def _keys_and_windows(self, rows: Mapping[str, int], timers: int) -> tuple[int, int]:
-        """For reports: the number of known keys and of open windows, from the `rows` of each state and the `timers`."""
-        return max(rows.values(), default=0), 0
 
     if TYPE_CHECKING:
 
@@ -297,6 +298,12 @@ def overrides(component: object, name: str) -> bool:
         return True
     owner = next((kind for kind in type(component).__mro__ if name in vars(kind)), object)
     return owner is not object and owner.__module__ != __name__
+
+
+def operator_of(component: object) -> Any:
+    """A new `Operator` for the component, or None if its class names none."""
+    kind = type(component).__operator__ if isinstance(component, StatefulBolt) else None
+    return None if kind is None else kind(component)
 
 
 def _refuse(component: object, name: str) -> NoReturn:

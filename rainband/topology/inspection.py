@@ -15,7 +15,15 @@ from types import CodeType
 from typing import Any
 
 from rainband.topology import components
-from rainband.topology.components import Component, ManualBolt, ReliableSpout, Spout, StatefulBolt, overrides
+from rainband.topology.components import (
+    Component,
+    ManualBolt,
+    ReliableSpout,
+    Spout,
+    StatefulBolt,
+    operator_of,
+    overrides,
+)
 from rainband.topology.event_times import field_of
 from rainband.topology.state import declarations_of
 
@@ -103,7 +111,7 @@ def _missing(component: Component) -> Iterator[str]:
     elif isinstance(component, components.Sink):
         if not overrides(component, "write"):
             yield f"{name} has no write: define write(self, tups, batch)"
-    elif not any(overrides(component, callback) for callback in ("execute", "execute_batch", "_receive")):
+    elif not (overrides(component, "execute") or overrides(component, "execute_batch") or operator_of(component)):
         yield f"{name} has no execute: define execute(self, tup)"
     if isinstance(component, ReliableSpout) and overrides(component, "position") != overrides(component, "seek"):
         has, lacks = ("position", "seek") if overrides(component, "position") else ("seek", "position")

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
-from rainband.topology.components import ManualBolt, ReliableSpout, Sink, Spout, StatefulBolt, overrides
+from rainband.topology.components import ManualBolt, ReliableSpout, Sink, Spout, StatefulBolt, operator_of, overrides
 from rainband.topology.declared import Declaration, DeclaredComponent
 from rainband.topology.plan import StreamPlan
 from rainband.topology.state import ListState, State, declarations_of
@@ -25,9 +25,9 @@ def is_stateful(component: object) -> bool:
 
 def waits(component: object) -> bool:
     """Whether the bolt waits for its clock: it has timers, or takes tuples in order."""
-    return isinstance(component, StatefulBolt) and (
-        bool(component.in_order) or overrides(component, "on_timer") or hasattr(component, "_on_timer")
-    )
+    if (operator := operator_of(component)) is not None:
+        return bool(operator.waits)
+    return isinstance(component, StatefulBolt) and (bool(component.in_order) or overrides(component, "on_timer"))
 
 
 def is_dated(component: object) -> bool:
@@ -72,16 +72,17 @@ def problems_of_bolt(bolt: StatefulBolt) -> Iterator[str]:
         if overrides(bolt, name):
             fix = "set_timer and on_timer" if name == "tick" else "execute, which gets one tuple at a time"
             yield f"a StatefulBolt has no {name}(): use {fix}"
-    own = hasattr(bolt, "_receive")
-    if own and (overrides(bolt, "on_timer") or bolt.in_order):
+    operator = operator_of(bolt)
+    if operator is not None and (overrides(bolt, "on_timer") or bolt.in_order):
         yield f"{'on_timer' if overrides(bolt, 'on_timer') else 'in_order'} cannot be used in windows and joins"
     lateness_s = bolt.lateness_s
     if lateness_s is None:
-        if waits(bolt) and getattr(bolt, "_needs_lateness", True):
+        if waits(bolt) and (operator is None or operator.needs_lateness):
             yield "it waits for its clock: set lateness_s to the disorder to wait for (0 if the source is in order)"
     elif not is_duration(lateness_s):
         yield f"lateness_s is {lateness_s!r:.40}: write a number of seconds of at least 0"
-    yield from getattr(bolt, "_problems", tuple)()
+    if operator is not None:
+        yield from operator.problems()
 
 
 def is_duration(value: object) -> bool:
@@ -125,15 +126,20 @@ def problems_of_topology(declaration: Declaration) -> Iterator[str]:
 
 
 def _problems_of_keys(declared: DeclaredComponent, bolt: StatefulBolt) -> Iterator[str]:
+    operator = operator_of(bolt)
+    if operator is not None and not operator.keyed:
+        return
+    sides = set(operator.inputs()) if operator is not None else set()
     states = declarations_of(bolt).values()
-    only_shared = bool(states) and all(state.shared for state in states) and not waits(bolt)
+    has_timers = operator is not None or overrides(bolt, "on_timer")
+    only_shared = bool(states) and all(state.shared for state in states) and not has_timers
     lengths: dict[int, Any] = {}
     for subscription in declared.subscriptions:
         if subscription.kind == FIELDS:
             lengths.setdefault(len(subscription.fields), subscription.source)
         elif subscription.kind == GLOBAL:
             lengths.setdefault(0, subscription.source)
-        elif subscription.kind == ALL and not hasattr(bolt, "_sides"):
+        elif subscription.kind == ALL and not sides:
             if not any(state.shared for state in states):
                 yield f"all_grouping({subscription.source!r}) gives no key: declare the state with shared=True"
             elif not overrides(bolt, "execute"):
@@ -149,11 +155,10 @@ def _problems_of_keys(declared: DeclaredComponent, bolt: StatefulBolt) -> Iterat
             f"its keys differ in length: {one} from {first!r}, {other} from {second!r}: name as many fields in each "
             "fields_grouping (global_grouping gives a key of length 0)"
         )
-    sides = getattr(bolt, "_sides", None)
-    if sides is not None:
+    if sides:
         found = {(subscription.source, subscription.stream) for subscription in declared.subscriptions}
-        if found != set(sides()):
-            missing, others = sorted(set(sides()) - found), sorted(found - set(sides()))
+        if found != sides:
+            missing, others = sorted(sides - found), sorted(found - sides)
             wrong = f"does not subscribe to {named(missing)}" if missing else f"also subscribes to {named(others)}"
             yield f"a JoinBolt must subscribe exactly to its left and right, but it {wrong}"
 

@@ -16,7 +16,7 @@ from rainband.errors import InvalidTopology, did_you_mean
 from rainband.groupings.hashing import HASH_VERSION
 from rainband.groupings.specs import DIRECT, KEYED_KINDS
 from rainband.topology import stateful
-from rainband.topology.components import Sink
+from rainband.topology.components import Sink, operator_of
 from rainband.topology.declared import Declaration, DeclaredComponent, Subscription
 from rainband.topology.inspection import UNTRACKED
 from rainband.topology.order import cycles, levels, part_by_node
@@ -240,7 +240,7 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
         lateness_s=float(getattr(component, "lateness_s", None) or 0.0),
         dated=stateful.is_dated(component),
         states=stateful.states_of(component),
-        has_records=hasattr(component, "_receive"),
+        has_records=operator_of(component) is not None,
         state_kinds=stateful.state_kinds_of(component),
         sink_key=tuple(component.key) if isinstance(component, Sink) else None,
     )

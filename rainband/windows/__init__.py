@@ -1,6 +1,6 @@
 """Windows of event time. They use only the public API of stateful bolts.
 
-`kinds` decides which windows a tuple belongs to. `bolt` keeps a record for each window, and closes it at its end.
+`kinds` decides which windows a tuple belongs to. `operator` keeps a record for each window, and closes it at its end.
 """
 
 from rainband.windows.bolt import WindowedBolt

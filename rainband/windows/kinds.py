@@ -4,14 +4,14 @@
     Sliding(60, 20).spans(75.0)    (20, 80), (40, 100), (60, 120)
 
 A window is a pair `(start, end)` of times, and contains a tuple if `start <= time < end`. `Sessions` and `Last` depend
-on other tuples, so here they are only descriptions, and WindowedBolt implements them.
+on other tuples, so here they are only descriptions, and the operator implements them.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from datetime import UTC, date, datetime, timedelta, tzinfo
 from functools import lru_cache
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
@@ -84,7 +84,7 @@ class Sliding(Aligned):
         return spans if spans[0][1] > time else [span for span in spans if span[1] > time]
 
 
-@lru_cache(4096)
+@lru_cache(4)  # few, because a step can have thousands of windows
 def _sliding_spans(size_s: float, every_s: float, number: float) -> Sequence[Span]:
     """The windows that contain the start of step `number`. The first ones may end within this step."""
     start = _edge(number * every_s)
@@ -211,6 +211,18 @@ class Last:
         _positive("Last", "every", self.every)
         if self.count % 1 or self.every % 1:
             raise InvalidTopology(f"{self!r} has a fraction", "Write whole numbers of tuples")
+
+
+def before(end: float) -> float:
+    """The last time before `end`. The result of a window has this time."""
+    return math.nextafter(end, -math.inf)
+
+
+def describe(kind: object) -> str:
+    """A text that is the same for equal kinds of window, whether their sizes are written as 60 or as 60.0."""
+    if isinstance(kind, (Tumbling, Sliding, Sessions, Last)):
+        return f"{type(kind).__name__}({', '.join([f'{size:.15g}' for size in astuple(kind)])})"
+    return repr(kind) if isinstance(kind, Calendar) else "chosen for each tuple"
 
 
 def _positive(kind: str, name: str, value: object) -> None:

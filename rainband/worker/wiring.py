@@ -174,8 +174,8 @@ class Wiring:
         else:
             self.add_bolt(local_task, component, setup, instruments)
         tick = context.config["topology.tick.tuple.freq.secs"]
-        if isinstance(local_task.bolt, StatefulTask) and local_task.bolt.on_interval is not None:
-            tick = local_task.instance.early_s
+        if isinstance(local_task.bolt, StatefulTask) and local_task.bolt.interval_s is not None:
+            tick = local_task.bolt.interval_s
         local_task.tick_s = None if tick is None else float(tick)
         # Add it last. If user code has raised above, the task does not exist.
         self.tasks[task] = local_task

@@ -59,6 +59,8 @@ def state_size_of(local_task: LocalTask) -> StateSize | None:
         return None
     rows = {name: table.rows.size for name, table in bolt.tables.items() if not table.shared}
     all_timers = bolt.timers.rows.size
-    keys, windows = local_task.instance._keys_and_windows(rows, all_timers)
+    keys, windows = max(rows.values(), default=0), 0
+    if bolt.operator is not None:
+        keys, windows = bolt.operator.keys_and_windows(rows, all_timers)
     size = sum([part.rows.estimated_bytes for part in (*bolt.tables.values(), bolt.timers)])
     return StateSize(keys, size, windows, 0 if windows else all_timers, len(bolt.ordered))

@@ -12,7 +12,7 @@ from rainband.errors import UsageError, ValueRefused
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
 from rainband.state.binding import bind_tables
 from rainband.state.timers import Timers
-from rainband.topology.components import Bolt, StatefulBolt, overrides
+from rainband.topology.components import Bolt, StatefulBolt, operator_of, overrides
 from rainband.topology.plan import ComponentPlan, Plan
 from rainband.worker.tasks.binding import bind_emits, bind_methods
 from rainband.worker.tasks.instruments import Instruments
@@ -56,9 +56,8 @@ def bind_transactions(
     bind_emits(instance, emitter, instruments)
     if overrides(instance, "tick"):
         bind_methods(instance, {"tick": as_transaction(instance.tick, emitter, wall)})
-    # Libraries such as windows define `_receive` (see state/scope.py).
-    callbacks = [name for name in ("_receive", "execute_batch", "execute") if hasattr(instance, name)]
-    execute: Callable[..., Any] = getattr(instance, callbacks[0])
+    operator = operator_of(instance)
+    execute: Callable[..., Any] = operator.receive if operator else getattr(instance, "execute_batch", instance.execute)
     if instruments is not None:
         execute = instruments.wrap_execute(emitter.component, emitter.task, execute)
     if not isinstance(instance, StatefulBolt):
@@ -77,15 +76,16 @@ def bind_transactions(
     task.emit_letter = instance.emit
     task.in_order = instance.in_order
     task.ends_with_timers = overrides(instance, "on_timer")
-    task.on_timer = getattr(instance, "_on_timer", getattr(instance, "on_timer", None))
-    task.on_timer_failed = getattr(instance, "_on_timer_failed", None)
+    task.on_timer = getattr(instance, "on_timer", None)
     if pending is not None:
         task.due_trees = DueTrees(pending)
-    if getattr(instance, "early_s", None) is not None:
-        task.on_interval = getattr(instance, "_on_interval", None)
-        bind_methods(instance, {"tick": task.show_early})
+    if operator is not None:
+        operator.open(task.scope)
+        task.operator = operator
+        task.on_timer = operator.on_timer
+        if operator.interval_s is not None:
+            bind_methods(instance, {"tick": task.show_early})
     bind_methods(instance, {"set_timer": timer_setter(task), "cancel_timer": timer_canceller(task)})
-    object.__setattr__(instance, "_scope", task.scope)
     return task
 
 

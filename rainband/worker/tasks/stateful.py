@@ -19,8 +19,10 @@ from mypy_extensions import i64
 
 from rainband.acker.tree import Tree
 from rainband.errors import StateRefused
+from rainband.groupings.hashing import plain_key
 from rainband.state.clocks import BEGINNING, END
 from rainband.state.files import CLOCK, ORDERED, TIMERS
+from rainband.state.operator import Operator
 from rainband.state.reading import state_of
 from rainband.state.rows import ABSENT
 from rainband.state.scope import Scope
@@ -84,8 +86,7 @@ class StatefulTask(TransactionTask):
         self.broadcasts = broadcasts
         self.dated = any(table.ttl_s != END for table in tables.values())
         self.on_timer: Callable[[float, Any], object] | None = None
-        self.on_timer_failed: Callable[[float, Any], object] | None = None  # of a library, when a timer is given up
-        self.on_interval: Callable[[Any], object] | None = None
+        self.operator: Operator | None = None
         self.ends_with_timers = False
         # Found once per source and not per tuple, because most tuples have the same one as the last: see `look_at`.
         self.last_source: Source | None = None
@@ -100,6 +101,11 @@ class StatefulTask(TransactionTask):
         self.number = 0
         self.last_cut = 0
 
+    @property
+    def interval_s(self) -> float | None:
+        """How often `show_early` is to be called, if at all."""
+        return None if self.operator is None else self.operator.interval_s
+
     def state_of(self, key: Sequence[object]) -> dict[str, Any]:
         """The state of a key, by attribute. For a window, the key is followed by the window's start."""
         width = max([len(positions) for positions in self.key_fields.values()], default=0)
@@ -109,7 +115,7 @@ class StatefulTask(TransactionTask):
         """As in TransactionTask. Tuples that every task receives have one key, or shared state would differ after a
         retry in one of the tasks.
         """
-        return BROADCAST if tup._source.number in self.broadcasts else TransactionTask.key_of(self, tup)
+        return BROADCAST if tup._source.number in self.broadcasts else plain_key(TransactionTask.key_of(self, tup))
 
     def check_key(self, what: str) -> None:
         """Raises StateRefused if the call has no key, which a timer needs."""
@@ -199,7 +205,7 @@ class StatefulTask(TransactionTask):
             # The clock from the checkpoint is later than this work, whose emits would be late if it was reported.
             self.reached = min(self.timers.next_at(), self.ordered[0][0] if self.ordered else END)
             self.run_queue.mark_ready(self)
-        if self.on_interval is not None:
+        if self.interval_s is not None:
             # The early results of open windows may have been lost. Each of these windows has a timer with its name.
             self.scope.changed.update(self.timers.rows.keys())  # type: ignore[arg-type]
 
@@ -289,7 +295,7 @@ class StatefulTask(TransactionTask):
         source = tup._source
         if source is not self.last_source:
             self.look_at(source)
-        key = tup._values[self.key_position] if self.key_position >= 0 else self.key_of(tup)
+        key = plain_key(tup._values[self.key_position]) if self.key_position >= 0 else self.key_of(tup)
         call = self.call
         # Windows have rows of their own, which the call enters later: see `Call.enter`.
         call.key = call.row = ABSENT if key is NO_KEY or key is BROADCAST else key
@@ -391,19 +397,19 @@ class StatefulTask(TransactionTask):
         return True
 
     def show_early(self) -> None:
-        """Call `early` of a library such as windows for each record that has changed since the last time."""
+        """Call the operator's `on_interval` for each record that has changed since the last time."""
         # Sorted, because the order of a set differs from run to run.
         scope, call, changed = self.scope, self.call, sorted(self.scope.changed, key=repr)
         # Clear it first, because the calls below may change records again.
         scope.changed.clear()
-        if not changed or self.on_interval is None or self.due_trees is None:
+        if not changed or self.operator is None or self.due_trees is None:
             return
         tree = self.due_trees.begin(self.reached, self.run_queue.now)
         for key, record in changed:
             call.begin(key, self.event_clock)
             call.enter(record)
             try:
-                self.on_interval(record)
+                self.operator.on_interval(record)
                 call.commit()
             except BaseException as error:
                 call.rollback()
@@ -422,11 +428,11 @@ class StatefulTask(TransactionTask):
         key = (work.key,) if self.call.bare else work.key
         assert isinstance(key, tuple)
         letter = Letter(self.emitter.component, "", (), key, reason, retries, work.at, timer=(work.key, work.name))
-        if self.on_timer_failed is None:
+        if self.operator is None:
             letter.state = self.state_of(key)
         else:
             self.call.begin(work.key, work.at)
-            letter.state = self.on_timer_failed(work.at, work.name)
+            letter.state = self.operator.give_up(work.at, work.name)
             self.call.commit()
             self.scope.callback = ""
         self.send_letter(letter, work.tree)

@@ -1,0 +1,167 @@
+"""How a `JoinBolt` finds its pairs.
+
+It keeps the tuples of each side until no match can arrive any more. A new tuple is compared with the kept tuples of the
+other side, so each pair is found exactly once, when its second tuple arrives.
+
+Both sides are in order of time, because one may be far ahead: a small stream is read faster than a large one. So the
+cost of a tuple depends on its matches, and not on how many tuples wait.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from math import inf, ulp
+from typing import Any, Final
+
+from rainband import ListEditor, Operator, Scope, Tuple
+
+LEFT: Final = "left"
+RIGHT: Final = "right"
+SMALLEST_GAP_S: Final = ulp(0.0)
+Row = tuple[Tuple, bool]
+"""A tuple, and whether it has had a match."""
+
+
+def first_from(side: list[Row], time: float, gap_s: float) -> int:
+    """The position of the first row that is at least `gap_s` after `time`."""
+    low, high = 0, len(side)
+    while low < high:
+        middle = (low + high) // 2
+        if side[middle][0].time - time < gap_s:
+            low = middle + 1
+        else:
+            high = middle
+    return low
+
+
+def place_for(side: list[Row], time: float) -> int:
+    """The position after all rows that are not newer. That is the end, unless several tasks send to this one."""
+    return len(side) if not side or side[-1][0].time <= time else first_from(side, time, SMALLEST_GAP_S)
+
+
+class JoinOperator(Operator):
+    """Each side of a key has one timer, for the time at which its oldest tuple can find no more matches."""
+
+    lefts: ListEditor
+    rights: ListEditor
+    left: tuple[str, str]
+
+    def __init__(self, bolt: Any) -> None:
+        super().__init__(bolt)
+        self.is_outer = getattr(bolt, "unmatched", None) is not None
+
+    def inputs(self) -> Sequence[tuple[str, str]]:
+        sides: list[Any] = [self.bolt.left, self.bolt.right]
+        for index, side in enumerate(sides):
+            if isinstance(side, str):
+                sides[index] = (side, "default")
+        return sides
+
+    def layout(self) -> dict[str, str]:
+        left, right = [f"side for '{name}' (stream '{stream}')" for name, stream in self.inputs()]
+        return {left: LEFT, right: RIGHT}
+
+    def problems(self) -> Iterable[str]:
+        bolt = self.bolt
+        if not bolt.left or not bolt.right or len(set(self.inputs())) < 2:
+            yield (
+                "left and right must name two streams: a component, or a pair (component, stream). To join a stream "
+                "with itself, let a bolt emit a copy of it"
+            )
+        if not self.bolt_defines("match"):
+            yield f"{type(bolt).__name__} has no match: define match(self, left, right)"
+        if self.bolt_defines("execute"):
+            yield "a JoinBolt has no execute(): define match, and unmatched for tuples without a match"
+        within_s: Any = getattr(bolt, "within_s", None)
+        if not is_range(within_s):
+            shown = "is missing" if within_s is None else f"is {within_s!r:.80}"
+            yield f"within_s {shown}: write the smallest and the largest right.time - left.time, such as (0, 3600)"
+        elif inf in (-within_s[0], within_s[1]) and self.is_outer:
+            yield f"within_s is {within_s!r:.80}, so a match may always arrive: set limits for unmatched"
+
+    def open(self, scope: Scope) -> None:
+        super().open(scope)
+        self.lefts = scope.list_editor("_lefts")
+        self.rights = scope.list_editor("_rights")
+        self.left = self.inputs()[0]
+
+    def reach_s(self, is_left: bool) -> float:
+        """How much later than a tuple of this side its matches may be."""
+        within_s = self.bolt.within_s
+        return float(within_s[1]) if is_left else -float(within_s[0])
+
+    def receive(self, tup: Tuple) -> None:
+        scope, time = self.scope, tup.time
+        if time < scope.clock:
+            scope.send_late(tup, f"the clock is already at {scope.clock:.15g}")
+            return
+        is_left = tup.component == self.left[0] and tup.stream == self.left[1]
+        reach_s = self.reach_s(is_left)
+        found = self.match(tup, is_left, reach_s)
+        if time + reach_s >= scope.clock:
+            side = self.lefts if is_left else self.rights
+            position = place_for(side.read(), time)
+            side.replace(position, position, [(tup, found)])
+            scope.set_timer_before(time + reach_s, LEFT if is_left else RIGHT)
+        elif self.is_outer and not found:
+            self.unmatched(tup, time)
+
+    def match(self, tup: Tuple, is_left: bool, reach_s: float) -> bool:
+        """Pair the tuple with the kept ones of the other side. Returns whether there were any."""
+        side = self.rights if is_left else self.lefts
+        others: list[Row] = side.read()
+        time = tup.time
+        first = position = first_from(others, time, -self.reach_s(not is_left))
+        while position < len(others):
+            other, was_found = others[position]
+            if other.time - time > reach_s:
+                break
+            if not was_found:
+                side.replace(position, position + 1, [(other, True)])
+            self.scope.time = max(time, other.time)
+            self.scope.callback = "match"
+            self.bolt.match(tup if is_left else other, other if is_left else tup)
+            position += 1
+        return position > first
+
+    def unmatched(self, tup: Tuple, at: float) -> None:
+        self.scope.time = max(at, tup.time)
+        self.scope.callback = "unmatched"
+        self.bolt.unmatched(tup)
+
+    def on_timer(self, at: float, name: Any) -> None:
+        tup = self.remove_due(at, name)
+        if tup is not None:
+            self.unmatched(tup, at)
+
+    def give_up(self, at: float, name: Any) -> dict[str, Any]:
+        """Give up the tuple for which `unmatched` failed, so that the next ones do not wait for it."""
+        return {"unmatched": self.remove_due(at, name)}
+
+    def replay(self, at: float, name: Any, state: dict[str, Any]) -> None:
+        self.unmatched(state["unmatched"], at)
+
+    def remove_due(self, at: float, name: str) -> Tuple | None:
+        """Remove tuples that can find no more matches, up to the first one for `unmatched`, which is returned."""
+        side = self.lefts if name == LEFT else self.rights
+        rows: list[Row] = side.read()
+        reach_s = self.reach_s(name == LEFT)
+        unmatched: Tuple | None = None
+        count = 0
+        while count < len(rows) and unmatched is None and rows[count][0].time + reach_s <= at:
+            if self.is_outer and not rows[count][1]:
+                unmatched = rows[count][0]
+            count += 1
+        side.replace(0, count, [])
+        if count < len(rows):
+            self.scope.set_timer(rows[count][0].time + reach_s, name)
+        return unmatched
+
+
+def is_range(within_s: Any) -> bool:
+    """Whether this is a pair of numbers, the smaller one first."""
+    try:
+        low, high = within_s
+        return bool(low + 0.0 <= high + 0.0)
+    except (TypeError, ValueError):
+        return False

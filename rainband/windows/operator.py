@@ -1,0 +1,287 @@
+"""How a `WindowedBolt` opens, fills and closes its windows.
+
+Each open window of a key has a record, and a timer of the same name just before its end. The timer fires when the clock
+has passed that time, that is, when it has reached the end. So the result gets an event time inside the window.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import UTC
+from typing import Any, Final
+from zoneinfo import ZoneInfo
+
+from rainband import ListEditor, MapState, Operator, Scope, Tuple, ValueRefused, declarations_of
+from rainband.windows.kinds import Aligned, Last, Sessions, Window, before, describe
+
+AT_THE_END: Final = 1.7e308  # the clock passes this time only when all spouts have finished
+REST: Final = "rest"  # the timer for what is left of a `Last`
+CLOSED: Final = "closed"  # the timer at which a key forgets its last session
+REPLAYED: Final = "replayed"  # the record of a window that comes back from its dead letter
+
+
+def time_of(tup: Tuple) -> float:
+    return tup.time
+
+
+class WindowOperator(Operator):
+    """The record of a window is its pair (start, end). That of a session is the time of the tuple that has opened it.
+    """
+
+    kept: ListEditor
+
+    def __init__(self, bolt: Any) -> None:
+        super().__init__(bolt)
+        self.needs_lateness = not isinstance(bolt.window, Last)
+        if isinstance(bolt.early_s, (int, float)):
+            self.interval_s = float(bolt.early_s)
+        self.keeps_tuples = not self.bolt_defines("execute")
+        # The only window of the latest tuple. Most tuples belong to the same one.
+        self.span: object = None
+        self.start = self.end = 0.0
+
+    def layout(self) -> dict[str, str]:
+        content = "its tuples" if self.keeps_tuples else "the state of execute"
+        return {"window": describe(self.bolt.window), "content": content}
+
+    def problems(self) -> Iterable[str]:
+        bolt = self.bolt
+        window, name = bolt.window, type(bolt).__name__
+        if window is None:
+            yield f"{name} has no window: set, for example, window = Tumbling(60)"
+        elif isinstance(window, type) or not (callable(window) or isinstance(window, (Aligned, Sessions, Last))):
+            yield f"window is {window!r:.80}: set, for example, window = Tumbling(60), or define window(self, tup)"
+        if not self.bolt_defines("execute_window"):
+            yield f"{name} has no execute_window: define execute_window(self, window)"
+        if isinstance(window, Last) and not self.keeps_tuples:
+            yield "a window of the kind Last keeps its tuples: remove execute, and use window.tuples"
+        if isinstance(window, Sessions) and not self.keeps_tuples:
+            for state, declared in declarations_of(bolt).items():
+                if declared.needs_merge and not state.startswith("_"):
+                    example = "State(0, merge=operator.add)"
+                    if isinstance(declared, MapState):
+                        example = "MapState(merge=operator.add), which adds the values of keys that both have"
+                    problem = f"two sessions can merge into one, but '{state}' does not say how"
+                    yield f"{problem}: add merge=, for example {example}"
+        if bolt.early_s is not None:
+            if self.interval_s is None or not self.interval_s > 0:
+                yield f"early_s is {bolt.early_s!r:.40}: write a number of seconds above 0"
+            if not hasattr(bolt, "early"):
+                yield "early_s is set, but there is no early: define early(self, window)"
+
+    def keys_and_windows(self, rows: Mapping[str, int], timers: int) -> tuple[int, int]:
+        """An open window has one timer. A key whose last session has ended has one more, which is not a window."""
+        return max(rows["_open"], rows["_sessions"], rows["_since"]), timers - rows["_last_closed"]
+
+    def open(self, scope: Scope) -> None:
+        super().open(scope)
+        self.kept = scope.list_editor("_tuples")
+
+    # Filling
+
+    def receive(self, tup: Tuple) -> None:
+        scope, time = self.scope, tup.time
+        if not scope.has_key:  # such a tuple may change shared state, but belongs to no window
+            self.bolt.execute(tup)
+        elif self.start <= time < self.end and self.end > scope.clock:
+            self.add_to_window(tup, self.span, self.end, "")
+        else:
+            self.add(tup, self.bolt.window)
+
+    def add(self, tup: Tuple, window: Any) -> None:
+        is_chosen = callable(window)
+        kind = window(tup) if is_chosen else window
+        if isinstance(kind, Aligned):
+            spans: Sequence[Any] = kind.spans(tup.time)
+            if not is_chosen and not kind.overlaps:
+                self.span = spans[0]
+                self.start, self.end = spans[0]
+            self.add_to_windows(tup, spans, str(kind.zone) if is_chosen else "")
+        elif isinstance(kind, Sessions):
+            self.add_to_session(tup, kind.gap_s)
+        elif isinstance(kind, Last):
+            self.add_to_last(tup, kind)
+        else:
+            self.add_to_windows(tup, [self.checked_span(kind)], "")
+
+    def checked_span(self, chosen: object) -> tuple[float, float]:
+        """The window that a method has chosen as a pair. Raises ValueRefused if it is not one."""
+        if isinstance(chosen, Sequence) and len(chosen) == 2:
+            start, end = self.scope.to_seconds(chosen[0]), self.scope.to_seconds(chosen[1])
+            if start is not None and end is not None and start < end:
+                return start, end
+        raise ValueRefused(
+            f"{type(self.bolt).__name__}.window() returned {chosen!r:.80}, which is not a window",
+            "Return a kind of window such as Tumbling(60), or a pair (start, end)",
+        )
+
+    def add_to_windows(self, tup: Tuple, spans: Sequence[Any], zone: str) -> None:
+        """Give the tuple to all of its windows that are open. `zone` is that of a window which a method has chosen."""
+        clock = self.scope.clock
+        end = math.inf
+        for span in spans:
+            end = span[1]
+            if end > clock:
+                self.add_to_window(tup, span, end, zone)
+        if spans and end <= clock:
+            self.scope.send_late(tup, f"its window ended at {end:.15g}, but the clock is already at {clock:.15g}")
+
+    def add_to_window(self, tup: Tuple, span: object, end: float, zone: str) -> None:
+        scope = self.scope
+        if not scope.enter_if_timed(span):
+            scope.enter(None)
+            self.bolt._open += 1
+            scope.set_timer(before(end), span)
+            scope.enter(span)
+            if zone:
+                self.bolt._zone = zone
+        if self.keeps_tuples:
+            self.kept.append(tup)
+        else:
+            self.bolt.execute(tup)
+        self.note_changed(span)
+
+    def note_changed(self, record: object) -> None:
+        if self.interval_s is not None:
+            self.scope.note_changed(record)
+
+    def add_to_session(self, tup: Tuple, gap_s: float) -> None:
+        """Add the tuple to a session (start, end, record, gap), and merge the sessions that it connects.
+
+        A growing session does not move its timer. When the timer fires too early, `end_session` sets it again.
+        """
+        bolt, scope, time = self.bolt, self.scope, tup.time
+        others = [one for one in bolt._sessions if time >= one[1] or time + gap_s <= one[0]]
+        joined = [one for one in bolt._sessions if time < one[1] and time + gap_s > one[0]]
+        record, start, end = time, time, time + gap_s
+        if joined:
+            record, start, end = joined[0][2], min(start, joined[0][0]), max(end, joined[-1][1])
+            for other in joined[1:]:
+                scope.cancel_timer(other[2])
+                scope.merge(record, other[2])
+            scope.enter(None)
+        elif time < bolt._last_closed or end <= scope.clock:
+            scope.send_late(tup, f"its session has ended, and the clock is already at {scope.clock:.15g}")
+            return
+        else:
+            scope.set_timer(before(end), record)
+        bolt._sessions = tuple(sorted([*others, (start, end, record, gap_s)]))
+        scope.enter(record)
+        if self.keeps_tuples:
+            bolt._tuples.append(tup)  # not with `kept`, which does not see what a merge has added
+        else:
+            bolt.execute(tup)
+        self.note_changed(record)
+
+    def add_to_last(self, tup: Tuple, kind: Last) -> None:
+        """Add the tuple. `_tuples` starts with those that the next window repeats. `_since` counts the new ones."""
+        bolt = self.bolt
+        bolt._tuples.append(tup)
+        bolt._since += 1
+        self.note_changed(REST)
+        if bolt._since >= kind.every:
+            self.execute_window(self.end_last(kind))
+        elif bolt._since == 1:
+            self.scope.set_timer(AT_THE_END, REST)
+
+    # Closing
+
+    def on_timer(self, at: float, name: Any) -> None:
+        window = self.end_window(at, name)
+        if window is not None:
+            self.execute_window(window)
+            self.scope.delete(name)
+
+    def give_up(self, at: float, name: Any) -> dict[str, Any]:
+        """Delete a window that failed for good. Otherwise a session would take late tuples, and never end."""
+        window = self.end_window(at, name)
+        assert window is not None
+        state = self.scope.state()
+        state.pop("_tuples", None)
+        self.scope.delete(name)
+        return {"start": window.start, "end": window.end, "tuples": list(window.tuples), "state": state}
+
+    def replay(self, at: float, name: Any, state: dict[str, Any]) -> None:
+        self.scope.enter(REPLAYED)
+        self.scope.set_state(state["state"])
+        self.scope.time = min(at, state["end"])
+        window = self.window_of(state["start"], state["end"])
+        window.tuples = state["tuples"]
+        self.execute_window(window)
+        self.scope.delete(REPLAYED)
+
+    def execute_window(self, window: Window) -> None:
+        self.scope.callback = "execute_window"
+        self.bolt.execute_window(window)
+
+    def end_window(self, at: float, name: Any) -> Window | None:
+        """The window that a timer ends, if any. It no longer counts as open, and the call is in its record."""
+        bolt = self.bolt
+        if isinstance(name, tuple):
+            bolt._open -= 1
+            self.scope.enter(name)
+            return self.window_of(name[0], name[1])
+        if name == REST:
+            return self.end_last(self.last_kind()) if bolt._since else None
+        if name != CLOSED:
+            return self.end_session(at, name)
+        if bolt._last_closed < at:
+            del bolt._last_closed
+        return None
+
+    def end_session(self, at: float, record: float) -> Window | None:
+        bolt, scope = self.bolt, self.scope
+        start, end, _, gap_s = self.session(record)
+        if before(end) > at:
+            scope.set_timer(before(end), record)
+            return None
+        bolt._sessions = tuple([one for one in bolt._sessions if one[2] != record])
+        # A tuple that is too late for this session must not start a new one in its place.
+        bolt._last_closed = end
+        scope.set_timer(end + gap_s, CLOSED)
+        scope.enter(record)
+        return self.window_of(start, end)
+
+    def session(self, record: float) -> Any:
+        return next(one for one in self.bolt._sessions if one[2] == record)
+
+    def end_last(self, kind: Last) -> Window:
+        window = self.last_window(kind)
+        repeated = max(0, kind.count - kind.every)
+        self.bolt._since = 0
+        self.bolt._tuples = list(window.tuples[-repeated:]) if repeated else []
+        return window
+
+    def last_window(self, kind: Last) -> Window:
+        """The window of the last tuples, as if it ended now."""
+        repeated = max(0, kind.count - kind.every)
+        tuples = list(self.bolt._tuples)[-(repeated + self.bolt._since) :][-kind.count :]
+        times = [tup.time for tup in tuples]
+        self.scope.time = max(times)
+        return Window(min(times), max(times), tuples)
+
+    def last_kind(self) -> Last:
+        window = self.bolt.window
+        kind: Last = window(self.bolt._tuples[-1]) if callable(window) else window
+        return kind
+
+    def window_of(self, start: float, end: float) -> Window:
+        """The window of the current record."""
+        bolt = self.bolt
+        zone = ZoneInfo(bolt._zone or "UTC") if callable(bolt.window) else getattr(bolt.window, "zone", UTC)
+        return Window(start, end, sorted(self.kept.read(), key=time_of) if self.keeps_tuples else (), zone)
+
+    def on_interval(self, record: Any) -> None:
+        """Call `early` for an open window that has changed."""
+        scope = self.scope
+        if record == CLOSED or not scope.has_timer(record):
+            return  # not a window, or the call that opened it has failed
+        scope.enter(None)
+        if record != REST:
+            span = record if isinstance(record, tuple) else self.session(record)
+            scope.enter(record)
+            scope.time = before(span[1])
+            self.bolt.early(self.window_of(span[0], span[1]))
+        elif self.bolt._since:
+            self.bolt.early(self.last_window(self.last_kind()))
