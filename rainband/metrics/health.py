@@ -94,7 +94,8 @@ def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend) -
     if component.call_s >= STUCK_S:
         text = f"`{name}` is stuck: a write has not returned for {component.call_s:.0f} s."
         return failing("stuck", text, see_stacks, name)
-    if (failures := failures_of(now, component)) is not None:
+    failures = failures_of(now, component)
+    if failures is not None and (failures.verdict is Verdict.FAILING or not trend.dead_letters):  # else said twice
         return failures
     is_off_loop = any(task.concurrency for task in now.tasks if task.component == name)
     if trend.stands and is_off_loop and not is_spout and component.blocked < HELD_BACK:

@@ -91,7 +91,7 @@ const QUESTIONS = {
   }),
   kill: ({ name, pending }, plan) => ({
     title: `Kill ${name}`, danger: true,
-    text: `Its spouts stop, the ${number(pending)} rows in flight are finished, and then it is removed${keepsState(plan) ? ", with its state" : ""}. This cannot be undone.`,
+    text: `Its spouts stop, the ${number(pending)} rows in flight are finished, and then it is removed, with its ${keepsState(plan) ? "state, " : ""}versions and dead letters. This cannot be undone.`,
   }),
   rebalance: (now, plan, { workers }) => ({
     title: `Rebalance ${now.name}`, text: forecast(now, workers ?? now.workers_wanted),

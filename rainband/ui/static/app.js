@@ -2,6 +2,7 @@
 
 import { ClusterPage } from "./cluster.js";
 import { h, render } from "./dom.js";
+import { LettersPage } from "./letters.js";
 import { LogsPage } from "./logs.js";
 import { SettingsPage } from "./settings.js";
 import { StacksPage } from "./stacks.js";
@@ -9,7 +10,7 @@ import { TopologiesPage } from "./topologies.js";
 import { TopologyPage } from "./topology.js";
 
 const MENU = [["#/", "Topologies"], ["#/cluster", "Cluster"]];
-const OF_TOPOLOGY = { topology: TopologyPage, logs: LogsPage, stacks: StacksPage, settings: SettingsPage };
+const OF_TOPOLOGY = { topology: TopologyPage, letters: LettersPage, logs: LogsPage, stacks: StacksPage, settings: SettingsPage };
 let page = null;
 let drawn = false;
 let entered = true; // false until the heading of a new page has the focus, so that screen readers announce it

@@ -1,6 +1,7 @@
 // Small charts of the last minutes, each with its newest value as text.
 
 import { h } from "./dom.js";
+import { clock } from "./format.js";
 
 const WIDTH = 300;
 const HEIGHT = 84;
@@ -16,8 +17,9 @@ export function chart({ title, points, lines, unit, log = false, heat = false, s
   const seen = points.filter((point) => end - point.at <= seconds);
   const span = Math.max(20, end - (seen[0]?.at ?? end));
   const values = seen.flatMap((point) => lines.map((line) => line.of(point) ?? 0)).filter((value) => value > 0);
-  const most = Math.max(...values, log ? 1e-5 : 1e-9) * (log ? 1.2 : 1);
-  const least = log ? Math.min(most / 10, ...values) / 1.5 : 0;
+  const ticks = log ? powerTicks(values) : evenTicks(values);
+  const [least, most] = [ticks[0], ticks.at(-1)];
+  const deploys = seen.map((point) => point.deployed_at).filter((at) => at && at >= end - span);
   const scale = {
     log,
     across: (at) => 1 - (end - at) / span,
@@ -28,16 +30,30 @@ export function chart({ title, points, lines, unit, log = false, heat = false, s
     h("figcaption", null, h("span", null, title), lines.map((line) =>
       h("b", { class: line.kind }, now ? unit(line.of(now) ?? 0) : "–", line.name && h("small", null, line.name)))),
     h("div", { class: "plot" },
+      ticks.map((tick, index) => h("div", { class: "tick", style: { bottom: percent(scale.up(tick)) } }, h("small", null, unit(tick) !== unit(ticks[index + 1] ?? NaN) && unit(tick)))),
       heat && h("canvas", { "aria-hidden": "true", paint: (canvas) => paintHeat(canvas, seen, scale) }),
       h("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
         lines.map((line) => h("path", { class: line.kind, d: pathOf(seen, line.of, scale) }))),
-      h("small", { class: "top" }, values.length ? unit(most) : "")),
-    h("div", { class: "axis" }, h("small", null, ago(span)), h("small", null, "now")));
+      deploys.map((at) => h("div", { class: "deploy", style: { left: percent(scale.across(at)) }, title: `Deployed at ${clock(at)}` }, h("small", null, "deploy")))),
+    h("div", { class: "axis" }, now && [1, 0.5, 0].map((part) => h("small", null, clock(end - part * span).slice(0, span > 900 ? 5 : 8)))));
 }
 
-function ago(seconds) {
-  if (seconds < 90) return `${Math.round(seconds)} s ago`;
-  return seconds < 5400 ? `${Math.round(seconds / 60)} min ago` : `${Math.round(seconds / 3600)} h ago`;
+const percent = (part) => `${(100 * part).toFixed(1)}%`;
+
+/** Zero, a round number above all values, and half of it. */
+function evenTicks(values) {
+  const most = values.length ? Math.max(...values, 0.1) : 1;
+  const top = [1, 2, 4, 6, 8, 10].map((digit) => digit * 10 ** Math.floor(Math.log10(most))).find((round) => round >= most);
+  return [0, top / 2, top];
+}
+
+/** At most four powers of ten around the values. */
+function powerTicks(values) {
+  if (!values.length) return [1, 10];
+  const low = Math.floor(Math.log10(Math.min(...values)));
+  const powers = Math.max(1, Math.ceil(Math.log10(Math.max(...values))) - low);
+  const step = Math.ceil(powers / 3);
+  return Array.from({ length: Math.ceil(powers / step) + 1 }, (_, index) => 10 ** (low + index * step));
 }
 
 /** A line with gaps where there are no points. On a logarithmic scale, zeros are gaps too. */

@@ -1,7 +1,12 @@
 // The errors of user code, one per cause.
 
 import { h } from "./dom.js";
-import { clock, number } from "./format.js";
+import { dayAndClock, duration, number } from "./format.js";
+
+const RECENT_S = 300;
+
+/** Whether an error says something about the present. */
+export const isRecent = (error) => Date.now() / 1000 - error.at < RECENT_S;
 
 export function errorList(errors) {
   if (!errors.length) return null;
@@ -9,9 +14,10 @@ export function errorList(errors) {
 }
 
 function one(error) {
-  const when = error.count > 1 ? `${number(error.count)} times from ${clock(error.first_at || error.at)} to ${clock(error.at)}` : `at ${clock(error.at)}`;
+  const ago = `${duration(Math.max(0, Date.now() / 1000 - error.at))} ago`;
+  const when = error.count > 1 ? `${number(error.count)} times since ${dayAndClock(error.first_at || error.at)}, last ${ago}` : `at ${dayAndClock(error.at)}, ${ago}`;
   const where = `${error.component.startsWith("__") ? "worker" : `${error.component} task ${error.task}`} on ${error.host}:${error.port}`;
-  return h("details", { key: `${error.component} ${error.cause || error.error}` },
+  return h("details", { key: `${error.component} ${error.cause || error.error}`, class: !isRecent(error) && "old" },
     h("summary", null, h("strong", null, error.error), h("span", null, `${when}, ${where}`)),
     error.tuple && h("p", null, "With ", h("code", null, error.tuple)),
     error.traceback && h("pre", null, usersFirst(error.traceback)));

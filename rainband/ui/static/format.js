@@ -42,6 +42,12 @@ export function bytes(value) {
 
 export const clock = (unix) => new Date(unix * 1000).toLocaleTimeString("en-GB");
 
+/** The time, with the date unless it is today. */
+export function dayAndClock(unix) {
+  const day = (date) => date.toLocaleDateString("en-GB", { day: "numeric", month: "short" });
+  return day(new Date(unix * 1000)) === day(new Date()) ? clock(unix) : `${day(new Date(unix * 1000))} ${clock(unix)}`;
+}
+
 /** 1 task, 4 tasks. */
 export const count = (value, noun) => number(value) + SPACE + noun + (value === 1 ? "" : "s");
 

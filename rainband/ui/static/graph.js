@@ -2,6 +2,7 @@
 
 import { h } from "./dom.js";
 import { byName, latency, number, rate, share } from "./format.js";
+import { verdictOf } from "./health.js";
 import { layOut } from "./layout.js";
 
 const NODE = { width: 176, least: 146, narrow: 136, height: 84 };
@@ -11,8 +12,8 @@ const THINNEST = 1.5;
 const SMALLEST = 0.8;
 const CELLS = 32;
 
-/** `now` are Statistics, `width` is the available width, and `chosen` the component whose details are shown. */
-export function graph(now, width, chosen, link) {
+/** `now` are Statistics, `width` is the available width, and `chosen` the component whose details are shown. `erring` have recent errors. */
+export function graph(now, width, chosen, link, erring) {
   const edges = joined(now);
   const names = Object.keys(now.components).filter((name) => !name.startsWith("__")).sort(byName);
   const shape = shapeOf(names, edges, width);
@@ -28,7 +29,7 @@ export function graph(now, width, chosen, link) {
     h("svg", { width: shape.width, height: shape.height, "aria-hidden": "true" },
       edges.map((edge, index) => line(edge, paths[index], thickness(edge))),
       h("path", { key: "flow", class: "flow", d: flowing })),
-    names.map((name) => node(now, name, tasks.get(name) ?? [], shape, name === chosen, link(name))));
+    names.map((name) => node(now, name, tasks.get(name) ?? [], shape, name === chosen, link(name), erring.has(name))));
 }
 
 /** One edge for each pair of components, even if they have several streams. */
@@ -140,25 +141,26 @@ function line(edge, path, thickness) {
     h("path", { d: path }), h("title", null, title));
 }
 
-function node(now, name, tasks, shape, chosen, href) {
+function node(now, name, tasks, shape, chosen, href, errs) {
   const one = now.components[name];
   const [x, y] = middle(shape, shape.places[name]);
-  const blamed = now.diagnosis.component === name && now.diagnosis.cause !== "slow_source";
+  const blamed = now.diagnosis.component === name && !["slow_source", "degraded"].includes(now.diagnosis.cause);
+  const verdict = verdictOf(now, name);
   const busy = Math.max(0, ...tasks.map((task) => task.busy));
   const spout = one.kind === "spout";
   const flow = rate(spout ? one.emitted_per_s : one.executed_per_s);
   const pending = tasks.reduce((sum, task) => sum + task.pending, 0);
   const waiting = spout ? `${number(pending)} pending` : `${number(one.queued)} queued`;
   const lag = one.lag === null || one.lag === undefined ? "" : `${number(one.lag)} lag`;
-  const label = `${name}, ${one.kind}: ${flow}, ${share(busy)} busy, waits ${share(one.blocked)}, ${waiting}`;
-  const marks = [blamed && "blamed", chosen && "chosen", spout && "spout"].filter(Boolean).join(" ");
+  const label = `${name}, ${one.kind}${verdict ? `, ${verdict}` : ""}: ${flow}, ${share(busy)} busy, waits ${share(one.blocked)}, ${waiting}`;
+  const marks = [blamed && "blamed", verdict, chosen && "chosen", spout && "spout"].filter(Boolean).join(" ");
   const style = { left: `${round(x - shape.node / 2)}px`, top: `${round(y - NODE.height / 2)}px`, width: `${round(shape.node)}px`, height: `${NODE.height}px` };
   return h("a", { key: name, class: `node ${marks}`, href, style, "aria-label": label, "aria-current": chosen, title: label },
     h("strong", null, named(name)),
     h("div", { class: "vitals" }, ring(busy, one.blocked),
       h("span", null, flow, h("small", null, waiting), h("small", { class: "lag" }, lag))),
     tasks.length > 1 && !spout && strip(tasks),
-    one.errors > 0 && h("b", { class: "alarm", title: `${number(one.errors)} errors` }, `${number(one.errors)} err`));
+    one.errors > 0 && h("b", { class: errs ? "alarm" : "alarm old", title: `${number(one.errors)} errors` }, `${number(one.errors)} err`));
 }
 
 /** A long name is shortened in the middle, because names often differ at the end. */

@@ -11,15 +11,15 @@ export async function ask(path, options) {
 
 /** An answer that the user requests with a button. `busy` until it is here, at the time `at`, or has `failed`. */
 export class Requested {
-  constructor(path, draw) {
-    Object.assign(this, { path, draw, found: null });
+  constructor(path, draw, body) {
+    Object.assign(this, { path, draw, body, found: null });
   }
 
   async request() {
     this.busy = true;
     this.draw();
     try {
-      this.found = await ask(this.path);
+      this.found = await ask(this.path, this.body && order(this.body));
       this.at = Date.now() / 1000;
       this.failed = null;
     } catch (error) {
@@ -35,7 +35,7 @@ async function request(path, options) {
   if (answer?.ok) return answer;
   const told = await answer?.json().catch(() => null);
   const text = told?.message ?? (answer ? `The server answered ${answer.status}.` : "The server does not answer.");
-  throw Object.assign(new Error(text), { status: answer?.status ?? 0, fix: told?.fix ?? (answer ? "" : SILENT) });
+  throw Object.assign(new Error(text), { code: told?.code, status: answer?.status ?? 0, fix: told?.fix ?? (answer ? "" : SILENT) });
 }
 
 const order = (body, signal) => ({ method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body), signal });
@@ -147,9 +147,10 @@ export class Stream {
   take(now) {
     this.heard = performance.now();
     this.problem = null;
+    const isNew = now.topology_id !== this.now?.topology_id;
     this.now = now;
     this.at = Date.now() / 1000;
-    this.points.push(pointOf(now, this.at));
+    this.points.push({ ...pointOf(now, this.at), deployed_at: isNew ? this.at - now.uptime_s : null });
     if (this.points.length > KEPT) this.points.shift();
     this.changed();
   }
@@ -185,7 +186,7 @@ function pointOfPast(past) {
     const { busy, blocked, p50_s, p99_s } = one;
     components[name] = { emitted: one.emitted / seconds, executed: one.executed / seconds, busy, blocked, p50_s, p99_s };
   }
-  const { at, pending, lag, latency, latency_buckets } = past;
-  return { at, seconds, components, emitted_per_s: past.emitted / seconds, acked_per_s: past.acked / seconds, pending, lag,
+  const { at, deployed_at, pending, lag, latency, latency_buckets } = past;
+  return { at, deployed_at, seconds, components, emitted_per_s: past.emitted / seconds, acked_per_s: past.acked / seconds, pending, lag,
     p50_s: latency.p50_s, p99_s: latency.p99_s, buckets: latency_buckets };
 }

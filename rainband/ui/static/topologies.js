@@ -1,7 +1,8 @@
-// All topologies, each with its limit.
+// All topologies, each with its health and its limit.
 
 import { h } from "./dom.js";
 import { duration, latency, number, rate } from "./format.js";
+import { verdict } from "./health.js";
 import { poll } from "./live.js";
 import { linkOf, problem, status, words } from "./words.js";
 
@@ -33,10 +34,11 @@ function nothing() {
 }
 
 function row(one) {
+  const worst = one.health?.findings[0];
   const facts = [["acked", rate(one.acked_per_s)], ["p99", latency(one.latency.p99_s)], ["in flight", number(one.pending)], ["failed", number(one.failed)], ["errors", number(one.errors)],
-    ["workers", `${one.workers_running} of ${one.workers}`], ["up", duration(one.uptime_s)]];
+    ["given up", number(one.dead_letters)], ["late", number(one.late)], ["workers", `${one.workers_running} of ${one.workers}`], ["up", duration(one.uptime_s)]];
   return h("li", { key: one.topology_id },
-    h("h2", null, h("a", { href: linkOf(one.name) }, one.name), status(one.status)),
-    h("p", null, one.unreadable || (one.diagnosis && words(one.diagnosis.text, one.diagnosis))),
+    h("h2", null, h("a", { href: linkOf(one.name) }, one.name), one.health && verdict(one.health), status(one.status)),
+    h("p", null, one.unreadable || (worst ? words(worst.text) : words(one.diagnosis.text, one.diagnosis))),
     !one.unreadable && h("dl", null, facts.map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, value)))));
 }

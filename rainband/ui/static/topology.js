@@ -1,22 +1,22 @@
-// One topology: a sentence about its limit, its graph, the results of its rows, and its history.
+// One topology: its health and its limit, its graph, the results of its rows, and its history.
 
 import { Actions, keepsState } from "./actions.js";
 import { chart } from "./charts.js";
 import { component } from "./component.js";
-import { errorList } from "./errors.js";
+import { errorList, isRecent } from "./errors.js";
 import { h } from "./dom.js";
 import { byName, bytes, duration, latency, number, rate, share } from "./format.js";
 import { graph } from "./graph.js";
+import { lettersOf, sentences, verdict, verdictOf } from "./health.js";
 import { ask, poll, Stream } from "./live.js";
 import { Profile } from "./profile.js";
 import { checkpoints, timeAndState } from "./state.js";
 import { Tap } from "./tap.js";
 import { Trace } from "./trace.js";
-import { bar, linkOf, problem, status, table, tabs, words } from "./words.js";
+import { bar, linkOf, problem, status, table, tabs } from "./words.js";
 
 const LIVE_S = 600;
 const SPANS = [["5 min", 300], ["1 hour", 3600], ["1 day", 86_400]];
-const SEE_ERRORS = /^See: `?rainband errors/; // this hint is for terminals
 const LEGEND = [["line", "width: tuples per second"], ["line waits", "orange: the sender waits"], ["arc", "the busiest task works"], ["arc waits", "it waits"], ["tasks", "how busy each task is"]];
 
 export class TopologyPage {
@@ -64,10 +64,11 @@ export class TopologyPage {
   view() {
     const { now, problem: failed } = this.stream;
     if (!now) return failed ? problem(failed) : h("p", { class: "none" }, `Loading ${this.name} …`);
-    return h("article", { class: failed ? "stale" : "" }, failed && this.gone(failed), this.head(now), this.sentence(now),
+    const erring = new Set(this.errors.filter(isRecent).map((error) => error.component));
+    return h("article", { class: failed ? "stale" : "" }, failed && this.gone(failed), this.head(now), sentences(now),
       h("section", { class: "picture", "aria-label": "Graph of the topology" },
         h("div", { class: "room", ref: (element) => this.room.observe(element) },
-          this.width > 0 && graph(now, this.width, this.part, (name) => (name === this.part ? this.link("") : this.link(name)))),
+          this.width > 0 && graph(now, this.width, this.part, (name) => (name === this.part ? this.link("") : this.link(name)), erring)),
         h("ul", { class: "legend" }, LEGEND.map(([kind, text]) => h("li", null, h("i", { class: kind }), text)))),
       ledger(now),
       // Below the graph, because opening the details of a component scrolls to them.
@@ -100,17 +101,9 @@ export class TopologyPage {
 
   head(now) {
     const workers = `${now.workers_running} of ${now.workers_wanted} workers`;
-    return h("header", { class: "title" }, h("h1", { tabindex: -1 }, now.name), status(now.status),
+    return h("header", { class: "title" }, h("h1", { tabindex: -1 }, now.name), !this.stream.problem && verdict(now.health), status(now.status),
       h("span", { class: "facts" }, `${workers}, up ${duration(now.uptime_s)}${now.restarts ? `, ${number(now.restarts)} restarts` : ""}`), tabs(now.name, "topology"),
       this.actions.view(now, this.plan));
-  }
-
-  sentence(now) {
-    const { text, cure } = now.diagnosis;
-    return h("section", { class: "sentence", "aria-live": "polite" },
-      h("p", null, words(text, now.diagnosis, (name) => (name in now.components ? this.link(name) : this.link("")))),
-      cure && h("p", { class: "cure" }, SEE_ERRORS.test(cure) ? h("a", { href: this.link(now.diagnosis.component) }, "See the errors") : words(cure)),
-      now.standstill && h("p", { class: "cure still" }, words(now.standstill, null, this.link)));
   }
 
   whole(now) {
@@ -132,11 +125,11 @@ export class TopologyPage {
     const rows = inOrder(now).map((name) => {
       const one = now.components[name];
       const spout = one.kind === "spout";
-      return { key: name, kind: name === now.diagnosis.component ? "blamed" : "", cells: [
+      return { key: name, kind: verdictOf(now, name) ?? (name === now.diagnosis.component ? "blamed" : ""), cells: [
         h("a", { href: this.link(name) }, name), number(one.tasks), spout ? "–" : rate(one.executed_per_s), rate(one.emitted_per_s),
-        latency(one.latency.p50_s), latency(one.latency.p99_s), spout ? "–" : number(one.queued), bar(busiest(now, name), "busy"), bar(one.blocked, "blocked"), number(one.errors)] };
+        latency(one.latency.p50_s), latency(one.latency.p99_s), spout ? "–" : number(one.queued), bar(busiest(now, name), "busy"), bar(one.blocked, "blocked"), number(one.errors), number(one.dead_letters), number(one.late)] };
     });
-    return table("Components", ["Component", ">Tasks", ">In", ">Out", ">p50", ">p99", ">Queued", "Busiest task", "Waits", ">Errors"], rows);
+    return table("Components", ["Component", ">Tasks", ">In", ">Out", ">p50", ">p99", ">Queued", "Busiest task", "Waits", ">Errors", ">Given up", ">Late"], rows);
   }
 }
 
@@ -145,10 +138,12 @@ const busiest = (now, name) => now.tasks.reduce((most, task) => (task.component 
 /** The results of all rows. The numbers are exact, so that users can check the sum. */
 function ledger(now) {
   const entry = (value, name, kind) => h("div", { class: kind }, h("dd", null, value.toLocaleString("en-US")), h("dt", null, name));
+  const kept = (value, name, late) => (value ? entry(value, h("a", { href: lettersOf(now.name, late) }, name), "bad") : entry(value, name));
   const sign = (text) => h("div", { class: "sign", "aria-hidden": "true" }, text);
   return h("dl", { class: "ledger" }, entry(now.emitted, "emitted"), sign("="), entry(now.acked, "acked"), sign("+"),
     entry(now.pending, "in flight"), sign("+"), entry(now.failed, "failed"), sign("+"), entry(now.lost, "lost", now.lost ? "bad" : ""),
-    h("div", { class: "apart" }), entry(now.replayed, "replayed"), entry(now.dead_letters, "given up", now.dead_letters ? "bad" : ""));
+    h("div", { class: "apart" }), entry(now.replayed, "replayed"), kept(now.dead_letters, "given up", false), kept(now.late, "late", true),
+    now.evicted > 0 && entry(now.evicted, "evicted", "bad"));
 }
 
 function workers(now) {

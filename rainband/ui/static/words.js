@@ -26,21 +26,21 @@ const sentence = (text) => text[0].toUpperCase() + text.slice(1) + (/[.?!]$/.tes
 /** The pages of one topology. */
 export function tabs(name, current) {
   const link = (kind, text) => h("a", { href: `#/${kind}/${encodeURIComponent(name)}/`, "aria-current": kind === current && "page" }, text);
-  return h("nav", { class: "tabs", "aria-label": `Pages of ${name}` }, link("topology", "Live"), link("logs", "Logs"), link("stacks", "Stacks"), link("settings", "Settings"));
+  return h("nav", { class: "tabs", "aria-label": `Pages of ${name}` }, link("topology", "Live"), link("letters", "Given up"), link("logs", "Logs"), link("stacks", "Stacks"), link("settings", "Settings"));
 }
 
 export function problem(error, more) {
   return h("p", { key: "problem", class: "problem", role: "alert" }, h("strong", null, words(sentence(error.message))), " ", words(error.fix), more && ` ${more}`);
 }
 
-/** A table. Columns whose heading starts with ">" are aligned to the right. */
+/** A table. Columns whose heading starts with ">" are aligned to the right. On a phone, each cell shows its `data-name`. */
 export function table(caption, headings, rows, empty) {
   if (!rows.length) return empty ? h("p", { class: "none" }, empty) : null;
   return h("div", { class: "scroll" }, h("table", null,
     h("caption", null, caption),
     h("thead", null, h("tr", null, headings.map((heading) => h("th", { scope: "col", class: heading.startsWith(">") && "number" }, heading.replace(">", ""))))),
     h("tbody", null, rows.map((row) => h("tr", { key: row.key, class: row.kind },
-      row.cells.map((cell, index) => h(index ? "td" : "th", { scope: index ? undefined : "row", class: kindOf(headings[index], cell) }, cell)))))));
+      row.cells.map((cell, index) => h(index ? "td" : "th", { scope: index ? undefined : "row", class: kindOf(headings[index], cell), "data-name": headings[index].replace(">", "") }, cell)))))));
 }
 
 /** Zeros are shown in a lighter colour, so that other values stand out. */

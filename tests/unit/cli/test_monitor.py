@@ -80,7 +80,7 @@ def test_the_sentence_comes_first_and_again_when_it_has_changed() -> None:
     found = Diagnosis(Cause.SLOW_SOURCE, "The source is the limit.", "", "lines")
     other = msgspec.structs.replace(NOW, diagnosis=found)
     assert screen.next(other).splitlines()[:3] == [
-        "", "word-count ACTIVE, 2 of 2 workers, up 4m05s", "The source is the limit.",
+        "", "word-count ACTIVE, 2 of 2 workers, up 4m05s: healthy", "The source is the limit.",
     ]  # fmt: skip
 
 

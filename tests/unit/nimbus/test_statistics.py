@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kit.clusters import beat, word_count
+from rainband.cluster.history_store import HistoryStore
 from rainband.metrics.diagnosis import stuck_workers
 from rainband.metrics.histogram import bucket_of
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
@@ -405,3 +406,16 @@ def test_the_lag_of_sources_that_say_it() -> None:
     tally.hear(ONE, beat(ID, 6700, 1, TaskCount(5, "lines", gauges={"lag": 1200.0})))
     found = total(tally, entry(ONE))
     assert (found.lag, found.components["lines"].lag, found.components["count"].lag) == (1200, 1200, None)
+
+
+@pytest.mark.parametrize(("incarnation", "acked"), [(2, 130), (3, 150)], ids=["worker lives", "worker is new"])
+def test_a_restarted_nimbus_counts_on(tmp_path, incarnation, acked):
+    before, after, store = TopologyStatistics(), TopologyStatistics(), HistoryStore(tmp_path)
+    before.hear(ONE, beat(ID, 6700, 1, spout(100)))
+    before.hear(ONE, beat(ID, 6700, 2, spout(20, pending=5)))
+    store.save_totals({ID: before.saved()})
+    after.continue_from(store.totals()[ID], {ONE}, 0.0)
+    store.close()
+    after.hear(ONE, beat(ID, 6700, incarnation, spout(30)))
+    found = total(after, entry(ONE))
+    assert (found.acked, found.lost) == (acked, 0)

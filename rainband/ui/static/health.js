@@ -1,0 +1,45 @@
+// The verdict on a topology, and the reasons for it.
+
+import { h } from "./dom.js";
+import { count } from "./format.js";
+import { linkOf, words } from "./words.js";
+
+const SIGNS = { healthy: "✓", degraded: "!", failing: "✕" }; // so that it does not depend on colours
+const HINT = /See: `?rainband (errors|stacks|dead-letters|checkpoints) .*$/; // these are for terminals
+
+export const verdict = ({ verdict: word }) => h("span", { class: `verdict ${word}` }, h("i", { "aria-hidden": "true" }, SIGNS[word]), word);
+
+/** The verdict of the worst finding about a component, or undefined. */
+export const verdictOf = (now, name) => now.health.findings.find((finding) => finding.component === name)?.verdict;
+
+export const lettersOf = (name, late) => `#/letters/${encodeURIComponent(name)}/${late ? "late" : ""}`;
+
+/** What is wrong, the worst first, and then what limits the speed. */
+export function sentences(now) {
+  const { health: { findings }, diagnosis, standstill } = now;
+  const link = (name) => linkOf(now.name, name in now.components ? name : "");
+  const isSaid = (text) => findings.some((finding) => finding.text === text);
+  const adds = !isSaid(diagnosis.text) && !(diagnosis.cause === "failing" && verdictOf(now, diagnosis.component));
+  return h("section", { class: findings.length ? "sentence troubled" : "sentence", "aria-live": "polite" },
+    findings.map((finding) => h("div", { key: `${finding.kind} ${finding.component}`, class: `finding ${finding.verdict}` },
+      h("p", null, words(finding.text, null, link)), cureOf(now.name, finding))),
+    adds && h("div", { key: "limit" }, h("p", null, words(diagnosis.text, diagnosis, link)), cureOf(now.name, diagnosis)),
+    standstill && !isSaid(standstill) && h("p", { class: "cure still" }, words(standstill, null, link)));
+}
+
+function cureOf(name, { cure, component }) {
+  const late = cure.endsWith("--late");
+  const [text, href] = {
+    errors: ["See the errors", linkOf(name, component)],
+    stacks: ["See the stacks", `#/stacks/${encodeURIComponent(name)}/`],
+    "dead-letters": [late ? "See the late rows" : "See the dead letters", lettersOf(name, late)],
+  }[HINT.exec(cure)?.[1]] ?? [];
+  return cure && h("p", { class: "cure" }, words(cure.replace(HINT, "")), text && h("a", { href }, text));
+}
+
+/** For each component with late rows, how to keep them. */
+export function latenessAdvice(now) {
+  return Object.values(now.components).filter((one) => one.late).map((one) => h("p", { key: one.component, class: "advice" },
+    words(`${count(one.late, "row")} came too late for \`${one.component}\`. `),
+    one.lateness_needed_s !== null && [h("code", null, `lateness_s = ${one.lateness_needed_s}`), " would have kept them."]));
+}

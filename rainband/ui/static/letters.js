@@ -1,0 +1,97 @@
+// The stored dead letters or late rows of a topology, and the dialog that replays dead letters.
+
+import { h } from "./dom.js";
+import { count, dayAndClock, number } from "./format.js";
+import { latenessAdvice, lettersOf } from "./health.js";
+import { Requested, Stream, tell } from "./live.js";
+import { linkOf, problem, tabs, words } from "./words.js";
+
+const SHOWN = 200;
+const CHARACTERS = 2000; // of one value
+
+export class LettersPage {
+  constructor({ name, part }, draw) {
+    Object.assign(this, { name, part, draw, title: `Dead letters of ${name}`, component: "", asked: null, done: "" });
+    this.stream = new Stream(name, draw);
+  }
+
+  close() {
+    this.stream.close();
+  }
+
+  /** The letters that the page is set to. They are not polled, because a list that moves cannot be read. */
+  letters(late) {
+    const body = { late, limit: SHOWN, ...(this.component && { component: this.component }) };
+    if (JSON.stringify(this.list?.body) !== JSON.stringify(body)) {
+      this.list = new Requested(`${this.stream.path}/dead-letters`, this.draw, body);
+      this.list.request();
+    }
+    return this.list;
+  }
+
+  view() {
+    const late = this.part === "late";
+    const { now } = this.stream;
+    const { found, failed, busy } = this.letters(late);
+    const kind = (text, isLate) => h("a", { href: lettersOf(this.name, isLate), "aria-current": isLate === late && "page" }, text);
+    const choose = (event) => { this.component = event.target.value; this.draw(); };
+    return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "letters")),
+      h("div", { class: "seek" }, h("nav", { class: "tabs", "aria-label": "Kind of rows" }, kind("Dead letters", false), kind("Late rows", true)),
+        h("label", null, "Component ", h("select", { onchange: choose }, h("option", { value: "" }, "all"), Object.keys(now?.components ?? {}).map((name) => h("option", { key: name }, name)))),
+        h("button", { type: "button", disabled: busy, onclick: () => this.list.request() }, "Refresh"),
+        !late && h("button", { type: "button", class: "replay", disabled: !found?.kept, onclick: () => this.ask({}) }, "Replay")),
+      failed && problem(failed), this.done && !late && h("p", { key: "done", class: "advice", role: "status" }, this.done), late && now && latenessAdvice(now),
+      found && [h("p", { class: "none" }, factsOf(found, now, late)), h("ol", { class: "letters" }, found.letters.toReversed().map((one) => letter(this.name, one)))],
+      this.asked && this.dialog(found));
+  }
+
+  ask(asked) {
+    this.asked = asked;
+    this.draw();
+  }
+
+  dialog(found) {
+    const { warning, failed, busy } = this.asked;
+    return h("dialog", { key: "replay", ref: (element) => element.showModal(), onclose: () => this.ask(null), "aria-label": "Replay dead letters" },
+      h("h2", null, `Replay ${count(found?.kept ?? 0, "dead letter")}`),
+      h("p", null, "Each goes once to the component that gave it up. Deploy the corrected code first: a row that fails again becomes a new dead letter."),
+      h("p", { class: "facts" }, "In a terminal: ", h("code", null, `rainband dead-letters ${this.name}${this.component && ` --component ${this.component}`} --replay`)),
+      failed ? problem(failed) : warning && problem({ message: warning, fix: "" }),
+      h("footer", null, h("button", { type: "button", onclick: () => this.ask(null) }, "Cancel"),
+        h("button", { type: "button", class: warning ? "sure danger" : "sure", disabled: busy, onclick: () => this.replay(!!warning) }, warning ? "Replay anyway" : "Replay")));
+  }
+
+  async replay(force) {
+    this.ask({ ...this.asked, busy: true });
+    try {
+      const { replayed, left } = await tell(`${this.stream.path}/dead-letters/replay`, { force, ...(this.component && { component: this.component }) });
+      this.done = `${count(replayed, "dead letter")} replayed${left ? `, ${number(left)} left` : ""}.`;
+      this.ask(null);
+      this.list.request();
+    } catch (error) {
+      // The server asks first if old rows would replace newer ones in a keyed sink.
+      this.ask(error.code === "refused" && !force ? { warning: error.message } : { failed: error });
+    }
+  }
+}
+
+function factsOf({ letters, kept, silent }, now, late) {
+  const total = now && (late ? now.late : now.dead_letters);
+  return [`${count(kept, late ? "late row" : "dead letter")} stored${total > kept ? `, of ${number(total)} in all` : ""}.`,
+    letters.length < kept && `${number(letters.length)} are shown.`, now?.evicted > 0 && `The store was full, and has evicted ${count(now.evicted, "row")}.`,
+    silent.length > 0 && `No answer from ${silent.join(", ")}.`].filter(Boolean).join(" ");
+}
+
+function letter(topology, one) {
+  const from = one.origin || (one.source !== one.component && one.source);
+  return h("li", { key: one.id }, h("strong", null, one.error),
+    h("p", { class: "facts" }, `${dayAndClock(one.at)} at `, words(`\`${one.component}\``, null, (name) => linkOf(topology, name)), from && `, from ${from}`),
+    fields(one.values), one.state !== null && one.state !== undefined && h("details", null, h("summary", null, "Its state"), h("code", null, shown(one.state))));
+}
+
+const fields = (values) => h("dl", null, Object.entries(values).map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, h("code", null, shown(value))))));
+
+function shown(value) {
+  const text = JSON.stringify(value);
+  return text.length > CHARACTERS ? `${text.slice(0, CHARACTERS)} …` : text;
+}
