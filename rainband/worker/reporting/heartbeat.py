@@ -61,6 +61,7 @@ def make_heartbeat(worker: Worker, now: float) -> WorkerHeartbeat:
         errors=worker.errors.take(now if worker.state is WorkerState.RUNNING else float("inf")),
         positions=worker.lifecycle.turns.take(worker.lifecycle.reached_positions),
         epoch=worker.assignment.epoch,
+        generation=worker.assignment.generation,
         counters=counters,
         host=worker.host,
     )
