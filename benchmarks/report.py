@@ -1,7 +1,7 @@
 """docs/benchmarks.md and its charts, out of the results of `make bench` and `make bench-peers`.
 
 The results themselves are kept beside the charts as own.json and peers.json, so that either part can be measured anew
-without the other. Nothing is written on the page that was not measured.
+without the other. Only the marked parts of the page are replaced.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ from typing import Any
 from benchmarks import pages
 from benchmarks.catalogue import measure
 from benchmarks.compare import Score, compete, contenders, flink
-from benchmarks.goals import goals
 from benchmarks.results import Result, WrongCount, versions
 from rainband.errors import RainbandError
 
@@ -102,9 +101,6 @@ def all_peers(rounds: int, seconds: float | None, only: str, pending: int | None
     chosen = [contender for contender in everybody if only in contender.key]
     length = 10.0 if seconds is None else seconds
     scores = compete(chosen, rounds, length, pending)
-    for goal in goals({}, scores):
-        if goal.seen is not None:
-            print(f"{goal.text}: {pages.number(goal.seen)} {goal.unit}, {goal.verdict}", file=sys.stderr)
     before = load("peers.json")
     run = {
         "command": command("bench-peers", seconds, only, rounds, pending, with_flink),
@@ -168,6 +164,7 @@ def write_page() -> None:
     """The page and the charts from what is kept."""
     own, peers = load("own.json"), load("peers.json")
     scores: Sequence[Score] = [Score(**score) for score in peers.get("scores", [])]
-    for name, drawing in pages.charts(own.get("results", {}), scores).items():
+    for name, drawing in pages.charts(scores).items():
         (RESULTS / name).write_text(drawing)
-    (DOCS / "benchmarks.md").write_text(pages.page(own, peers, scores))
+    path = DOCS / "benchmarks.md"
+    path.write_text(pages.page(path.read_text(), own, peers, scores))

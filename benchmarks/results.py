@@ -9,7 +9,7 @@ from typing import Any
 
 import zmq
 
-from rainband.build import VERSION, compiled
+from rainband.build import VERSION, compiled, optimisation
 
 Result = dict[str, Any]
 
@@ -39,7 +39,7 @@ def result(name: str, **values: object) -> Result:
 
 def versions() -> dict[str, str]:
     """Of what decides the speed."""
-    found = {"rainband": VERSION, "libzmq": zmq.zmq_version(), "kernel": platform.release()}
+    found = {"rainband": VERSION, "build": optimisation(), "libzmq": zmq.zmq_version(), "kernel": platform.release()}
     return found | {name: metadata.version(name) for name in ("pyzmq", "msgspec")}
 
 

@@ -1,4 +1,4 @@
-"""What the page of the benchmarks says of given results: medians, verdicts, and nothing that was not measured."""
+"""What the page of the benchmarks says of given results: medians, fair ratios, and nothing that was not measured."""
 
 from __future__ import annotations
 
@@ -8,24 +8,19 @@ import pytest
 
 from benchmarks.charts import Bar, bar_chart, short
 from benchmarks.compare import CHAIN, RAINBAND, STORM, WINDOW_COUNT, WORD_COUNT, Score, contenders, is_storm
-from benchmarks.goals import Goal, goals
-from benchmarks.pages import charts, page
-from benchmarks.report import OWN
+from benchmarks.pages import charts, page, summary
+from benchmarks.report import DOCS, OWN, load
 from benchmarks.results import KEYS, histogram, percentiles, result
 from benchmarks.throughput import words_of
 
-RUN = {"command": "make bench", "machine": {"cpu": "2"}, "seconds": 5}
-PEERS = {"runs": {WORD_COUNT: RUN, CHAIN: RUN}}
+MACHINE = {"date": "2026-01-01", "cpu": "2", "memory": "8 GB", "python": "3.11", "build": "compiled with -O3"}
+PEERS = {"runs": {CHAIN: {"command": "make bench-peers", "machine": MACHINE}}}
+TEXT = "before\n<!-- generated: peers -->\nstale\n<!-- end -->\nbetween\n<!-- generated: machines -->\n<!-- end -->"
 
 
-def score(contest: str, engine: str, title: str, rates: list[int], cpu: float = 1.0, problem: str = "") -> Score:
-    problems = [problem] if problem else []
-    return Score(contest, engine, title, rates, [cpu] * len(rates), [1.0], [2.0], [1.0], [0.0], problems, {})
-
-
-def verdict(found: list[Goal], text: str) -> tuple[float | None, str]:
-    goal = next(goal for goal in found if goal.text.startswith(text))
-    return goal.seen, goal.verdict
+def score(contest, engine, title, rates, cores=1.0, problem=""):
+    cpu = [cores / rate for rate in rates]
+    return Score(contest, engine, title, rates, cpu, [1.0], [2.0], [cores], [0.0], [problem] if problem else [], {})
 
 
 def test_a_score_is_the_median_of_its_rounds() -> None:
@@ -33,72 +28,37 @@ def test_a_score_is_the_median_of_its_rounds() -> None:
     assert score(WORD_COUNT, RAINBAND, "1 worker", []).rate == 0
 
 
-def test_goals_compare_with_the_best_of_storms_entries() -> None:
+def test_a_peer_is_compared_in_its_fastest_profile_on_equal_cores() -> None:
     scores = [
-        score(WORD_COUNT, RAINBAND, "1 worker", [100], cpu=0.5),
-        score(WORD_COUNT, RAINBAND, "2 workers", [150], cpu=0.8),
-        score(WORD_COUNT, RAINBAND, "uncompiled, 1 worker", [10]),
-        score(WORD_COUNT, STORM, "tuned, 1 worker", [120], cpu=1.0),
-        score(WORD_COUNT, STORM, "best, 1 worker", [200], cpu=0.6),
-        score(WORD_COUNT, STORM, "defaults, 2 workers", [50], cpu=4.0),
+        score(WINDOW_COUNT, RAINBAND, "1 worker", [100]),
+        score(WINDOW_COUNT, RAINBAND, "2 workers", [150], cores=1.9),
+        score(WINDOW_COUNT, RAINBAND, "execute_batch, 1 worker", [400]),
+        score(WINDOW_COUNT, STORM, "tuned", [120], cores=1.9),
+        score(WINDOW_COUNT, STORM, "best", [200], cores=1.9),
+        score(WINDOW_COUNT, "bytewax", "1 process", [50]),
     ]
-    found = goals({}, scores)
-    assert verdict(found, "word count, acked, best number") == (1.25, "reached")
-    assert verdict(found, "word count, acked, 1 worker, per CPU") == (2.0, "reached, and what was aimed for")
-    assert verdict(found, "word count, acked, 2 workers, of Storm") == (3.0, "reached")
-    assert verdict(found, "word count, acked, CPU-s/M") == (1.6, "**behind**")
-    assert verdict(found, "uncompiled word count")[1] == "**behind**"
-    assert verdict(found, "chain, acked, 1 worker") == (None, "not measured")
-    assert found[0].few_cores == 0.75
-    assert "| 1.25 × | reached | 0.75 × |" in page({}, PEERS, scores)
-
-
-def test_the_window_count_is_compared_with_the_best_of_bytewax() -> None:
-    scores = [
-        score(WINDOW_COUNT, RAINBAND, "1 worker", [500, 700]),
-        score(WINDOW_COUNT, "bytewax", "1 process", [100, 200]),
-        score(WINDOW_COUNT, "bytewax", "2 processes", [90, 110]),
+    assert summary(scores)[2:-1] == [
+        "| window count | Apache Storm, best | 2 / 2 | 0.75× | 0.75× |",
+        "| window count | bytewax, 1 process | 1 / 1 | 2× | 2× |",
     ]
-    assert verdict(goals({}, scores), "tumbling count per key, of bytewax") == (4.25, "reached")
-    assert "### window count" in page({}, {"runs": {WINDOW_COUNT: RUN}}, scores)
 
 
-def test_goals_compare_within_rounds() -> None:
-    """The machine was half as fast in the first round, the only one of the uncompiled."""
-    scores = [
-        score(WORD_COUNT, RAINBAND, "1 worker", [100, 200, 200]),
-        score(WORD_COUNT, RAINBAND, "uncompiled, 1 worker", [30]),
-        score(WORD_COUNT, STORM, "tuned, 1 worker", [60, 120, 120]),
-    ]
-    assert verdict(goals({}, scores), "uncompiled word count")[0] == 0.5
-
-
-def test_the_page_names_what_is_behind_and_what_failed() -> None:
-    scores = [
-        score(CHAIN, RAINBAND, "1 worker", [100]),
-        score(CHAIN, STORM, "defaults, 1 worker", [90], problem="WrongCount: 3 trees failed"),
-    ]
-    idle = result("idle", rss_mb_max=61.0, worker_cpu_share=0.01, daemons_rss_mb={})
-    own = {"runs": {"idle": RUN}, "results": {"idle": idle}}
-    text = page(own, PEERS, scores)
-    assert "rainband is behind in 2 of" in text
+def test_the_page_names_the_build_and_what_failed() -> None:
+    scores = [score(CHAIN, STORM, "defaults, 1 worker", [90], problem="WrongCount: 3 trees failed")]
+    text = page(TEXT, {}, PEERS, scores)
     assert "1 of 2" in text
     assert "WrongCount: 3 trees failed" in text
-    assert "| idle worker, resident memory | ≤ 60 MB |  | 61 MB | **behind** |  |" in text
-    assert set(charts({}, scores)) == {"chain-acked.svg"}
+    assert "compiled with -O3" in text
+    assert set(charts(scores)) == {"chain-acked.svg"}
 
 
-def test_the_page_says_when_machines_differ() -> None:
-    scores = [score(CHAIN, RAINBAND, "1 worker", [100]), score(WORD_COUNT, RAINBAND, "1 worker", [100])]
-    assert "Not all was measured on one machine" not in page({}, PEERS, scores)
-    other = {"runs": {**PEERS["runs"], CHAIN: {**RUN, "machine": {"cpu": "4"}}}}
-    assert "Not all was measured on one machine" in page({}, other, scores)
+def test_text_outside_the_marks_is_kept() -> None:
+    assert page(TEXT, {}, {}, []).split() == TEXT.replace("stale", "").split()
 
 
-def test_without_results_there_are_no_figures() -> None:
-    text = page({}, {}, [])
-    assert "## Beside other engines" not in text
-    assert "reached |" not in text
+def test_the_page_shows_the_stored_results() -> None:
+    text, peers = (DOCS / "benchmarks.md").read_text(), load("peers.json")
+    assert page(text, load("own.json"), peers, [Score(**each) for each in peers["scores"]]) == text
 
 
 def test_charts_are_well_formed() -> None:
