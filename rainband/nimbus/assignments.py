@@ -74,6 +74,17 @@ def place_executors(entry: TopologyEntry, usable: Set[Slot], *, rebalance: bool)
     return place(executors, workers, entry.where, usable, rebalance=rebalance, reluctant=spouts)
 
 
+def place_pinned(entry: TopologyEntry, usable: Set[Slot]) -> Schedule:
+    """Leave every worker on its host. One whose port the supervisor no longer offers takes a free one there."""
+    own = set(entry.slots)
+    instead: dict[Slot, Slot] = {}
+    for supervisor in {slot.supervisor for slot in own - usable}:
+        gone = sorted(slot for slot in own - usable if slot.supervisor == supervisor)
+        free = sorted(slot for slot in usable - own if slot.supervisor == supervisor)
+        instead.update(zip(gone, free, strict=False))
+    return Schedule({executor: instead.get(slot, slot) for executor, slot in entry.where.items()}, 0)
+
+
 def is_pinned(entry: TopologyEntry, last: Checkpoint | None) -> bool:
     """Whether the tasks must stay on their hosts, because no other host can read the files of the `last` checkpoint."""
     return entry.plan.moves_state and entry.assignment is not None and last is not None and not last.plan

@@ -484,7 +484,7 @@ class NimbusCore:
 
     def _schedule(self, entry: TopologyEntry, *, rebalance: bool) -> Schedule:
         if not rebalance and assignments.is_pinned(entry, self._last_checkpoint(entry)):
-            return Schedule(entry.where, 0)
+            return assignments.place_pinned(entry, self._usable(entry))
         return assignments.place_executors(entry, self._usable(entry), rebalance=rebalance)
 
     def _usable(self, entry: TopologyEntry) -> set[Slot]:
