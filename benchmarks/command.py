@@ -12,7 +12,7 @@ from typing import Any
 from benchmarks import report
 from benchmarks.catalogue import BENCHMARKS, measure
 from benchmarks.peers.processes import unwind_on_sigterm
-from benchmarks.results import WrongCount
+from benchmarks.results import WrongCount, versions
 from benchmarks.uncompiled import measure_uncompiled
 
 # Benchmarks that start what they compare, by module. Each has `compare(rounds)`, which returns its figures.
@@ -31,7 +31,7 @@ def main(argv: Sequence[str]) -> int:
         return report.all_peers(given.rounds, given.seconds, given.only, given.pending, given.flink)
     try:
         if given.name in COMPARISONS:
-            found = import_module(COMPARISONS[given.name]).compare(given.rounds)
+            found = import_module(COMPARISONS[given.name]).compare(given.rounds) | {"versions": versions()}
         elif given.uncompiled:
             found = measure_uncompiled(without_flag(argv))
         else:
