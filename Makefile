@@ -40,7 +40,7 @@ BUILT := RAINBAND_EXPECT=$(EXPECT) $(BIN)/python -P -m pytest
 BENCH := mkdir -p .venv/bench && ln -sfn ../../benchmarks .venv/bench/benchmarks && \
 	PYTHONPATH=$(CURDIR)/.venv/bench $(BIN)/python -P -m benchmarks
 
-.PHONY: help demo test test-deps test-full smoke wheel bench-faults lint types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery exactly-once exact bench bench-peers install clean
+.PHONY: help docs demo test test-deps test-full smoke wheel bench-faults lint types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery exactly-once exact bench bench-peers install clean
 
 help:
 	@sed -n 's/^# \(make .*\)/\1/p' Makefile
@@ -62,6 +62,12 @@ KILL := tests/integration/test_exactly_once.py::test_counts_are_exact_whatever_i
 smoke: .venv/tools $(INSTALLED)
 	$(BUILT) -q -n $(JOBS) --dist worksteal $(KILL) tests/examples tests/unit tests/test_*.py
 	$(PURE) -q $(CORPUS)
+
+docs: $(INSTALLED)
+	$(BIN)/python -m pip install --quiet 'mkdocs>=1.6,<2' 'mkdocs-material>=9.5'
+	PYTHONPATH=. $(BIN)/python tools/reference.py docs/reference
+	NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs build
+	@echo 'to read and search it: $(BIN)/mkdocs serve'
 
 wheel: .venv/made
 	rm -rf build

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
+import subprocess
 import sys
 import tomllib
 from collections.abc import Iterator
@@ -15,13 +16,15 @@ import click
 import pytest
 import yaml
 
+import rainband
 from rainband.cli.main import rainband as commands
 from rainband.config.options import OPTIONS
 from rainband.config.settings import validated
 from rainband.config.sources import read_file
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+GENERATED = {ROOT / "docs" / "reference" / f"{name}.md" for name in ("api", "commands", "settings")}
+PAGES = [ROOT / "README.md", *sorted(set((ROOT / "docs").rglob("*.md")) - GENERATED)]
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`(rainband [^`\n]+)`")
 LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)#?([^)\s]*)\)")
@@ -167,6 +170,15 @@ def test_the_index_names_every_page() -> None:
     index = ROOT / "docs" / "index.md"
     named = {(index.parent / path).resolve() for path, _ in LINK.findall(index.read_text())}
     assert set(PAGES) - named == {index}
+
+
+def test_the_generated_reference_is_complete(tmp_path: Path) -> None:
+    source = {**os.environ, "PYTHONPATH": str(ROOT)}
+    subprocess.run([sys.executable, ROOT / "tools" / "reference.py", tmp_path], env=source, check=True)
+    text = "".join((tmp_path / page.name).read_text() for page in GENERATED)
+    wanted = [f"### {name}\n" for name in rainband.__all__ if callable(getattr(rainband, name))]
+    wanted += [f"## rainband {name}\n" for name in commands.list_commands(click.Context(commands))]
+    assert [entry for entry in [*wanted, *OPTIONS, "Bolt.execute(tup: Tuple)"] if entry not in text] == []
 
 
 def test_every_command_is_shown() -> None:

@@ -1,0 +1,11 @@
+site_name: rainband
+site_dir: build/site
+strict: true
+hooks: [tools/site_hooks.py]
+theme:
+  name: material
+  font: false
+  features: [navigation.sections, content.code.copy, search.highlight]
+markdown_extensions:
+  - pymdownx.superfences
+  - toc: {permalink: true}
