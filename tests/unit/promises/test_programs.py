@@ -1,0 +1,97 @@
+"""Programs for earlier releases keep working: the public surface may grow, but nothing in it goes or changes."""
+
+import os
+import pkgutil
+import subprocess
+import sys
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from rainband import Bolt, InvalidTopology, Spout, TopologyBuilder, complete_topology
+from rainband.topology.plan import Plan
+
+HERE = Path(__file__).parent
+listings = pytest.mark.parametrize("listing", sorted(HERE.glob("releases/*/surface.txt")), ids=lambda p: p.parent.name)
+
+
+def parse(text):
+    return {name: set(facts) for name, *facts in (line.split(" | ") for line in text.splitlines())}
+
+
+def breaks(before, now):
+    for name, facts in before.items():
+        if name in now:
+            yield from (f"{name} has lost {fact}" for fact in facts - now[name] if not fact.startswith("needs "))
+            yield from (f"{name} now {fact}" for fact in now[name] - facts if fact.startswith("needs "))
+        elif not name.startswith("pickled "):  # a class may move, as long as its old path resolves
+            yield f"{name} is gone"
+
+
+@listings
+def test_the_surface_has_only_grown(listing):
+    source = {**os.environ, "PYTHONPATH": str(HERE.parents[2])}  # compiled functions have no signatures
+    now = subprocess.check_output([sys.executable, HERE / "surface.py"], env=source, text=True)
+    assert list(breaks(parse(listing.read_text()), parse(now))) == []
+
+
+def test_what_counts_as_a_break():
+    before = parse("f | a | needs a | b=1\ng")
+    assert list(breaks(before, parse("f | a | a=0 | b=1 | c=2\ng\nh"))) == []
+    assert list(breaks(before, parse("f | a | b=2 | needs c"))) == ["f has lost b=1", "f now needs c", "g is gone"]
+
+
+@listings
+def test_paths_in_stored_pickles_resolve(listing):
+    paths = [name.split()[1] for name in parse(listing.read_text()) if name.startswith("pickled ")]
+    assert paths
+    assert all(isinstance(pkgutil.resolve_name(path), type) for path in paths)
+
+
+class Keys(Spout):
+    outputs = ("key",)
+
+    def next_tuple(self):
+        for key in KEYS:
+            self.emit([key], message_id=repr(key))
+        self.finish()
+
+
+class Where(Bolt):
+    outputs = ("key", "task")
+
+    def prepare(self, context):
+        self.index = context.task_index
+
+    def execute(self, tup):
+        self.emit([tup["key"], self.index])
+
+
+KEYS = ["rain", "größe", 17, -1, ("a", 1), None, "long" * 10]
+
+
+def routing(config=None):
+    builder = TopologyBuilder("routing", config=config)
+    builder.set_spout("keys", Keys())
+    builder.set_bolt("where", Where(), parallelism=8).fields_grouping("keys", ["key"])
+    return builder.create_topology()
+
+
+@pytest.mark.parametrize(("version", "tasks"), [(1, [5, 1, 3, 0, 7, 3, 7]), (2, [5, 4, 6, 5, 0, 2, 7])])
+def test_keys_go_where_the_release_with_that_hash_sent_them(version, tasks, monkeypatch):
+    monkeypatch.setattr("rainband.topology.validate.HASH_VERSION", version)
+    assert dict(complete_topology(routing()).emitted("where")) == dict(zip(KEYS, tasks, strict=True))
+
+
+@pytest.mark.parametrize("number", ["format", "hash_version"])
+def test_the_plan_of_a_newer_release_is_refused(number):
+    with pytest.raises(InvalidTopology, match=r"99 .*from a newer rainband"):
+        Plan.decode(msgspec.structs.replace(routing().plan, **{number: 99}).encode())
+
+
+def test_topology_exclusive_names_what_replaces_it(caplog):
+    topology = routing({"topology.exclusive": True})
+    assert "fencing_token" in caplog.text
+    assert "fencing_token" in topology.warnings[0]
+    assert complete_topology(topology).statistics.acked == len(KEYS)

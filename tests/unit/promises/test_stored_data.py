@@ -1,0 +1,68 @@
+"""What earlier releases stored still opens, in another directory, and the topology continues where it stopped."""
+
+import json
+import shutil
+import sqlite3
+from contextlib import closing
+from decimal import Decimal
+from pathlib import Path
+
+import pytest
+from servers import free_port
+
+from rainband import Client, LocalCluster
+from rainband.cli.main import run
+from rainband.packaging.userfile import load_topology
+from rainband.supervisor.embedded import EmbeddedCluster
+from rainband.topology.secrets import Secrets
+
+HERE = Path(__file__).parent
+WINDOWS = [(f"user-{user}", start, 2) for user in range(3) for start in range(0, 30, 6)]
+
+
+@pytest.fixture(params=sorted(HERE.glob("releases/*/data.zip")), ids=lambda path: path.parent.name)
+def sample(request, tmp_path, monkeypatch):
+    shutil.unpack_archive(request.param, tmp_path)
+    for path in tmp_path.rglob("*"):
+        path.chmod(0o700 if path.is_dir() else 0o600)
+    monkeypatch.chdir(tmp_path)
+    return tmp_path
+
+
+def secrets(sample):
+    return {"rows": "30", "database": f"sqlite:///{sample}/results.db"}
+
+
+def assert_it_continues(running, sample):
+    running.wait_drained(90)
+    for user in range(3):
+        assert running.state("account", f"user-{user}") == {
+            "total": Decimal(11),
+            "orders": list(range(user, 30, 3)),
+            "read_with": {"15": 5, "30": 5},  # so it has not begun anew
+            "reminded": True,
+        }
+    with closing(sqlite3.connect(sample / "results.db")) as database:
+        assert sorted(database.execute("SELECT user, start, orders FROM windows")) == WINDOWS
+    lines = [line for path in sample.rglob("windows/[!.]*") for line in path.read_text().splitlines()]
+    assert sorted(tuple(json.loads(line).values()) for line in lines) == WINDOWS
+
+
+def test_a_savepoint(sample):
+    with LocalCluster(virtual_clock=True, secrets=secrets(sample)) as cluster:
+        running = cluster.submit(load_topology(HERE / "job" / "sample_job.py"), start_from=sample / "savepoint")
+        assert_it_continues(running, sample)
+
+
+def test_a_state_directory(sample, capsys):
+    settings = {"supervisor.secrets.dir": str(Secrets(secrets(sample)).stored(sample / "secrets"))}
+    cluster = EmbeddedCluster(sample / "state", slots=1, port=free_port(), slot_ports=[free_port()], settings=settings)
+
+    def ask(*command):
+        assert run([*command, "--json", "--nimbus", cluster.address]) == 0
+        return json.loads(capsys.readouterr().out)
+
+    with cluster, Client(cluster.address) as client:
+        assert_it_continues(client.topology("sample"), sample)
+        assert ask("list")["cluster"]["type"] == "cluster"
+        assert ask("monitor", "sample", "--timeout", "0")["crashing"] == ""
