@@ -6,6 +6,7 @@ import contextlib
 import math
 import threading
 from collections.abc import Callable
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
@@ -15,17 +16,27 @@ from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, describe_error, evictions, group_errors, late_rows, rows_lost
 from rainband.cli.output import format_table, print_json, print_note, print_text
-from rainband.cli.submit import load_target, print_nothing, print_warnings, silence_user_code, topology_settings
+from rainband.cli.submit import (
+    load_target,
+    parse_renames,
+    print_nothing,
+    print_warnings,
+    silence_user_code,
+    state_options,
+    topology_settings,
+)
 from rainband.clock import Clock, SystemClock
 from rainband.errors import NotReached, UserCodeFailed
 
 if TYPE_CHECKING:
-    from rainband.local.cluster import LocalRunning
+    from rainband.local.cluster import LocalCluster, LocalRunning
     from rainband.records.heartbeats import ErrorRecord
     from rainband.records.statistics import ComponentStatistics, Statistics
+    from rainband.topology.graph import Topology
 
 POLL_S = 0.05
 REPORT_S = 2.0
+SAVE_S = 2.0  # less than the time that ExitDeadline grants
 
 
 @click.command("local")
@@ -33,6 +44,8 @@ REPORT_S = 2.0
 @click.argument("arguments", metavar="[-- ARGS]", nargs=-1, type=click.UNPROCESSED)
 @options.workers_option
 @click.option("--processes", is_flag=True, help="Run real daemons and workers on loopback, not one process.")
+@click.option("--state", metavar="DIR", help="Keep state and positions here, and continue from them next time.")
+@state_options
 @options.secrets_option
 @options.settings_options
 @options.timeout_option(None, "Stop after this time (default: when drained).")
@@ -43,6 +56,9 @@ def local_command(
     arguments: tuple[str, ...],
     workers: int | None,
     processes: bool,
+    state: str | None,
+    drop_state: tuple[str, ...],
+    rename_state: tuple[str, ...],
     secrets: str | None,
     config_file: str | None,
     settings: tuple[str, ...],
@@ -54,6 +70,8 @@ def local_command(
 
     FILE may be a module, such as myapp.web. Ctrl-C stops it earlier. The exit code is 1 if rows were given up, or if
     there were errors and the rows are not tracked. It is 6 if the topology was not drained in time.
+
+    With --state, the next run continues after Ctrl-C or a crash. Its code may differ, as with submit --replace.
     """
     from rainband import LocalCluster
 
@@ -68,21 +86,26 @@ def local_command(
         exit_deadline = ExitDeadline(as_json)
         stack.enter_context(stopped_by_signals(lambda: exit_deadline.due(0.0, 130, "the interrupt")))
         stack.enter_context(exit_deadline)
-        cluster = stack.enter_context(LocalCluster(processes=processes, secrets=secrets))
+        cluster = stack.enter_context(LocalCluster(processes=processes, secrets=secrets, state=state))
         if not processes:
             exit_deadline.watch(cluster)
         until = math.inf
         if timeout_s is not None:
             exit_deadline.due(timeout_s, NotReached.exit_code, f"the timeout of {timeout_s:g} s")
             until = began + timeout_s
-        running = cluster.submit(topology)
         note = print_nothing if as_json else print_note
+        start = "" if state is None else describe_start(topology, Path(state))
+        running = cluster.submit(topology, drop_state=drop_state, rename_state=parse_renames(rename_state))
+        if start:
+            note(start)
         first_errors = FirstErrors(note)
         interrupted = False
         try:
             watch(running, first_errors, processes, clock, until, note)
         except KeyboardInterrupt:
             interrupted = True
+        if state is not None:
+            save_last_rows(cluster, running)
         statistics, errors = running.statistics(), running.errors()
         first_errors.update(running, statistics)
     failed = never_ran(statistics, processes)
@@ -98,6 +121,24 @@ def local_command(
             fix = f"{statistics.retrying:,} rows failed and wait for a retry"
         raise NotReached(f"{topology.name} was not drained after {timeout_s} s", fix)
     return 1 if gave_up(statistics) else 0
+
+
+def describe_start(topology: Topology, state: Path) -> str:
+    from rainband.local.storage import has_run
+
+    if not has_run(state, topology.plan):
+        return f"{topology.name} starts from the beginning, and keeps its state in {state}"
+    spouts = [name for name, component in topology.plan.components.items() if component.kind == "spout"]
+    again = [name for name in spouts if not hasattr(topology.components[name], "position")]
+    repeats = [f"spout {name} starts over, because it has no position()" for name in again]
+    return "; ".join([f"{topology.name} continues from {state}", *repeats])
+
+
+def save_last_rows(cluster: LocalCluster, running: LocalRunning) -> None:
+    """Give the pending rows a moment to reach a checkpoint, so that the next run need not repeat their side effects."""
+    running.deactivate()
+    with contextlib.suppress(NotReached):
+        running.wait_until(lambda now: not now.pending and cluster.do(lambda engine: engine.is_saved()), SAVE_S)
 
 
 def watch(

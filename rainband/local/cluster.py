@@ -17,6 +17,7 @@ from rainband.errors import TopologyNotFound, UsageError, did_you_mean
 from rainband.local.drivers import Driver, ThreadDriver, VirtualDriver
 from rainband.local.engine import Engine, RunOptions, SubmittedTopology
 from rainband.local.recording import ACKED, EMITTED, EXECUTED, FAILED, RecordedEvent
+from rainband.local.storage import DirectoryStorage
 from rainband.records.history import HistoryPoint
 from rainband.records.placement import Slot
 from rainband.records.requests import Done, Request, Response, Submit
@@ -52,6 +53,9 @@ class LocalCluster:
     There are `supervisors` supervisors with `slots` slots each. `config` has settings for the daemons. `secrets` is a
     mapping from name to secret, or a directory with one file for each, for `TopologyContext.secret`. Secrets in the
     environment (RAINBAND_SECRET_*) work, too.
+
+    With `state`, checkpoints and positions are kept in that directory. A topology continues where the last one of its
+    name has stopped, as after a replace, even if that process has crashed.
     """
 
     def __init__(
@@ -67,7 +71,11 @@ class LocalCluster:
         slots: int | None = None,
         config: Mapping[str, object] | None = None,
         secrets: Mapping[str, str] | Path | str | None = None,
+        state: Path | str | None = None,
     ) -> None:
+        if state is not None and (processes or virtual_clock):
+            what = "a directory for state does not work with processes or a virtual clock"
+            raise UsageError(what, "For real daemons that keep their state, use: rainband up --state DIR")
         if processes and (virtual_clock or record or raise_errors or seed is not None):
             raise UsageError(
                 "processes=True does not work with virtual_clock, seed, record or raise_errors",
@@ -93,7 +101,8 @@ class LocalCluster:
             engine = Engine(clock, seed or 0, run_options, supervisors, count, config or {}, found)
             self._driver = VirtualDriver(engine, clock)
         else:
-            engine = Engine(SystemClock(), randbits(62), run_options, supervisors, count, config or {}, found)
+            storage = None if state is None else DirectoryStorage(Path(state))
+            engine = Engine(SystemClock(), randbits(62), run_options, supervisors, count, config or {}, found, storage)
             self._driver = ThreadDriver(engine)
 
     def __enter__(self) -> LocalCluster:
@@ -136,9 +145,12 @@ class LocalCluster:
         if self._processes is not None:
             topology_id = self._processes.submit(topology, active, replace, wait_s, start_from, adjustments)
         else:
+            savepoint = upload_start_savepoint(self, start_from, replace)
+            if savepoint is None and not replace:
+                savepoint = self.do(lambda engine: engine.storage.earlier_state(topology.plan, engine))
             request = Submit(
                 topology.name, topology.plan.encode(), active=active, replace=replace, wait_s=check_seconds(wait_s),
-                start_from=upload_start_savepoint(self, start_from, replace),
+                start_from=savepoint,
             )  # fmt: skip
             topology_id = deploy(Submitting(self, topology), request, adjustments, self.pause).topology_id
         if replace:

@@ -17,10 +17,9 @@ from random import Random
 from rainband.client.blobs import PIECE_BYTES
 from rainband.client.deploys import rollback_target
 from rainband.clock import Clock
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
-from rainband.cluster.positions import MemoryPositions
+from rainband.cluster.positions import MemoryPositions, PositionStore
 from rainband.local.recording import LoopThread, Recorder, RecordingInstruments
+from rainband.local.storage import MemoryStorage
 from rainband.local.supervisor import NEVER, LocalSupervisor
 from rainband.messaging.memory_network import MemoryHub
 from rainband.messaging.rpc import error_of
@@ -42,7 +41,7 @@ from rainband.records.requests import (
     StateCopied,
     Submit,
 )
-from rainband.state.files import MemoryStateFiles
+from rainband.state.files import StateFiles
 from rainband.topology.graph import Topology
 from rainband.topology.plan import Plan
 from rainband.topology.secrets import Secrets
@@ -81,10 +80,10 @@ class SubmittedTopology:
     topology: Topology
     load: Load
     recorder: Recorder
-    positions: dict[str, MemoryPositions] = field(default_factory=dict)
+    state_files: StateFiles
+    positions: dict[str, MemoryPositions | PositionStore] = field(default_factory=dict)
     slow_calls: SlowCalls = field(default_factory=SlowCalls)
     unsettled: UnsettledTuples | None = None
-    state_files: MemoryStateFiles = field(default_factory=MemoryStateFiles)
 
 
 class Engine:
@@ -99,6 +98,7 @@ class Engine:
         slots: int,
         settings: Mapping[str, object],
         secrets: Secrets,
+        storage: MemoryStorage | None = None,
     ) -> None:
         self.clock = clock
         self.run_options = run_options
@@ -108,10 +108,11 @@ class Engine:
         self.loop = LoopThread()
         self._starts = count(1)
         self.submitted_topologies: dict[str, SubmittedTopology] = {}
-        store = MemoryStore(f"{self.random.getrandbits(128):032x}")
-        self._blobs = MemoryBlobs()
+        self.storage = storage or MemoryStorage()
+        self.storage.cluster_id = f"{self.random.getrandbits(128):032x}"
+        self._blobs = self.storage.blobs
         self.nimbus = NimbusCore(
-            store, self._blobs, settings, clock.now(), require_bundle=False, each_error=True
+            self.storage, self._blobs, settings, clock.now(), require_bundle=False, each_error=True
         )
         self.hosts = [
             LocalSupervisor(
@@ -140,12 +141,13 @@ class Engine:
         Raises Refused.
         """
         recorder = Recorder(topology, self.clock, record=self.run_options.record, check=self.run_options.check_values)
-        submitted = SubmittedTopology(topology, load or topology.load, recorder)
         now, wall = self.clock.now(), self.clock.wall()
         answer = self.nimbus.handle(request or Submit(topology.name, topology.plan.encode()), now, wall)
         if isinstance(answer, Failure):
             raise error_of(answer)
         assert isinstance(answer, Done)
+        files = self.storage.begin(answer.topology_id, topology.plan)
+        submitted = SubmittedTopology(topology, load or topology.load, recorder, files)
         self.submitted_topologies[answer.topology_id] = submitted
         self._push(now, wall)
         return answer.topology_id
@@ -244,6 +246,11 @@ class Engine:
             return False
         return all(is_idle(worker) for _, worker in self.workers(topology_id))
 
+    def is_saved(self) -> bool:
+        """Whether everything that topologies with state have done is in a complete checkpoint."""
+        found = [worker.checkpoints for host in self.hosts for _, worker in host.workers()]
+        return all(each is None or each.work_done() == each.work_covered for each in found)
+
     def host(self, name: str) -> LocalSupervisor:
         return next(host for host in self.hosts if host.name == name)
 
@@ -267,6 +274,7 @@ class Engine:
         for host in self.hosts:
             self._report_problems(host)
             host.stop(self.clock.now())
+        self.storage.close()
         self._collect()
 
     def verify(self) -> None:
@@ -282,6 +290,8 @@ class Engine:
         probe = None
         if run_options.virtual or run_options.record or run_options.check_values:
             probe = RecordingInstruments(submitted.recorder, CALL_S if run_options.virtual else 0.0, self.loop)
+        if slot.supervisor not in submitted.positions:
+            submitted.positions[slot.supervisor] = self.storage.positions(submitted.topology.name)
         return Worker(
             submitted.topology.plan,
             assignment,
@@ -293,7 +303,7 @@ class Engine:
                 custom=submitted.topology.custom_grouping,
                 seed=self._draw(),
                 clock=self.clock,
-                positions=submitted.positions.setdefault(slot.supervisor, MemoryPositions()),
+                positions=submitted.positions[slot.supervisor],
                 instruments=probe,
                 raise_errors=run_options.raise_errors,
                 virtual=run_options.virtual,

@@ -1,0 +1,151 @@
+"""Where a cluster in one process keeps state: in memory, or in a directory from which its next run continues.
+
+    DIR/<name>/plan          the topology of the last run
+    DIR/<name>/checkpoint    its newest checkpoint. The next run takes it as a savepoint, so the code may change
+    DIR/<name>/run-<mark>/   the files of that checkpoint
+    DIR/<name>/positions     without state: how far its spouts have read
+    DIR/.blobs/              the savepoint from which this run has started
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import secrets
+import shutil
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from rainband.client.blobs import Control, upload
+from rainband.cluster.blobs import Blobs, DirectoryBlobs, MemoryBlobs
+from rainband.cluster.memory_store import MemoryStore
+from rainband.cluster.positions import MemoryPositions, PositionStore
+from rainband.cluster.sqlite_store import sync_directory
+from rainband.cluster.state_files import HostStateFiles
+from rainband.cluster.store import Change, Put
+from rainband.errors import Refused, StoreError, state_not_writable
+from rainband.host.directories import write_file
+from rainband.nimbus.handover import check_can_follow
+from rainband.records.checkpoints import Checkpoint
+from rainband.state.files import MemoryStateFiles, StateFiles
+from rainband.supervisor.disk import take_lock
+from rainband.topology.plan import Plan
+
+PLAN, CHECKPOINT, POSITIONS, RUN = "plan", "checkpoint", "positions", "run"
+
+
+class MemoryStorage(MemoryStore):
+    """The store of Nimbus, with everything else that a cluster keeps. It ends with the process."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.blobs: Blobs = MemoryBlobs()
+
+    def earlier_state(self, plan: Plan, control: Control) -> Checkpoint | None:
+        """The state of the last run as an uploaded savepoint. Raises Refused if `plan` cannot continue that run."""
+        return None
+
+    def begin(self, topology_id: str, plan: Plan) -> StateFiles:
+        """The place for the checkpoints of a topology that was just accepted."""
+        return MemoryStateFiles()
+
+    def positions(self, name: str) -> MemoryPositions | PositionStore:
+        """The place for the positions of a topology on one host."""
+        return MemoryPositions()
+
+
+class DirectoryStorage(MemoryStorage):
+    """Raises StateLocked if another process uses the directory, and Refused if it cannot be written."""
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__()
+        self.directory = directory.expanduser().absolute()
+        self._runs: dict[str, tuple[Plan, Path]] = {}  # by the key of their checkpoints
+        self._positions: list[PositionStore] = []
+        try:
+            if not self.directory.exists():
+                self.directory.mkdir(0o700, parents=True)
+                (self.directory / ".gitignore").write_text("*\n")  # also keeps it out of uploads
+            self._lock = take_lock(self.directory / ".lock", "Stop that run, or use another directory")
+        except OSError as error:
+            raise state_not_writable(directory, error) from None
+        shutil.rmtree(self.directory / ".blobs", ignore_errors=True)
+        self.blobs = DirectoryBlobs(self.directory / ".blobs")
+
+    def earlier_state(self, plan: Plan, control: Control) -> Checkpoint | None:
+        home = self.directory / plan.name
+        fix = f"To start from the beginning, delete {home}"
+        try:
+            if (home / CHECKPOINT).exists():
+                return uploaded(home, control)
+            if (home / PLAN).exists() and not (old := Plan.decode((home / PLAN).read_bytes())).has_state:
+                check_can_follow(old, plan, dict.fromkeys(old.spout_tasks, b""))
+        except (OSError, ValueError, msgspec.DecodeError) as error:
+            raise StoreError(f"the state in {home} is damaged: {error}", fix) from None
+        except Refused as error:
+            raise Refused(error.message, fix) from None
+        return None
+
+    def begin(self, topology_id: str, plan: Plan) -> StateFiles:
+        home, mark = self.directory / plan.name, f"-{secrets.token_hex(4)}"
+        try:
+            home.mkdir(0o700, exist_ok=True)
+            write_file(home / PLAN, plan.encode())
+        except OSError as error:
+            raise state_not_writable(home, error) from None
+        self._runs[f"checkpoint/{topology_id}"] = plan, home / f"{RUN}{mark}"
+        files = HostStateFiles(home / f"{RUN}{mark}")
+        files.mark = mark
+        return files
+
+    def positions(self, name: str) -> PositionStore:
+        self._positions.append(PositionStore(self.directory / name / POSITIONS))
+        return self._positions[-1]
+
+    def write(self, epoch: int, changes: Sequence[Change]) -> None:
+        """Sinks write as soon as Nimbus has stored a checkpoint, so that is when it must be on disk."""
+        for change in changes:
+            if isinstance(change, Put) and change.key in self._runs:
+                keep(msgspec.msgpack.decode(change.value, type=Checkpoint), *self._runs[change.key])
+        super().write(epoch, changes)
+
+    def close(self) -> None:
+        for positions in self._positions:
+            positions.close()
+        shutil.rmtree(self.directory / ".blobs", ignore_errors=True)
+        os.close(self._lock)
+
+
+def has_run(directory: Path, plan: Plan) -> bool:
+    """Whether a topology has something to continue from."""
+    return (directory.expanduser() / plan.name / (CHECKPOINT if plan.has_state else POSITIONS)).exists()
+
+
+def keep(checkpoint: Checkpoint, plan: Plan, run: Path) -> None:
+    """Make this the checkpoint from which the next run continues, and delete earlier runs. Raises StoreError."""
+    home = run.parent
+    parts = [replace(part, files=[os.path.relpath(name, home) for name in part.files]) for part in checkpoint.parts]
+    record = replace(checkpoint, parts=parts, plan=plan.encode(), before=None)
+    try:
+        write_file(home / CHECKPOINT, msgspec.msgpack.encode(record))
+        sync_directory(home)
+    except OSError as error:
+        raise StoreError(f"cannot write {home / CHECKPOINT}: {error.strerror}") from None
+    for earlier in set(home.glob(f"{RUN}-{'[0-9a-f]' * 8}")) - {run}:
+        shutil.rmtree(earlier, ignore_errors=True)
+
+
+def uploaded(home: Path, control: Control) -> Checkpoint:
+    """The checkpoint in `home`, with its files as blobs at Nimbus."""
+
+    def blob_of(name: str) -> str:
+        data = (home / name).read_bytes()
+        digest = hashlib.sha256(data).hexdigest()
+        upload(control, digest, data, None)
+        return digest
+
+    found = msgspec.msgpack.decode((home / CHECKPOINT).read_bytes(), type=Checkpoint)
+    return replace(found, parts=tuple([replace(part, files=tuple(map(blob_of, part.files))) for part in found.parts]))
