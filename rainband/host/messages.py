@@ -25,6 +25,10 @@ class HeartbeatMessage(Record, frozen=True, tag="beat"):
     beat: WorkerHeartbeat
 
 
+class StillRestoring(Record, frozen=True, tag="still_restoring"):
+    """The worker has come to the next file of its state. Large state may take longer to load than a start may take."""
+
+
 class Assign(Record, frozen=True, tag="assign"):
     """To a worker: the newest assignment of its topology."""
 
@@ -52,5 +56,5 @@ class CheckpointDone(Record, frozen=True, tag="checkpoint_done"):
 
 
 # Questions of clients go to the workers as they are, and so do their answers to the supervisor.
-FromWorker = Union[Hello, HeartbeatMessage, Answer]
+FromWorker = Union[Hello, HeartbeatMessage, StillRestoring, Answer]
 ToWorker = Union[Assign, Stop, PeerDied, CheckpointDone, Question]

@@ -8,6 +8,7 @@ from rainband.errors import StateRefused
 from rainband.state.collections import ListTable, MapTable
 from rainband.state.rows import ABSENT
 from rainband.state.tables import FOREVER, Call, Table, ValueTable
+from rainband.topology.components import operator_of
 from rainband.topology.state import ListState, MapState, State, StateDeclaration, declarations_of
 
 BOUND_TO = "_rainband_class"
@@ -48,7 +49,7 @@ def bind_tables(instance: Any, call: Call) -> dict[str, Table]:
     Tasks in one process share the class of their bolt, but each has its own tables. So each instance gets its own
     subclass, whose properties are its tables. This is faster than looking up the task at each access.
     """
-    call.has_records = hasattr(instance, "_receive")
+    call.has_records = operator_of(instance) is not None
     tables = {name: table_for(declaration, call) for name, declaration in declarations_of(instance).items()}
     declared = {name: vars(instance).pop(name) for name in tables if name in vars(instance)}  # set in __init__
     kind = type(instance)

@@ -379,6 +379,12 @@ def _ready(slot: SlotState, event: WorkerReady, now: float, limits: SlotTimeouts
     return replace(slot, state=SlotPhase.RUNNING, due=math.inf, cause=""), ()
 
 
+def with_more_time(slot: SlotState, now: float, limits: SlotTimeouts) -> SlotState:
+    """The time for a start begins again, because the worker makes progress."""
+    is_starting = slot.state is SlotPhase.STARTING and slot.pid and not slot.killed
+    return replace(slot, due=now + limits.start_timeout_s) if is_starting else slot
+
+
 def _start_timeout(slot: SlotState, event: Tick, now: float, limits: SlotTimeouts) -> SlotStep:
     if now < slot.due:
         return slot, ()

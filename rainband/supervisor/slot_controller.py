@@ -22,7 +22,7 @@ from rainband.host.directories import forget_executing, read_plan, stacks_path
 from rainband.host.exit_codes import NEVER_RAN_CODE
 from rainband.host.heartbeat_budget import ERRORS_BYTES_MAX, PositionTurns, first_errors, share_positions
 from rainband.host.loop_progress import LoopProgress
-from rainband.host.messages import Assign, FromWorker, HeartbeatMessage, Hello, Stop, ToWorker
+from rainband.host.messages import Assign, FromWorker, HeartbeatMessage, Hello, StillRestoring, Stop, ToWorker
 from rainband.metrics.causes import thinned
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot
@@ -347,6 +347,8 @@ class SlotController:
                 self._greet(pid, incarnation)
             case HeartbeatMessage(beat=beat):
                 self._take_beat(beat, now)
+            case StillRestoring():
+                self.slot = slot.with_more_time(self.slot, now, self.supervisor.limits)
             case StacksText(text=text):
                 self._take_stacks(text)
             case _:

@@ -220,6 +220,7 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
     tasks = executors if declared.tasks is None else declared.tasks
     tracked = config["topology.acker.executors"] != 0
     component = declared.snapshot.original
+    operator = operator_of(component)
     return ComponentPlan(
         id=declared.id,
         kind=declared.kind,
@@ -240,7 +241,8 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
         lateness_s=float(getattr(component, "lateness_s", None) or 0.0),
         dated=stateful.is_dated(component),
         states=stateful.states_of(component),
-        has_records=operator_of(component) is not None,
+        has_records=operator is not None,
+        layout={} if operator is None else operator.layout(),
         state_kinds=stateful.state_kinds_of(component),
         sink_key=tuple(component.key) if isinstance(component, Sink) else None,
     )

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from rainband.errors import StoreError
 from rainband.records.checkpoints import Checkpoint
+from rainband.state.claims import Claims
 from rainband.state.files import INPUTS, DamagedFile, SavedRows
+from rainband.state.losses import Losses
+from rainband.topology.plan import Plan
 from rainband.worker.clocks import WorkerClocks
 from rainband.worker.tasks.saving import Input, Restoring
 from rainband.worker.wiring import Wiring
@@ -39,3 +42,13 @@ def explained(error: DamagedFile, checkpoint: Checkpoint | None) -> StoreError:
     if checkpoint is not None and checkpoint.before is not None:
         fix = "All tasks return to an earlier checkpoint, and sinks repeat all rows since then"
     return StoreError(str(error), fix)
+
+
+def left_out(losses: Losses, checkpoint: Checkpoint | None, plan: Plan) -> Iterator[tuple[int, StoreError]]:
+    """An error for each value that could not be loaded, with the one task that reports it."""
+    for loss in losses.found.values():
+        task = loss.task
+        if checkpoint is not None and checkpoint.plan:
+            claims = Claims(checkpoint, plan)
+            task = plan.tasks.get(claims.component(claims.old.component_of[task]), plan.spout_tasks)[0]
+        yield task, StoreError(str(loss), "It was left out, and all other state continues")

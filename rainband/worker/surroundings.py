@@ -28,7 +28,8 @@ class Surroundings:
     With `raise_errors`, the first error of user code is kept in `UserErrors.raised`, so that the caller can raise it.
     `alone`: nothing else runs in this process, so the worker may tune the garbage collector. Without `state_files`, a
     topology with state has no checkpoints. With `every_try_counts`, rows are given up even while their bolt fails every
-    row. `read_blob(digest)` returns a file of the savepoint from which the topology starts.
+    row. `read_blob(digest)` returns a file of the savepoint from which the topology starts. `still_restoring` is called
+    before each file is read.
     """
 
     incarnation: int
@@ -48,3 +49,4 @@ class Surroundings:
     state_files: StateFiles | None = None
     every_try_counts: bool = False
     read_blob: Callable[[str], bytes] = _no_blob
+    still_restoring: Callable[[], object] = lambda: None

@@ -24,6 +24,7 @@ from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.state.files import DamagedFile
+from rainband.state.losses import Losses
 from rainband.topology.plan import Plan
 from rainband.topology.tuples import Tuple
 from rainband.worker.checkpoints import MARKER, WorkerCheckpoints
@@ -40,7 +41,7 @@ from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.reporting.errors import ErrorReports
 from rainband.worker.reporting.heartbeat import make_heartbeat
 from rainband.worker.reporting.user_errors import UserErrors
-from rainband.worker.restoring import explained, restore_tasks
+from rainband.worker.restoring import explained, left_out, restore_tasks
 from rainband.worker.savepoints import records_of
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
@@ -87,6 +88,7 @@ class Worker:
         self.clock = clock = surroundings.clock
         self.positions = surroundings.positions
         self.read_blob = surroundings.read_blob
+        self.still_restoring = surroundings.still_restoring
         self.alone = surroundings.alone
         self.pid = surroundings.pid
         self.start_number = surroundings.start
@@ -396,8 +398,13 @@ class Worker:
         """Start the tasks from the checkpoint of the assignment. Raises StoreError."""
         assert self.clocks is not None
         checkpoint = self.assignment.checkpoint
-        read = self.read_blob if checkpoint is not None and checkpoint.plan else checkpoints.files.read
-        records = () if checkpoint is None else records_of(checkpoint, read, self.plan, self.wiring.tasks.keys())
+
+        def read(name: str) -> bytes:
+            self.still_restoring()
+            return self.read_blob(name) if checkpoint is not None and checkpoint.plan else checkpoints.files.read(name)
+
+        tasks, losses = self.wiring.tasks.keys(), Losses()
+        records = () if checkpoint is None else records_of(checkpoint, read, self.plan, tasks, losses)
         now, wall = self.run_queue.now, self.clock.wall()
         restoring = Restoring(checkpoints.number, now, wall, self.inbound.source, self.lifecycle.continue_from)
         try:
@@ -405,6 +412,9 @@ class Worker:
         except DamagedFile as error:
             checkpoints.is_damaged = True
             raise explained(error, checkpoint) from None
+        for task, lost in left_out(losses, checkpoint, self.plan):
+            if task in tasks:
+                self.user_errors.report(task, lost, None)
 
     def retire(self, now: float) -> dict[int, LocalTask]:
         """End this generation here: close the tasks that the next one creates again. Returns those that continue."""

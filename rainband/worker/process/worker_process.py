@@ -54,6 +54,7 @@ from rainband.host.messages import (
     HeartbeatMessage,
     Hello,
     PeerDied,
+    StillRestoring,
     Stop,
 )
 from rainband.host.signals import handle_signals
@@ -260,6 +261,7 @@ class WorkerProcess:
                 start=self.start_number,
                 state_files=self._state_files(assignment) if plan.has_state else None,
                 read_blob=self._read_blob,
+                still_restoring=lambda: self.supervisor_link.send(StillRestoring()),
             ),
             survivors,
         )

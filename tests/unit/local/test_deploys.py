@@ -169,6 +169,13 @@ def assert_refused(running, deploy, topology, problem, **options):
     assert (running.summary().topology_id, running.summary().status) == (before, "ACTIVE")
 
 
+def test_another_window_is_refused_unless_its_state_is_dropped(deploy):
+    deploy(job(Sizes(Tumbling(60)), "a"))
+    running = deploy(job(Sizes(Tumbling(60.0)), "a"))
+    assert_refused(running, deploy, job(Sizes(Tumbling(30)), "aa"), "the window of 'bolt' was Tumbling")
+    assert deploy(job(Sizes(Tumbling(30)), "aa", ends=True), drop_state=["bolt"]).emitted("bolt") == [("a", 1)]
+
+
 def test_another_key_is_refused(deploy):
     assert_refused(deploy(job(Add(), "a")), deploy, job(Add(), "a", by="at"), r"was \['key'\], but is now \['at'\]")
 
