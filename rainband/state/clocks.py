@@ -6,10 +6,16 @@ which everything it emitted has been processed. The clock of a bolt follows from
     spout 'clicks' at 75, spout 'orders' at 130, lateness_s = 10   ->   the clock of the bolt is at 65
 
 A source holds all clocks back until its workers have reported: after a restart, no window closes too early.
+
+Silence moves only a *provisional* clock, which falls back when rows return. The clock itself follows it as far as this
+bolt, or one below it, has something to fire. So it never goes back, and a backlog is late only for what has closed:
+
+    last row at 10, windows of 100, 15 minutes of silence   ->   provisionally 880, but the clock stays at 100
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from math import isfinite
 from typing import Final, NamedTuple
@@ -21,17 +27,44 @@ SavedClock = tuple[float, dict[str, float], float]
 
 AHEAD_MAX_S: Final = 300.0
 LOOK_S: Final = 0.1  # how long it may take to notice that a partition is silent
+WAKING_S: Final = 0.5  # after an outage, the first source that has rows again gives the others this much time
+LEAD_ROWS_MAX: Final = 50_000
+MARK_ROWS: Final = 1000
 
 
 class Reading(NamedTuple):
     """How far a source of time has come. `clock` is END when it has finished. `is_idle` says that it has no rows now.
 
-    `last` is set when a spout has finished, and is the latest time that it emitted.
+    `last` is set when a spout has finished, and is the latest time that it emitted. `silent_at` is the earliest time at
+    which a spout with event times went silent, and so where its backlog may begin.
     """
 
     clock: float
     is_idle: bool = False
     last: float = BEGINNING
+    silent_at: float = END
+
+
+class Lead:
+    """Counts the rows of a source that are ahead of the slowest source, and so wait in the memory of some bolt."""
+
+    def __init__(self) -> None:
+        self.marks: deque[tuple[float, int]] = deque()  # the clock after each group of rows, and their number
+        self.marked = 0
+        self.unmarked = 0
+
+    def add(self, clock: float, rows: int) -> None:
+        self.unmarked += rows
+        if self.unmarked >= MARK_ROWS:
+            self.marks.append((clock, self.unmarked))
+            self.marked += self.unmarked
+            self.unmarked = 0
+
+    def is_too_far(self, slowest: float) -> bool:
+        """Whether the source has to wait. The slowest one never has to, so sources cannot wait for each other."""
+        while self.marks and self.marks[0][0] <= slowest:
+            self.marked -= self.marks.popleft()[1]
+        return self.marked > LEAD_ROWS_MAX
 
 
 class SpoutClock:
@@ -61,6 +94,12 @@ class SpoutClock:
         self.awaited: set[object] = set()  # message ids of lost rows
         self.wait_until = 0.0
         self.meanwhile: dict[str, float] = {}  # highest time by partition since it waits for lost rows
+        self.was_silent = False
+        self.woke_at = END  # until the partitions that have stayed silent are left out again
+        self.ended_at = BEGINNING  # the latest time of the partitions that have ended
+        self.lead: Lead | None = None  # from the first call of `must_wait` on
+        self.partition_leads: dict[str, Lead] = {}
+        self.partitions_ahead: set[str] = set()
 
     def wait_for(self, lost: Collection[object], now: float) -> None:
         """Stand still until the spout has emitted these message ids again, but no longer than `idle_s`.
@@ -84,33 +123,74 @@ class SpoutClock:
         for partition in partitions:
             self.partitions.setdefault(str(partition), (BEGINNING, now))
 
+    def forget(self, partition: str) -> None:
+        """The partition has ended, so it holds nothing back any more."""
+        clock, _ = self.partitions.pop(partition, (BEGINNING, 0.0))
+        self.partition_leads.pop(partition, None)
+        self.ended_at = max(self.ended_at, clock)
+        self.clock = max(self.clock, self._behind(self.emitted_at))
+
     def await_partitions(self, now: float) -> None:
         """None of the partitions counts as silent yet, because they may have got rows while nobody read them."""
         self.partitions = {name: (clock, now) for name, (clock, _) in self.partitions.items()}
 
-    def emitted(self, time: float, partition: str, now: float, wall: float | None) -> None:
-        """The task has emitted a row with this event time."""
+    def emitted(self, time: float, partition: str, now: float, wall: float | None, rows: int = 1) -> None:
+        """The task has emitted a row with this event time, or several `rows` up to it."""
         if wall is not None and time > wall + AHEAD_MAX_S:
             self.ahead += 1
             self.last_ahead = time
             return
+        if self.was_silent:
+            self.was_silent, self.woke_at = False, now
+            since = min(now, now - self.idle_s + WAKING_S)
+            self.partitions = {name: (clock, max(at, since)) for name, (clock, at) in self.partitions.items()}
         self.emitted_at = now
         if self.awaited:
             self.meanwhile[partition] = max(time, self.meanwhile.get(partition, BEGINNING))
             return
-        if not partition:
-            self.clock = max(self.clock, time)
-            return
+        if partition:
+            self._advance_partition(time, partition, now, rows)
+        elif time > self.clock:
+            self.clock = time
+        if self.lead is not None:
+            self.lead.add(self.clock, rows)
+
+    def _advance_partition(self, time: float, partition: str, now: float, rows: int) -> None:
         known = self.partitions.get(partition, (BEGINNING, now))
         self.partitions[partition] = (max(known[0], time), now)
         if known[0] <= self.clock or now >= self.look_at:  # a partition that was ahead held nothing back
             self.look_at = now + LOOK_S
             self.clock = max(self.clock, self._behind(now))
+        if self.lead is not None:
+            if partition not in self.partition_leads:
+                self.partition_leads[partition] = Lead()
+            self.partition_leads[partition].add(max(known[0], time), rows)
+
+    def must_wait(self, slowest: float, present: float, now: float) -> bool:
+        """Whether the task is too far ahead of the `slowest` other one. Also finds the partitions that are.
+
+        Nobody waits for a source that has reached the `present`: it has no backlog, and reading it is not what is slow.
+        """
+        if self.lead is None:
+            self.lead = Lead()
+        # No row may come that would make it notice which partitions are silent.
+        if not self.awaited and (now > self.woke_at + WAKING_S or (self.partitions_ahead and now >= self.look_at)):
+            self.look_at, self.woke_at = now + LOOK_S, END
+            self.clock = max(self.clock, self._behind(now))
+        own = END if self.clock >= present else self.clock
+        self.partitions_ahead = {name for name, lead in self.partition_leads.items() if lead.is_too_far(own)}
+        for name in self.partitions_ahead:
+            self.partitions[name] = (self.partitions[name][0], now)  # it waits, and is not silent
+        return self.lead.is_too_far(END if slowest >= present else slowest)
+
+    def is_ahead(self, partition: str) -> bool:
+        """Whether the partition should not be read for now, because it is too far ahead of the others of this task."""
+        return partition in self.partitions_ahead
 
     @property
     def last(self) -> float:
         """The latest time of all."""
-        return max([self.clock, *[clock for clock, _ in self.partitions.values()]])
+        return max([self.clock, self.ended_at, *[clock for clock, _ in self.partitions.values()]])
 
     def latest(self, wall: float) -> float:
         """The latest time of all, or `wall` before the first row."""
@@ -119,8 +199,8 @@ class SpoutClock:
 
     def when_silent(self) -> float:
         """The clock when all partitions are silent: that of the one furthest ahead, plus silence before a restart."""
-        self.clock = self.last
-        return self.clock + max(0.0, self.restored_at - self.emitted_at)
+        self.was_silent = True
+        return self.last + max(0.0, self.restored_at - self.emitted_at)
 
     def saved(self, now: float, wall: float) -> SavedClock:
         """The data for a checkpoint."""
@@ -192,15 +272,18 @@ def combine(readings: Sequence[Reading]) -> Reading:
         last = max([reading.last for reading in readings], default=BEGINNING)
         return Reading(END if readings else BEGINNING, last=last)
     busy = [reading.clock for reading in unfinished if not reading.is_idle]
+    silent_at = min([reading.silent_at for reading in unfinished])
     if busy:
-        return Reading(min(busy))
-    return Reading(max([reading.clock for reading in unfinished]), True)
+        return Reading(min(busy), silent_at=silent_at)
+    return Reading(max([reading.clock for reading in unfinished]), True, silent_at=silent_at)
 
 
 class BoltClock:
     """The event clock of a component that waits for it. It never goes back.
 
-    `last` is set when all spouts upstream have finished, and is the latest time that one of them emitted.
+    `last` is set when all spouts upstream have finished, and is the latest time that one of them emitted. `wanted`
+    is the latest provisional time at which one of its tasks had work. `above` are the clocks of `bolts`, and `below`
+    those that have this one among theirs.
     """
 
     def __init__(self, spouts: Sequence[str], bolts: Sequence[str], lateness_s: float) -> None:
@@ -212,25 +295,48 @@ class BoltClock:
         self.last = BEGINNING
         self.idle_since: float | None = None
         self.idle_from = BEGINNING
+        self.waking_until: float | None = None
+        self.provisional = BEGINNING
+        self.has_silence = False
+        self.wanted = BEGINNING
+        self.shown = BEGINNING  # for people: the provisional clock, unless a bolt above holds this one back
+        self.above: dict[str, BoltClock] = {}
+        self.below: list[BoltClock] = []
         self.held_by = ""
 
+    @property
+    def moves_by_itself(self) -> bool:
+        return self.idle_since is not None or self.waking_until is not None
+
     def advance(self, sources: Mapping[str, SourceReadings], now: float) -> float:
-        """Update and return the clock. While all spouts are idle, it advances with `now`."""
+        """Update and return the clock. Those `above` come first."""
         reading = combine([sources[name].combined for name in self.spouts])
-        time = reading.clock
+        time = self._time_of_spouts(reading, now)
         self.last = reading.last
-        if not reading.is_idle:
-            self.idle_since = None
-        elif self.idle_since is None:
-            self.idle_since = now
-            # After an old row in a long silence, time must not stand still for as long as the silence was.
-            self.idle_from = self.clock + self.lateness_s
-        if self.idle_since is not None:
-            time = max(time, self.idle_from) + now - self.idle_since
-        clock = min([time - self.lateness_s, *(sources[name].combined.clock for name in self.bolts)])
-        self.clock = max(self.clock, clock)
+        self.has_silence = reading.silent_at != END
+        # A bolt above may have come further than this worker has heard of its spouts.
+        above = [max(bolt.provisional, sources[name].combined.clock) for name, bolt in self.above.items()]
+        self.provisional = max(self.clock, min([time - self.lateness_s, *above]))
+        wanted = max([self.wanted, *[bolt.wanted for bolt in self.below]])
+        goal = min(self.provisional, max(reading.silent_at - self.lateness_s, wanted))
+        self.clock = max(self.clock, min([goal, *[sources[name].combined.clock for name in self.bolts]]))
+        self.shown = self.provisional if self.clock >= goal else self.clock
         self.held_by = self._furthest_behind(sources, time)
         return self.clock
+
+    def _time_of_spouts(self, reading: Reading, now: float) -> float:
+        """Their provisional time. While all are idle, it advances with `now`."""
+        if reading.is_idle:
+            if self.idle_since is None:
+                self.idle_since = now
+                self.idle_from = self.provisional + self.lateness_s
+            return max(reading.clock, self.idle_from) + now - self.idle_since
+        if self.idle_since is not None:
+            self.idle_since, self.waking_until = None, now + WAKING_S
+        if self.waking_until is not None and now < self.waking_until:
+            return min(reading.clock, reading.silent_at)
+        self.waking_until = None
+        return reading.clock
 
     def _furthest_behind(self, sources: Mapping[str, SourceReadings], time: float) -> str:
         """The source that holds the clock back, for people to read."""

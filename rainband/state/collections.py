@@ -190,7 +190,7 @@ class MapTable(Table):
             entries[name] = value
             if self.ttl_s != FOREVER:
                 known = times.get(name, -FOREVER)
-                times[name] = self.call.time if known == FOREVER else max(self.call.time, known)
+                times[name] = self.call.ttl_time() if known == FOREVER else max(self.call.ttl_time(), known)
                 changed.append(name)
         self.keep_entries(row, entries, times)
         for name in changed:

@@ -25,6 +25,7 @@ class ListEditor(CallPart):
 
     def __init__(self, table: Table) -> None:
         CallPart.__init__(self, table.call)
+        self.table = table
         self.rows = table.rows
         self.edits: list[Edit] = []
 
@@ -49,7 +50,7 @@ class ListEditor(CallPart):
 
     def keep(self) -> None:
         for edit in self.edits:
-            row = self.rows.row(edit.key)
+            row = self.table.row_for(edit.key)
             self.rows.will_change(row)
             items = row.value if isinstance(row.value, list) else []
             items[edit.start : edit.end] = edit.items

@@ -34,6 +34,9 @@ class Call:
         self.key: object = ABSENT
         self.row: object = ABSENT
         self.time = 0.0
+        self.future_from = FOREVER  # later times are mistakes, such as milliseconds
+        self.latest = -FOREVER  # of the other times
+        self.selected: set[object] = set()  # the keys of a call for many tuples
         self.broadcast = False
         self.touched: CallPart | None = None
 
@@ -44,16 +47,34 @@ class Call:
         self.broadcast = broadcast
         self.active = True
 
+    def ttl_time(self) -> float:
+        """The time by which state ages. A row from the future neither finds it expired, nor keeps it for ever."""
+        if self.time > self.future_from:
+            return self.future_from if self.latest == -FOREVER else self.latest
+        if self.time > self.latest:
+            self.latest = self.time
+        return self.time
+
+    def select(self, key: object, time: float) -> None:
+        """Switch to another key within the same transaction."""
+        self.leave_row()
+        self.key = self.row = key
+        self.time = time
+        self.selected.add(key)
+
+    def leave_row(self) -> None:
+        """What the call has done to the old record must not be lost, because both belong to one transaction."""
+        touched = self.touched
+        while touched is not None:
+            touched.set_aside()
+            touched = touched.next_touched
+
     def enter(self, part: object) -> None:
         """Switch to another record of the key within the same transaction. None is the key's own record."""
         row = self.key if part is None else (self.key, part)
-        if row != self.row:
-            # What the call has done to the old record must not be lost, because both belong to one transaction.
-            touched = self.touched
-            while touched is not None:
-                touched.set_aside()
-                touched = touched.next_touched
-            self.row = row
+        if self.touched is not None and row != self.row:
+            self.leave_row()
+        self.row = row
 
     def commit(self) -> None:
         """Keep the changes. Raises ValueRefused, and keeps none of them, if one of the values cannot be stored."""
@@ -175,8 +196,8 @@ class Table(SavedPart):
     def row_for(self, key: Any) -> Row:
         """The row `key` of the current call, which is added if there is none."""
         call = self.call
-        if call.has_records and type(key) is tuple and key == call.key and looks_like_record(key, call.bare):
-            key = PairKey(*key)
+        if call.has_records and type(key) is tuple and (key == call.key or key in call.selected):
+            key = PairKey(*key) if looks_like_record(key, call.bare) else key
         return self.rows.row(key)
 
     def may_change(self) -> None:
@@ -199,12 +220,14 @@ class Table(SavedPart):
 
     def is_alive(self, row: Row) -> bool:
         """Whether the row exists, and was changed less than `ttl_s` before the current call."""
-        return row.value is not ABSENT and (self.ttl_s == FOREVER or self.call.time - row.changed_at < self.ttl_s)
+        ttl_s = self.ttl_s
+        return row.value is not ABSENT and (ttl_s == FOREVER or self.call.ttl_time() - row.changed_at < ttl_s)
 
     def note_change(self, row: Row) -> None:
         """The current call has changed the row: renew its time to live. Older calls do not shorten it."""
         if self.ttl_s != FOREVER:
-            row.changed_at = self.call.time if row.changed_at == FOREVER else max(self.call.time, row.changed_at)
+            time = self.call.ttl_time()
+            row.changed_at = time if row.changed_at == FOREVER else max(time, row.changed_at)
             self.changed(row.changed_at, row.key)
 
     def changed(self, time: float, place: object) -> None:
@@ -223,10 +246,13 @@ class Table(SavedPart):
     def expire(self, clock: float) -> None:
         """Delete what no call can see any more, not even one that is `ttl_s` behind the clock."""
         self.clock = clock
+        self.call.latest = max(self.call.latest, clock)
         if self.undated:
             for place in self.undated:
                 self.date(place, clock)
             self.undated = []
+        if self.changes and self.changes[0][0] > clock + self.ttl_s and self.changes[0][0] > self.changes[-1][0]:
+            self.changes.rotate(-1)  # a change that is far ahead must not keep those behind it
         # Twice the time, because a late tuple may be up to `ttl_s` behind the clock and must still find the row.
         while self.changes and clock - self.changes[0][0] >= 2.0 * self.ttl_s:
             time, place = self.changes.popleft()

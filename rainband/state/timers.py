@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from typing import Final
+from typing import Any, Final
 
 from mypy_extensions import mypyc_attr
 
@@ -16,6 +16,18 @@ COMPACT_ABOVE: Final = 64
 def time_copied(row: Row) -> object:
     assert isinstance(row.value, tuple)
     return row.value[0]
+
+
+def items_below(heap: list[Any], limit: Any) -> list[Any]:
+    """The items of a heap that are less than `limit`, without looking at the rest."""
+    found: list[Any] = []
+    todo = [0]
+    while todo:
+        index = todo.pop()
+        if index < len(heap) and heap[index] < limit:
+            found.append(heap[index])
+            todo += [2 * index + 1, 2 * index + 2]
+    return found
 
 
 @mypyc_attr(acyclic=True)
@@ -133,6 +145,13 @@ class Timers(SavedPart):
                 return self.heap[0]
             self.entries -= len(self.alarms.pop(heapq.heappop(self.heap)).timers)
         return FOREVER
+
+    def last_before(self, clock: float) -> float | None:
+        """The time of the last timer that this clock has passed, if there is one."""
+        if self.next_at() >= clock:
+            return None
+        last: float = max([at for at in items_below(self.heap, clock) if self.alarms[at].is_set()])
+        return last
 
     def take_due(self, clock: float) -> tuple[float, int, object, object] | None:
         """Return the next timer that the clock has passed, as (time, number, key, name).

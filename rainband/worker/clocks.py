@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 from rainband.acker.tree import Tree
 from rainband.errors import ValueRefused
 from rainband.messaging.frames import CONTROL
-from rainband.state.clocks import SpoutClock
+from rainband.state.clocks import AHEAD_MAX_S, SpoutClock
 from rainband.worker.offloop.spouts import OffLoopSpoutTask
 from rainband.worker.tasks.local_task import LocalTask
-from rainband.worker.tasks.spouts import PAUSE_MIN_S
+from rainband.worker.tasks.spouts import PAUSE_MIN_S, SpoutTask
 from rainband.worker.tasks.stateful import StatefulTask
 from rainband.worker.trees.due_trees import DueTrees
 from rainband.worker.trees.event_time import BEGINNING, END, RESTORED, SEND_S, EventTime, Reading
@@ -29,6 +29,8 @@ class WorkerClocks:
         self.hold_s: float = worker.config["topology.event.hold.secs"] or END
         self.restored_trees: list[tuple[DueTrees, Tree]] = []
         self.seen: dict[int, tuple[float, float]] = {}  # for reports: the clock of each task, and when it last changed
+        self.held: dict[int, float] = {}  # the spouts that are too far ahead, and until when they were paused anyway
+        self.virtual = virtual
 
     def place(self, address_of: dict[int, str]) -> None:
         """Adapt to tasks that have moved."""
@@ -69,26 +71,54 @@ class WorkerClocks:
             if trees.pending.get(tree.root) is not None and now - tree.started < self.hold_s
         ]
         readings: dict[str, list[Reading]] = {RESTORED: [Reading(BEGINNING if self.restored_trees else END)]}
+        spouts: list[tuple[SpoutTask, Reading]] = []
         for local_task in worker.wiring.tasks.values():
             if local_task.spout is not None and local_task.spout.emitter.event_clock.ahead:
                 self.report_ahead(local_task.task, local_task.spout.emitter.event_clock)
             if local_task.component in event_time.sources:
-                readings.setdefault(local_task.component, []).append(reading_of(local_task, now, self.hold_s))
+                reading = reading_of(local_task, now, self.hold_s)
+                readings.setdefault(local_task.component, []).append(reading)
+                if local_task.spout is not None and local_task.component in event_time.rivals:
+                    spouts.append((local_task.spout, reading))
         news = event_time.say(readings, now)
         if news:
             for address in worker.outboxes:
                 worker.links.link(address).send(CONTROL, news)
+        event_time.advance(now)
+        wall = END if self.virtual else worker.clock.wall()  # event times cannot be compared with a virtual clock
         due = False
+        for spout, reading in spouts:
+            slowest = event_time.slowest_rival(spout.emitter.component, reading, readings)
+            due |= self.hold(spout, spout.emitter.event_clock.must_wait(slowest, wall - AHEAD_MAX_S, now))
         for local_task in worker.wiring.tasks.values():
-            bolt = local_task.bolt
-            if isinstance(bolt, StatefulTask):
-                clock = event_time.advance(local_task.component, now)
-                if clock > bolt.event_clock:
-                    known = event_time.bolts[local_task.component]
-                    bolt.last_input = known.last if bolt.in_order else known.last - known.lateness_s
-                    bolt.advance(clock)
-                    due = True
+            if isinstance(local_task.bolt, StatefulTask):
+                local_task.bolt.call.future_from = wall + AHEAD_MAX_S
+                due |= self.advance_bolt(local_task.component, local_task.bolt)
         return due
+
+    def advance_bolt(self, component: str, bolt: StatefulTask) -> bool:
+        """Give a task its clock, or ask for a later one. Returns whether anything has changed."""
+        known = self.event_time.bolts[component]
+        if known.clock > bolt.event_clock:
+            bolt.last_input = known.last if bolt.in_order else known.last - known.lateness_s
+            bolt.advance(known.clock)
+            return True
+        if known.wanted <= known.clock < known.provisional and known.has_silence and not bolt.has_due:
+            wanted = bolt.clock_wanted(known.provisional, is_silent=known.idle_since is not None)
+            if wanted > known.clock:
+                self.event_time.want(component, wanted)
+                return True
+        return False
+
+    def hold(self, spout: SpoutTask, must_wait: bool) -> bool:
+        """Pause a spout while it is too far ahead, so that a backfill needs little memory. Returns True at the end."""
+        if must_wait:
+            self.held.setdefault(spout.task, spout.paused_until)
+            spout.paused_until = END
+        elif spout.task in self.held:
+            spout.paused_until = self.held.pop(spout.task)
+            return True
+        return False
 
     def report_ahead(self, task: int, clock: SpoutClock) -> None:
         """Report rows whose time is far ahead. They do not advance the clock, so windows stay open."""
@@ -113,7 +143,7 @@ def reading_of(local_task: LocalTask, now: float, hold_s: float) -> Reading:
     assert spout is not None
     spout.emitter.end_turn()
     idle_s = local_task.instance.idle_s
-    if not spout.active or now - spout.held_at >= idle_s or spout.pause_s > PAUSE_MIN_S:
+    if not spout.active or now - spout.held_at >= idle_s or spout.pause_s > PAUSE_MIN_S or spout.paused_until == END:
         # It cannot read now, so neither the spout nor a partition counts as silent when it can again.
         spout.idle_begun = -1
         spout.emitter.event_clock.await_partitions(now)
@@ -128,4 +158,6 @@ def reading_of(local_task: LocalTask, now: float, hold_s: float) -> Reading:
         return Reading(END, last=spout.emitter.event_clock.last)
     if not spout.is_idle(now, idle_s) or spout.emitter.event_clock.unread_now():
         return Reading(clock)
-    return Reading(spout.emitter.event_clock.when_silent(), True)
+    # Without event times, no row can be older than the silence.
+    silent_at = END if spout.emitter.event_time is None else clock
+    return Reading(spout.emitter.event_clock.when_silent(), True, silent_at=silent_at)

@@ -38,7 +38,7 @@ def bolt_clock(known: BoltClock) -> tuple[float, str]:
     """The clock of a bolt, and the component that holds it back. At the end, it is at the time of the last row."""
     if known.clock == END:
         return known.last, ""
-    return known.clock, known.held_by or RESTORED
+    return known.shown, known.held_by or RESTORED
 
 
 def spout_clock(spout: SpoutTask, now: float, hold_s: float) -> tuple[float, str]:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Sequence
+from math import nextafter
 from typing import Any, Final
 
 from mypy_extensions import i64
@@ -27,7 +28,7 @@ from rainband.state.reading import state_of
 from rainband.state.rows import ABSENT
 from rainband.state.scope import Scope
 from rainband.state.tables import Table
-from rainband.state.timers import Timers
+from rainband.state.timers import Timers, items_below
 from rainband.topology.tuples import Source, Tuple
 from rainband.worker.letters.letter import Letter, letter_of
 from rainband.worker.tasks.bolts import BoltTask
@@ -161,6 +162,19 @@ class StatefulTask(TransactionTask):
         elif self.due_tree is None:
             self.reach()
 
+    def clock_wanted(self, provisional: float, is_silent: bool) -> float:
+        """The earliest clock at which all work is due that is due by the provisional one.
+
+        While all spouts are silent, expired state is only hidden from readers, because a backlog may still need it.
+        """
+        if self.dated and not is_silent:
+            return provisional
+        for table in self.tables.values():
+            table.clock = provisional
+        timer_at = self.timers.last_before(provisional)
+        tuple_at = max([row[0] for row in items_below(self.ordered, (provisional, END))], default=BEGINNING)
+        return max(tuple_at, BEGINNING if timer_at is None else nextafter(timer_at, END))
+
     @property
     def clock_to_save(self) -> float:
         """The event clock for a checkpoint. At the end of all input it is that of the last row, because a savepoint may
@@ -263,7 +277,7 @@ class StatefulTask(TransactionTask):
             TransactionTask.accept(self, tup)
         elif tup.time < self.event_clock:
             self.call.time = tup.time
-            self.send_late(tup, f"the clock is already at {self.event_clock:g}")
+            self.send_late(tup, f"the clock is already at {self.event_clock:.15g}")
             self.finish_tuple(tup)
         else:
             # Finish its tree now, since clocks wait for open trees, and this tuple waits for the clock. It is saved in
@@ -381,7 +395,7 @@ class StatefulTask(TransactionTask):
             result = self.on_timer(timer.at, timer.name)
             if result is not None:
                 check_returned(self.emitter.component, "on_timer", result)
-            if self.ends_with_timers and self.event_clock == END and timer.at >= self.last_input and not self.ordered:
+            if self.ends_with_timers and self.event_clock == END and self.is_after_input(timer.at):
                 # The call may have set the next timer of an endless series. There is no more input for it.
                 self.timers.only_cancel()
             call.commit()
@@ -395,6 +409,10 @@ class StatefulTask(TransactionTask):
         self.transaction.send(timer.tree)
         self.run_queue.release(timer.tree)
         return True
+
+    def is_after_input(self, at: float) -> bool:
+        """Whether no tuple comes after this time. Timers must not repeat for millennia for one from the future."""
+        return at >= self.last_input and (not self.ordered or self.ordered[0][0] > self.call.future_from)
 
     def show_early(self) -> None:
         """Call the operator's `on_interval` for each record that has changed since the last time."""
