@@ -10,6 +10,7 @@ import hashlib
 from collections.abc import Iterator
 from typing import Any
 
+from rainband.buckets import make_folders
 from rainband.cluster.blobs import DIGEST, check_digest
 from rainband.errors import StoreError, UsageError
 from rainband.extras import missing_extra
@@ -39,7 +40,7 @@ class RemoteBundles:
         with self._trouble(f"cannot store bundle {digest[:12]}"):
             path = self._path(digest)
             if not self._files.exists(path):
-                self._files.makedirs(self._root, exist_ok=True)
+                make_folders(self._files, self._root)
                 self._files.pipe_file(path + PART, data)
                 self._files.mv(path + PART, path)
 

@@ -11,6 +11,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from rainband.buckets import make_folders
 from rainband.errors import StoreError, UsageError
 from rainband.extras import missing_extra
 
@@ -111,7 +112,7 @@ class RemoteStateFiles(WrittenBeside):
         return data
 
     def _put(self, name: str, data: bytes) -> None:
-        self._files.makedirs(self.root, exist_ok=True)
+        make_folders(self._files, self.root)
         self._files.pipe_file(name + PART, data)
         self._files.mv(name + PART, name)
 

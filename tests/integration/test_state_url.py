@@ -52,7 +52,8 @@ def url(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Monk
         yield (tmp_path / "state").as_uri()
         return
     moto = pytest.importorskip("moto.server")
-    pytest.importorskip("s3fs")
+    s3fs = pytest.importorskip("s3fs")
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     server = moto.ThreadedMotoServer("127.0.0.1", 0, verbose=False)
     server.start()
     host, port = server.get_host_and_port()
@@ -60,6 +61,7 @@ def url(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Monk
     (tmp_path / ".config" / "fsspec").mkdir(parents=True)
     (tmp_path / ".config" / "fsspec" / "conf.json").write_text(json.dumps(known))
     monkeypatch.setenv("HOME", str(tmp_path))  # where fsspec finds its settings, also in workers
+    s3fs.S3FileSystem(**known["s3"]).mkdir("bucket")
     yield "s3://bucket/state"
     server.stop()
 
