@@ -268,6 +268,8 @@ def guarantee_of(topology: Topology, spout: ComponentPlan) -> str:
 
 def promise_of(sink: Sink) -> str:
     """Say how often a sink writes a row if something fails."""
+    if sink.delivery_guarantee:
+        return sink.delivery_guarantee
     if type(sink).write.__module__.startswith("rainband.sinks."):
         return "each row is written once"
     return "each row is written once, if a repeated write of the same batch changes nothing"

@@ -22,8 +22,10 @@ if TYPE_CHECKING:
     from rainband.local.cluster import LocalCluster, LocalRunning
     from rainband.testing.bolts import BoltRun, run_bolt
     from rainband.testing.completion import Completed, complete_topology
+    from rainband.testing.sinks import check_sink
 
 _HOMES = {
+    "check_sink": "rainband.testing.sinks",
     "LocalCluster": "rainband.local.cluster",
     "LocalRunning": "rainband.local.cluster",
     "BoltRun": "rainband.testing.bolts",
@@ -32,7 +34,7 @@ _HOMES = {
     "complete_topology": "rainband.testing.completion",
 }
 
-__all__ = ["BoltRun", "Completed", "LocalCluster", "LocalRunning", "complete_topology", "run_bolt"]
+__all__ = ["BoltRun", "Completed", "LocalCluster", "LocalRunning", "check_sink", "complete_topology", "run_bolt"]
 
 
 def __getattr__(name: str) -> object:

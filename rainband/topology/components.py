@@ -15,6 +15,7 @@ from rainband.errors import EmitRefused
 from rainband.topology.streams import DirectStream, Outputs
 
 if TYPE_CHECKING:
+    from rainband.topology.batches import Batch
     from rainband.topology.context import TopologyContext
     from rainband.topology.tuples import Tuple
 
@@ -239,8 +240,18 @@ class Sink(Bolt):
     """
 
     key: Sequence[str] = ()
+    required_input_fields: Sequence[str] = ()
+    """Fields beside the key that each input must have. `create_topology` checks them."""
+    delivery_guarantee: str = ""
+    """What `submit` says about this sink, such as "each row is written at least once"."""
+    publish_staged_s: float | None = None
+    """For a sink that keeps batches hidden at first: how long after a write `publish_staged` is called."""
 
-    def write(self, tups: Sequence[Tuple], batch: str) -> Returned:
+    def publish_staged(self) -> Returned:
+        """Show what is hidden. With `publish_staged_s`, it is also called at the start and at the end of input."""
+        return None
+
+    def write(self, tups: Sequence[Tuple], batch: Batch) -> Returned:
         """Write one batch. `raise FailTuple("why", tups=[...])` names rows that can never be written.
 
         Name all such rows at once, because the others wait for the next checkpoint then.

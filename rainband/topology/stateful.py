@@ -176,9 +176,10 @@ def _problems_of_sink(
     for subscription in declared.subscriptions:
         source = known.get(str(subscription.source))
         stream = source.streams.get(subscription.stream) if source is not None else None
-        fields = sink.key if stream is None else stream.fields
-        for name in set(sink.key) - set(fields):
-            problem = f"its key names {name!r}, but '{subscription.source}' emits {list(fields)}"
+        needed = dict.fromkeys(sink.required_input_fields, "it needs") | dict.fromkeys(sink.key, "its key names")
+        fields = needed if stream is None else stream.fields
+        for name in needed.keys() - fields:
+            problem = f"{needed[name]} {name!r}, but '{subscription.source}' emits {list(fields)}"
             yield f"sink '{declared.id}': {problem}{where}"
     if not sink.key or (declared.parallelism == 1 and declared.tasks in (None, 1)):
         return

@@ -21,6 +21,7 @@ from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.records.tallies import Tally, tallies_of
 from rainband.state.files import END, INPUTS, StateFiles
 from rainband.worker.flow.flush import Flusher
+from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.saving import Cut
 from rainband.worker.tasks.turns import OnError
@@ -78,6 +79,7 @@ class WorkerCheckpoints:
         self.began_at = 0.0
         self.give_up_s = GIVE_UP_S
         self.next_at = 0.0
+        self.sinks: list[BoltTask] = []  # they may want a checkpoint before `next_at`
         self.part: CheckpointPart | None = None
 
     # The cut
@@ -108,6 +110,8 @@ class WorkerCheckpoints:
         self.saved = Cut(number, whole, now, self.wall())
         for local_task in self.tasks.values():
             local_task.cut(self.saved)
+        bolts = [local_task.bolt for local_task in self.tasks.values()]
+        self.sinks = [bolt for bolt in bolts if bolt is not None and bolt.wants_checkpoint is not None]
         self.tallies = tallies_of(local_task.report(now) for local_task in self.tasks.values())
 
     def are_spouts_paused(self) -> bool:
@@ -137,7 +141,8 @@ class WorkerCheckpoints:
         """Continue the copy for a short time. Start another checkpoint when it is due."""
         if not self.is_cut:
             has_news = now >= self.next_at and self.work_done() != self.work_covered
-            if has_news or (self.is_awaited(now) and self.starts_checkpoints):
+            is_wanted = self.confirmed == self.number and any(sink.wants_checkpoint for sink in self.sinks)
+            if has_news or is_wanted or (self.is_awaited(now) and self.starts_checkpoints):
                 self.cut(self.number + 1, now)
             return
         if self.starts_checkpoints and now >= self.began_at + self.give_up_s:

@@ -32,6 +32,7 @@ from rainband.worker.flow.task_setup import TaskSetup
 from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.offloop.emits import runs_off_loop
 from rainband.worker.offloop.sinks import SinkTask
+from rainband.worker.offloop.staging_sinks import StagingSinkTask
 from rainband.worker.reporting.taps import Taps
 from rainband.worker.reporting.tuple_log import TupleLog
 from rainband.worker.reporting.user_errors import UserErrors
@@ -257,8 +258,10 @@ class Wiring:
             self.offloop.runner_of[local_task.task] = runner
         # Each task numbers its own batches, so the name of the writer contains the task.
         writer = f"{self.writer}-{local_task.component}-{local_task.task}"
-        write = local_task.instance.write
-        task = SinkTask(emitter, write, writer, runner, self.offloop.calls_in_flight, self.every_try_counts)
+        sink = local_task.instance
+        parts = emitter, sink.write, writer, runner, self.offloop.calls_in_flight, self.every_try_counts
+        stages = sink.publish_staged_s is not None
+        task = StagingSinkTask(sink.publish_staged, sink.publish_staged_s, *parts) if stages else SinkTask(*parts)
         task.emit_letter = local_task.instance.emit
         return task
 

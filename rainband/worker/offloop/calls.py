@@ -24,6 +24,7 @@ from rainband.worker.offloop.call import CURRENT_CALL, CallResults, CallsInFligh
 from rainband.worker.offloop.emits import OffLoopEmitter
 from rainband.worker.offloop.runners import AsyncCallRunner, CallRunner, ThreadCallRunner
 from rainband.worker.offloop.spouts import OffLoopSpoutTask
+from rainband.worker.offloop.staging_sinks import StagingSinkTask
 from rainband.worker.offloop.virtual import VirtualCallRunner
 from rainband.worker.tasks.binding import bind_methods, with_batches
 from rainband.worker.tasks.instruments import Instruments, notifying
@@ -212,6 +213,9 @@ class OffLoopCalls:
         """Call `on_end` of a bolt task, because all its input has been executed."""
         bolt = local_task.bolt
         assert bolt is not None
+        if isinstance(bolt, StagingSinkTask):
+            bolt.end()
+            return
         bolt.ended = True
         if isinstance(bolt, OffLoopBoltTask):
             self.calls_in_flight.calls += 1  # unlike a tick, it must return before the run is over

@@ -16,6 +16,7 @@ from typing import Any
 
 from rainband.errors import FailTuple, UsageError, describe_error
 from rainband.state.files import SINK, encode_record
+from rainband.topology.batches import Batch
 from rainband.topology.tuples import Tuple
 from rainband.worker.offloop.call import CallsInFlight, OffLoopCall
 from rainband.worker.offloop.runners import CallRunner
@@ -27,6 +28,7 @@ NEVER = float("inf")
 WRITE = "write"
 MOVED = 0  # the number of a batch from a savepoint whose sink had another number of tasks
 UNWRITTEN_MAX = 100_000  # tuples in memory. Beyond that, a slow sink slows down its sources
+GATHER_AT_ONCE = 1024
 NAME_TUPLES = 'Write raise FailTuple("why", tups=[...]) with those tuples of `tups` that can never be written'
 REPORT_AGAIN = 6  # failures of one batch, after which the error is reported again, and the test kit raises it
 
@@ -57,7 +59,9 @@ class SinkTask(TransactionTask):
     ) -> None:
         self.gathered: list[Tuple] = []
         # For the rest of the worker, a sink executes each tuple at once, so its tree does not wait for the database.
-        TransactionTask.__init__(self, emitter, self.gather, {}, RetryQueue(0, every_try_counts))
+        TransactionTask.__init__(self, emitter, self.gathered.append, {}, RetryQueue(0, every_try_counts))
+        self.execute_batch = self.gathered.extend
+        self.batch_size = GATHER_AT_ONCE
         self.write = write
         self.writer = writer
         self.runner = runner
@@ -72,18 +76,23 @@ class SinkTask(TransactionTask):
         self.last_error = ""
         self.written = 0
         self.merges = 0
-        self.unwritten = 0
+        self.in_batches = 0
 
-    def gather(self, tup: Tuple) -> None:
-        self.gathered.append(tup)
-        self.unwritten += 1
+    @property
+    def unwritten(self) -> int:
+        return self.in_batches + len(self.gathered)
+
+    @property
+    def wants_checkpoint(self) -> bool:
+        """Once it is half full, so that one half is written while the other fills."""
+        return 2 * len(self.gathered) >= UNWRITTEN_MAX
 
     def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
         if part != SINK:
             return
         for number, name, inputs in rows:
             self.batches.append(SinkBatch(number, name, restoring.tuples(inputs)))
-            self.unwritten += len(inputs)
+            self.in_batches += len(inputs)
         self.complete = restoring.number
         self.run_queue.mark_ready(self)
 
@@ -126,6 +135,7 @@ class SinkTask(TransactionTask):
         if self.gathered:
             # The same tuples get the same name after a restart, because the number belongs to this cut.
             self.batches.append(SinkBatch(number, f"{self.writer}-{number}", self.gathered[:]))
+            self.in_batches += len(self.gathered)
             self.gathered.clear()
         for batch in self.batches:
             if not batch.record:
@@ -138,18 +148,24 @@ class SinkTask(TransactionTask):
         self.complete = max(self.complete, number)
         self.write_next()
 
+    def next_call_at(self) -> float:
+        # Before the checkpoint is complete, a restart could go back behind it, and the rows would be written twice.
+        return self.again_at if self.batches and self.batches[0].number <= self.complete else NEVER
+
+    def next_call(self) -> OffLoopCall:
+        batch = self.batches[0]
+        return OffLoopCall(self, partial(self.write, batch.tups, Batch(batch.name)), self.emitter.component, WRITE)
+
     def write_next(self) -> None:
         """Write the batches whose checkpoint is complete, unless a retry is pending."""
-        # Before the checkpoint is complete, a restart could go back behind it, and the rows would be written twice.
-        while not self.is_writing and self.batches and self.batches[0].number <= self.complete:
-            if self.run_queue.now < self.again_at:
-                self.due_at = self.again_at
+        while not self.is_writing:
+            self.due_at = self.next_call_at()
+            if self.run_queue.now < self.due_at:
                 return
             self.due_at = NEVER
             self.is_writing = True
             self.began_at = self.run_queue.now
-            batch = self.batches[0]
-            call = OffLoopCall(self, partial(self.write, batch.tups, batch.name), self.emitter.component, WRITE)
+            call = self.next_call()
             self.calls_in_flight.calls += 1
             if self.runner is not None:
                 self.runner.submit(call)
@@ -162,22 +178,30 @@ class SinkTask(TransactionTask):
 
     def call_returned(self, call: OffLoopCall) -> None:
         """Process the result of a call outside the loop."""
-        self.finish_write(call)
-        self.write_next()
+        if call.callback != "tick":
+            self.finish_write(call)
+            self.write_next()
+        elif call.error is not None:
+            self.report_error(call.error, None)
 
     def finish_write(self, call: OffLoopCall) -> None:
+        self.calls_in_flight.calls -= 1
+        self.is_writing = False
+        self.settle(call)
+        if self.input() > 0:  # it may have waited for room
+            self.run_queue.mark_ready(self)
+
+    def settle(self, call: OffLoopCall) -> None:
         """Process the result of a write. After an error, rows that can never be written become dead letters, and the
         others are retried.
         """
-        self.calls_in_flight.calls -= 1
-        self.is_writing = False
         error = call.error
         batch = self.batches[0]
         if error is None:
             self.failures = 0
             self.retries.succeeded(WRITE)
             self.written += len(batch.tups)
-            self.unwritten -= len(batch.tups)
+            self.in_batches -= len(batch.tups)
             self.batches.popleft()
         elif isinstance(error, FailTuple) and (refused := {*map(id, error.tups)} & {*map(id, batch.tups)}):
             self.settle_refusal(batch, refused, error)
@@ -185,18 +209,17 @@ class SinkTask(TransactionTask):
             self.wait(UsageError(f"write raised FailTuple({str(error)!r}) without tuples of its batch", NAME_TUPLES))
         else:
             self.wait(error)
-        if self.input() > 0:  # it may have waited for room
-            self.run_queue.mark_ready(self)
 
     def wait(self, error: BaseException) -> None:
-        """Write the first batch again later."""
+        """Make the same call again later."""
         self.failures += 1
         self.last_error = describe_error(error)
         self.again_at = self.run_queue.now + retry_delay_s(self.failures)
+        first = self.batches[0].tups[0] if self.batches else None
         if self.failures == 1:
-            self.report_failed_try(error, self.batches[0].tups[0], True, False)
+            self.report_failed_try(error, first, True, False)
         elif self.failures == REPORT_AGAIN:
-            self.report_error(error, self.batches[0].tups[0])
+            self.report_error(error, first)
 
     def settle_refusal(self, batch: SinkBatch, refused: set[int], error: FailTuple) -> None:
         """Give up the refused rows, unless the sink refuses every row. Then it is out, and keeps them."""
@@ -230,7 +253,7 @@ class SinkTask(TransactionTask):
             if id(tup) in refused:
                 self.give_up(tup, describe_error(FailTuple(error.reasons[tup]) if tup in error.reasons else error), 0)
         kept = [tup for tup in batch.tups if id(tup) not in refused]
-        self.unwritten -= len(batch.tups) - len(kept)
+        self.in_batches -= len(batch.tups) - len(kept)
         batch.tups, batch.record = kept, b""
         if batch.number != MOVED:
             batch.number = max(self.last_cut, self.complete) + 1
@@ -244,6 +267,6 @@ class SinkTask(TransactionTask):
     def run(self, begin: float) -> float:
         self.write_next()
         at = TransactionTask.run(self, begin)
-        if self.run_queue.now < self.again_at:
-            self.due_at = self.again_at  # the base class knows only retries of calls
+        if not self.is_writing:
+            self.due_at = self.next_call_at()  # the base class knows only retries of calls
         return at

@@ -333,6 +333,16 @@ class BoltTask(TaskRunner):
         return True
 
     @property
+    def waits_for_end(self) -> bool:
+        """Whether the task itself, rather than an `on_end` of the user, must hear of the end of input."""
+        return False
+
+    @property
+    def wants_checkpoint(self) -> bool | None:
+        """Whether it needs a checkpoint before one is due. None if it never does."""
+        return None
+
+    @property
     def delays_checkpoints(self) -> bool:
         """Whether no checkpoint may become complete now."""
         return False

@@ -76,8 +76,9 @@ class LocalTask:
 
     @property
     def awaits_end(self) -> bool:
-        """Whether it is a bolt whose `on_end` has not been called yet."""
-        return self.bolt is not None and not self.bolt.ended and hasattr(self.instance, "on_end")
+        """Whether it is a bolt whose `on_end` has not been called yet, or a sink that has staged batches."""
+        bolt = self.bolt
+        return bolt is not None and (bolt.waits_for_end or (not bolt.ended and hasattr(self.instance, "on_end")))
 
     @property
     def exhausted(self) -> bool:

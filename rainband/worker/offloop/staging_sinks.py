@@ -1,0 +1,53 @@
+"""Runs a Sink that stages its batches, and tells it when to publish them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from rainband.worker.offloop.call import OffLoopCall
+from rainband.worker.offloop.sinks import NEVER, WRITE, SinkTask
+
+AT_ONCE = float("-inf")
+
+
+class StagingSinkTask(SinkTask):
+    """Calls `publish` at its start, `publish_s` after a write, and at the end of input. It is retried like a write."""
+
+    def __init__(self, publish: Callable[[], Any], publish_s: float, *arguments: Any) -> None:
+        SinkTask.__init__(self, *arguments)
+        self.publish = publish
+        self.publish_s = publish_s
+        self.has_staged = True  # a predecessor may have
+        self.publish_at = AT_ONCE
+        self.due_at = self.run_queue.now
+
+    @property
+    def waits_for_end(self) -> bool:
+        return self.has_staged and self.publish_at != AT_ONCE
+
+    @property
+    def is_complete(self) -> bool:
+        return self.unwritten == 0 and self.publish_at != AT_ONCE
+
+    def end(self) -> None:
+        self.publish_at = AT_ONCE
+        self.write_next()
+
+    def next_call_at(self) -> float:
+        return min(SinkTask.next_call_at(self), max(self.publish_at, self.again_at))
+
+    def next_call(self) -> OffLoopCall:
+        if self.run_queue.now < self.publish_at:
+            return SinkTask.next_call(self)
+        return OffLoopCall(self, self.publish, self.emitter.component, "publish_staged")
+
+    def settle(self, call: OffLoopCall) -> None:
+        if call.callback == WRITE:
+            SinkTask.settle(self, call)
+            self.has_staged = True
+            self.publish_at = min(self.publish_at, self.run_queue.now + self.publish_s)
+        elif call.error is None:
+            self.failures, self.has_staged, self.publish_at = 0, False, NEVER
+        else:
+            self.wait(call.error)
