@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from rainband.state.operator import Operator
     from rainband.state.scope import Scope
     from rainband.testing import complete_topology, run_bolt
+    from rainband.topology.batches import Batch
     from rainband.topology.builder import TopologyBuilder
     from rainband.topology.components import Bolt, DirectStream, ManualBolt, ReliableSpout, Sink, Spout, StatefulBolt
     from rainband.topology.context import TopologyContext
@@ -85,6 +86,7 @@ _HOMES = {
     "rainband.state.operator": ("Operator",),
     "rainband.state.scope": ("Scope",),
     "rainband.testing": ("complete_topology", "run_bolt"),
+    "rainband.topology.batches": ("Batch",),
     "rainband.topology.builder": ("TopologyBuilder",),
     "rainband.joins": ("JoinBolt",),
     "rainband.topology.components": (
@@ -116,6 +118,7 @@ _HOMES = {
 _HOME_OF = {name: home for home, names in _HOMES.items() for name in names}
 
 __all__ = [
+    "Batch",
     "Bolt",
     "Client",
     "ClusterUnavailable",
