@@ -40,6 +40,7 @@ class Run:
     seconds: float
     cpu_s: float
     results: dict[str, int]
+    peak_mb: float = 0.0
 
 
 def bids(count: int) -> Path:
@@ -73,12 +74,12 @@ def in_rainband(query: int, file: Path) -> Run:
         return Run(seconds, cpu_s, read_totals(directory)["sum-0"])
 
 
-def in_flink(door: str, query: int, file: Path) -> Run:
+def in_flink(door: str, query: int, source: Path | str, *jars: str) -> Run:
     python = python_with("apache-flink", pyflink_peer.VERSION)
     with tempfile.TemporaryDirectory(prefix="flink-") as root:
         path = f"{python.parent}:/usr/local/bin:/usr/bin:/bin"
         began = time.monotonic()
-        command = [str(python), str(JOB), str(file), str(query), door]
+        command = [str(python), str(JOB), str(source), str(query), door, *jars]
         group = Group(command, Path(root, "log"), cwd=Path(root), env={"PATH": path}, talk=True)
         try:
             line = group.pipes()[1].readline()
@@ -106,6 +107,10 @@ def truth(query: int, file: Path) -> dict[str, int]:
             period = sum([counts[start] for start in range(end - 10, end, 2) if start in counts], Counter[int]())
             most = max(period.values())
             rows += [(end, auction, bids) for auction, bids in period.items() if bids == most]
+    return checksum(rows)
+
+
+def checksum(rows: list[tuple[int, ...]]) -> dict[str, int]:
     return {"results": len(rows), "sum": sum(place * value for row in rows for place, value in enumerate(row, 1))}
 
 

@@ -1,8 +1,9 @@
-"""What runs inside PyFlink's environment: query 5 or 7 of Nexmark over a file of bids.
+"""What runs inside PyFlink's environment: query 5, 7 or 8 of Nexmark.
 
-`python flink_nexmark.py FILE QUERY DOOR` prints one line of JSON with the sum of the results, and then waits until its
-stdin is closed, so that its CPU time can be read. DOOR is `sql`, which runs on the JVM alone, or `python`. Flink takes
-a checkpoint per second, as rainband does.
+`python flink_nexmark.py SOURCE QUERY DOOR [JAR]` prints one line of JSON with the sum of the results, and then waits
+until its stdin is closed, so that its CPU time can be read. DOOR is `sql`, which runs on the JVM alone, or `python`.
+SOURCE is a file of bids, for SQL also a folder with persons and auctions, or kafka://SERVERS/TOPIC. Flink takes a
+checkpoint per second, as rainband does.
 """
 
 # its package lives in a venv of its own
@@ -22,10 +23,19 @@ from pyflink.datastream.functions import AggregateFunction, ProcessAllWindowFunc
 from pyflink.datastream.window import SlidingEventTimeWindows, TumblingEventTimeWindows
 from pyflink.table import StreamTableEnvironment
 
-BIDS = """CREATE TABLE bids (
-  auction BIGINT, bidder BIGINT, price BIGINT, date_time BIGINT,
-  moment AS TO_TIMESTAMP_LTZ(date_time, 3), WATERMARK FOR moment AS moment - INTERVAL '3' SECOND
-) WITH ('connector' = 'filesystem', 'path' = 'file://{}', 'format' = 'csv')"""
+TABLES = {
+    "bids": "auction BIGINT, bidder BIGINT, price BIGINT",
+    "persons": "id BIGINT, name STRING",
+    "auctions": "id BIGINT, seller BIGINT",
+}
+TIME = """date_time BIGINT, moment AS TO_TIMESTAMP_LTZ(date_time, 3),
+  WATERMARK FOR moment AS moment - INTERVAL '3' SECOND"""
+FILE = "'connector' = 'filesystem', 'path' = 'file://{}', 'format' = 'csv'"
+KAFKA = """'connector' = 'kafka', 'properties.bootstrap.servers' = '{}', 'topic' = '{}', 'format' = 'json',
+  'scan.startup.mode' = 'earliest-offset', 'scan.bounded.mode' = 'latest-offset'"""
+DISTINCT = """SELECT {1}, window_start, window_end
+  FROM TABLE(TUMBLE(TABLE {0}, DESCRIPTOR(moment), INTERVAL '10' SECOND))
+  GROUP BY {1}, window_start, window_end"""
 END = "UNIX_TIMESTAMP(CAST(window_end AS STRING))"
 COUNTS = """SELECT auction, count(*) AS bids, window_start, window_end
   FROM TABLE(HOP(TABLE bids, DESCRIPTOR(moment), INTERVAL '2' SECOND, INTERVAL '10' SECOND))
@@ -36,6 +46,11 @@ SQL = {
   ON counts.window_start = highest.window_start AND counts.window_end = highest.window_end AND bids >= most""",
     "7": f"""SELECT {END}, max(price) FROM TABLE(TUMBLE(TABLE bids, DESCRIPTOR(moment), INTERVAL '10' SECOND))
   GROUP BY window_start, window_end""",
+    # Summed per window, because fetching each row into Python would cost more than the query.
+    "8": f"""SELECT UNIX_TIMESTAMP(CAST(p.window_end AS STRING)), sum(id), sum(CHAR_LENGTH(name))
+  FROM ({DISTINCT.format("persons", "id, name")}) AS p JOIN ({DISTINCT.format("auctions", "seller")}) AS a
+  ON id = seller AND p.window_start = a.window_start AND p.window_end = a.window_end
+  GROUP BY p.window_start, p.window_end""",
 }
 
 
@@ -101,20 +116,25 @@ def in_python(env: Any, file: str, query: str) -> Iterator[Any]:
     return results.execute_and_collect()
 
 
-def main(file: str, query: str, door: str) -> None:
+def main(source: str, query: str, door: str, *jars: str) -> None:
     conf = Configuration()
     conf.set_string("python.executable", sys.executable)
     conf.set_string("rest.port", "0")
     conf.set_string("execution.checkpointing.interval", "1s")
     env = StreamExecutionEnvironment.get_execution_environment(conf)
     env.set_parallelism(1)
+    for jar in jars:
+        env.add_jars(f"file://{jar}")
     if door == "sql":
         tables = StreamTableEnvironment.create(env)
         tables.get_config().set("table.local-time-zone", "UTC")
-        tables.execute_sql(BIDS.format(file))
+        for name, columns in TABLES.items():
+            path = source if name == "bids" else f"{source}/{name}.csv"
+            options = KAFKA.format(*source.split("/")[2:]) if source.startswith("kafka://") else FILE.format(path)
+            tables.execute_sql(f"CREATE TABLE {name} ({columns}, {TIME}) WITH ({options})")
         rows = tables.execute_sql(SQL[query]).collect()
     else:
-        rows = in_python(env, file, query)
+        rows = in_python(env, source, query)
     count = total = 0
     for row in rows:
         count += 1
