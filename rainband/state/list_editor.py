@@ -26,12 +26,12 @@ class ListEditor(CallPart):
     def __init__(self, table: Table) -> None:
         CallPart.__init__(self, table.call)
         self.table = table
-        self.rows = table.rows
+        self.table = table
         self.edits: list[Edit] = []
 
     def read(self) -> list[Any]:
         """The list of the current record as it was before the call. Do not change it."""
-        items = self.rows.get(self.call.row)
+        items = self.table.rows.get(self.call.row)
         return items if isinstance(items, list) else []
 
     def replace(self, start: int, end: int, items: list[Any]) -> None:
@@ -49,12 +49,13 @@ class ListEditor(CallPart):
         """Nothing to do: the operator knows its items."""
 
     def keep(self) -> None:
+        rows = self.table.rows
         for edit in self.edits:
             row = self.table.row_for(edit.key)
-            self.rows.will_change(row)
+            rows.will_change(row)
             items = row.value if isinstance(row.value, list) else []
             items[edit.start : edit.end] = edit.items
-            self.rows.put(row, items or ABSENT)
+            rows.put(row, items or ABSENT)
         self.forget()
 
     def forget(self) -> None:

@@ -112,5 +112,5 @@ def test_a_local_run_continues_after_a_crash_and_after_ctrl_c(project):
     assert "continues from" in project.start(command, 4000, int(signal.SIGINT), code=130)
     renamed = JOB.replace('"add"', '"plus"')
     assert "--rename-state" in project.start(command, 5000, source=renamed, code=3)
-    project.start(f"{command} --rename-state add=plus -w 2", 5000, source=renamed)
+    project.start(f"{command} --rename-state add=plus --workers 2", 5000, source=renamed)
     assert project.query() == [(n, n) for n in range(1, 5001)]
