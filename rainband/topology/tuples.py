@@ -7,8 +7,9 @@ is the runtime's record of its tuple tree. A ManualBolt may keep millions of tup
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from difflib import get_close_matches
+from functools import lru_cache
 from typing import Any, Final
 
 from rainband.errors import UnknownField
@@ -40,6 +41,7 @@ class Source:
         self.number = number
         self.timed = timed
         self.wall = wall
+        self.names: tuple[Any, ...] = (component, stream, task, fields, number, timed)  # pickled once for all tuples
         self.index: dict[str, int] = {name: position for position, name in enumerate(fields)}
 
     def unknown(self, name: str) -> UnknownField:
@@ -63,6 +65,13 @@ class Tuple:
         self._values = values
         self._source = source
         self._anchor = anchor
+
+    @staticmethod
+    def of(
+        values: Sequence[Any], fields: Sequence[str], component: str = "", stream: str = "default", time: float = 0.0
+    ) -> Tuple:
+        """A tuple that no task has emitted."""
+        return restored_tuple((*values, time), (component, stream, 0, tuple(fields), 0, True))
 
     @property
     def _open(self) -> bool:
@@ -105,9 +114,7 @@ class Tuple:
 
     def __reduce__(self) -> tuple[object, ...]:
         """Pickle the tuple without its tree, so that it can be stored as state."""
-        source = self._source
-        names = (source.component, source.stream, source.task, source.fields, source.number, source.timed)
-        return restored_tuple, (self._values, names)
+        return restored_tuple, (self._values, self._source.names)
 
     @property
     def time(self) -> float:
@@ -155,6 +162,11 @@ def make_tuple(row: tuple[Any, ...], source: Source, anchor: object) -> Tuple:
     return TimedTuple(row, source, anchor) if source.timed else Tuple(row, source, anchor)
 
 
+@lru_cache(1024)
+def stored_source(names: tuple[Any, ...]) -> Source:
+    return Source(*names)
+
+
 def restored_tuple(values: tuple[Any, ...], names: tuple[Any, ...]) -> Tuple:
     """Unpickle a tuple that was stored as state."""
-    return make_tuple(values, Source(*names), None)
+    return make_tuple(values, stored_source(names), None)
