@@ -16,7 +16,7 @@ from datetime import UTC, date, datetime, timedelta, tzinfo
 from functools import lru_cache
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from rainband import InvalidTopology, Tuple
+from rainband import InvalidTopology, Tuple, ValueRefused
 
 Span = tuple[float, float]
 
@@ -52,6 +52,14 @@ class Aligned:
         """The windows that contain `time`, earliest first."""
         raise NotImplementedError
 
+    def first_ending_after(self, time: float) -> Span:
+        """The first window that has not ended at `time`. In a gap between windows it has not started either."""
+        return self.spans(time)[0]
+
+    def pane(self, time: float) -> Span:
+        """The stretch around `time` in which no window starts or ends."""
+        return self.spans(time)[0]
+
 
 @dataclass(frozen=True)
 class Tumbling(Aligned):
@@ -82,6 +90,23 @@ class Sliding(Aligned):
     def spans(self, time: float) -> Sequence[Span]:
         spans = _sliding_spans(self.size_s, self.every_s, _steps(time, self.every_s))
         return spans if spans[0][1] > time else [span for span in spans if span[1] > time]
+
+    def first_ending_after(self, time: float) -> Span:
+        return self._span(self._first_open(time))
+
+    def pane(self, time: float) -> Span:
+        first, last = self._first_open(time), _steps(time, self.every_s)
+        return max(self._span(last)[0], self._span(first - 1)[1]), min(self._span(last + 1)[0], self._span(first)[1])
+
+    def _first_open(self, time: float) -> float:
+        number = _steps(time - self.size_s, self.every_s)  # rounding can make it one too low or too high
+        for found in (number, number + 1, number + 2):
+            if self._span(found)[1] > time:
+                return found
+        raise ValueRefused(f"the time {time:g} is too large for {self}", "Use seconds since 1970")
+
+    def _span(self, number: float) -> Span:
+        return _edge(number * self.every_s), _edge(number * self.every_s + self.size_s)
 
 
 @lru_cache(4)  # few, because a step can have thousands of windows
