@@ -29,6 +29,7 @@ COPY_BYTES_MAX = 65_536
 DIMENSIONS_MAX = 32
 DTYPE = re.compile(r"[<>|=](?:[biufcSUV][0-9]{1,9}|[mM]8(?:\[[0-9A-Za-z/]{1,16}\])?)")
 DUNDER = re.compile(r"__.*__")
+OWN_MODULES = ("rainband.streams.elements",)  # with classes of values; a worker with only sinks has not imported them
 
 ENUM = "enum"
 FLAG = "flag"
@@ -59,7 +60,7 @@ def find_class(name: str) -> type:
     module: Any = sys.modules.get(module_name)
     if module is None:
         package = module_name.partition(".")[0]
-        if PathFinder.find_spec(package, _code_directories) is None:
+        if module_name not in OWN_MODULES and PathFinder.find_spec(package, _code_directories) is None:
             raise LookupError(f"module '{module_name[:80]}' is not in the bundle")
         module = importlib.import_module(module_name)
     found = module

@@ -121,6 +121,9 @@ def project_of(topology: Topology) -> Path | None:
     if not all(root.is_relative_to(roots[0]) for root in roots):
         listed = " and ".join(str(root) for root in roots)
         raise UsageError(f"the components come from several directories: {listed}", "Put them in one project")
+    if not roots:  # as with streams, whose bolts are rainband's and hold the user's functions
+        roots = [root for module in topology.modules() if module != "__main__" and (root := import_root(module))]
+        roots.sort(key=lambda root: root not in (import_root("__main__"), Path.cwd()))
     return roots[0] if roots else None
 
 

@@ -16,6 +16,7 @@ class Snapshot:
     original: object
     pickle: bytes
     digest: str
+    modules: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True)

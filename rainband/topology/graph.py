@@ -14,6 +14,7 @@ from rainband.errors import InvalidTopology, UsageError, did_you_mean
 from rainband.groupings.specs import CustomGrouping
 from rainband.topology import snapshot
 from rainband.topology.declared import Declaration, DeclaredComponent, Snapshot
+from rainband.topology.drawing import svg_of
 from rainband.topology.plan import Plan
 from rainband.topology.sources import fixed_rows
 from rainband.topology.validate import plan_of, warnings_of
@@ -65,6 +66,10 @@ class Topology:
     def parts(self) -> list[object]:
         """All of the user's objects that are sent as pickles. Do not run or change them."""
         return [taken.original for taken in (*self._snapshots.values(), *self._groupings.values())]
+
+    def modules(self) -> list[str]:
+        """The modules of all classes and functions that the components hold."""
+        return sorted({module for taken in self._snapshots.values() for module in taken.modules})
 
     def digest(self) -> str:
         """SHA-256 of the plan, which includes the digest of every component. Equal topologies have equal digests."""
@@ -119,6 +124,9 @@ class Topology:
             raise InvalidTopology(problems)
         components = tuple([replaced.get(d.id, d) for d in self._declaration.components])
         return Topology(replace(self._declaration, components=components), self.project)
+
+    def _repr_svg_(self) -> str:
+        return svg_of(self.plan)
 
     def __repr__(self) -> str:
         return f"Topology({self.name!r}: {', '.join(self._snapshots)})"

@@ -16,6 +16,7 @@ import io
 import pickle
 import sys
 from collections.abc import Iterator, Mapping
+from types import FunctionType, ModuleType
 from typing import Any
 
 import cloudpickle  # type: ignore[import-untyped]
@@ -35,7 +36,11 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     value, they do not unpickle.
     """
 
+    modules: set[str]
+
     def reducer_override(self, value: object) -> Any:
+        if isinstance(value, (type, FunctionType, ModuleType)):
+            self.modules.add(value.__name__ if isinstance(value, ModuleType) else str(value.__module__))
         if isinstance(value, type) and value.__module__ not in sys.modules:
             name = value.__name__
             for importable, module in list(sys.modules.items()):
@@ -44,17 +49,21 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         return super().reducer_override(value)
 
 
-def _dumps(value: object) -> bytes:
+def _dumps(value: object, modules: set[str] | None = None) -> bytes:
+    """The pickle. The modules that it needs are added to `modules`."""
     with io.BytesIO() as file:
-        _Pickler(file, PROTOCOL).dump(value)
+        pickler = _Pickler(file, PROTOCOL)
+        pickler.modules = set() if modules is None else modules
+        pickler.dump(value)
         return file.getvalue()
 
 
 def take_snapshot(component: object) -> tuple[Snapshot | None, str]:
     """A snapshot, or None and the reason, which names the attribute that cannot be copied."""
+    modules: set[str] = set()
     try:
         classes = _script_classes()
-        data = _dumps(_WithClasses(classes, component) if classes else component)
+        data = _dumps(_WithClasses(classes, component) if classes else component, modules)
     except Exception as error:
         return None, _cannot_pickle(component, error)
     try:
@@ -62,7 +71,7 @@ def take_snapshot(component: object) -> tuple[Snapshot | None, str]:
         _check_unpickles(component)
     except Exception as error:
         return None, f"it can be pickled, but not unpickled ({_reason(error)})"
-    return Snapshot(original, data, hashlib.sha256(data).hexdigest()), ""
+    return Snapshot(original, data, hashlib.sha256(data).hexdigest(), frozenset(modules)), ""
 
 
 def _script_classes() -> dict[str, bytes]:
