@@ -11,15 +11,16 @@ saved exactly once.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from struct import Struct
 from typing import Final
 
 from rainband.errors import StoreError, WireError
-from rainband.records.checkpoints import FORMAT, CheckpointPart, series
+from rainband.records.checkpoints import FORMAT, CheckpointPart
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.records.tallies import Tally, tallies_of
-from rainband.state.files import END, INPUTS, StateFiles
+from rainband.state.files import StateFiles
+from rainband.worker.file_chain import FileChain, Step
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.local_task import LocalTask
@@ -49,7 +50,6 @@ class WorkerCheckpoints:
     ) -> None:
         """`first_task` is the lowest of the topology's tasks that start trees."""
         self.files = files
-        self.prefix = f"{files.root}{slot.supervisor}-{slot.port}-"
         self.assignment = assignment
         self.tasks = tasks
         self.flusher = flusher
@@ -61,16 +61,12 @@ class WorkerCheckpoints:
         number = checkpoint.number if checkpoint is not None else 0
         self.number = number
         self.confirmed = number
-        self.unmarked: set[str] = set()  # the workers whose marker has not arrived yet
         self.saved = Cut(number, True, 0.0, 0.0)
         self.tallies: dict[str, Tally] = {}
-        self.chain: list[str] = []  # the files that together contain the state, oldest first
-        self.last_chain: list[str] = []  # becomes `spare_files` once a checkpoint of the new chain is complete
-        parts = checkpoint.parts if checkpoint is not None else ()
-        self.spare_files = [name for part in parts for name in part.files]  # read if a newer file is damaged
+        self.chain = FileChain(f"{files.root}{slot.supervisor}-{slot.port}-", assignment.generation, checkpoint)
+        self.steps: Iterator[Step] = iter(())
         self.is_damaged = False
         self.work_at_cut = self.work_covered = -1
-        self.bytes_whole = self.bytes_since = 0  # sizes of the first file in the chain, and of the changes since
         self.is_cut = False
         self.was_delayed = False  # at the cut, a task allowed no checkpoint
         self.is_paused = False
@@ -87,12 +83,7 @@ class WorkerCheckpoints:
     def cut(self, number: int, now: float) -> None:
         """Start a checkpoint of this moment. The rows of tables are copied later, a few at a time."""
         # All other workers must send a marker too, even if they have sent nothing before it.
-        self.unmarked = self.flusher.send_marker(NUMBER.pack(MARKER, number))
-        # A chain of files with changes saves writing, but a restart must read them all. So start over when it is long.
-        whole = not self.chain or self.bytes_since > self.bytes_whole
-        # One damaged file makes its whole chain useless. So start over in each series, and keep the chain before it.
-        if series(number) != series(self.number):
-            whole, self.last_chain = True, self.chain
+        unmarked = self.flusher.send_marker(NUMBER.pack(MARKER, number))
         if self.confirmed == self.number:
             self.give_up_s = GIVE_UP_S
         elif now >= self.began_at + self.give_up_s:
@@ -105,14 +96,19 @@ class WorkerCheckpoints:
         self.paused_in = self.assignment.version if self.is_paused else -1
         self.began_at = now
         self.writing = ""
-        if whole:
-            self.chain = []
-        self.saved = Cut(number, whole, now, self.wall())
+        self.saved = Cut(number, self.chain.begin(number), now, self.wall())
+        self.saved.unmarked = unmarked
+        self.steps = self.chain.steps(self.saved)
         for local_task in self.tasks.values():
             local_task.cut(self.saved)
         bolts = [local_task.bolt for local_task in self.tasks.values()]
         self.sinks = [bolt for bolt in bolts if bolt is not None and bolt.wants_checkpoint is not None]
         self.tallies = tallies_of(local_task.report(now) for local_task in self.tasks.values())
+
+    @property
+    def unmarked(self) -> set[str]:
+        """The workers whose marker has not arrived yet."""
+        return self.saved.unmarked
 
     def are_spouts_paused(self) -> bool:
         """Whether the spouts here emit nothing from now on."""
@@ -151,11 +147,8 @@ class WorkerCheckpoints:
         if self.was_delayed:
             if not self.is_delayed():
                 self.cut(self.number + 1, now)
-        elif self.writing:
-            self._finish_writing(now)
-        elif not self.saved.copy_some() and not self.unmarked:
-            self._write()
-            self._finish_writing(now)  # files in memory need no further pass
+        else:
+            self._continue_writing(now)
 
     def work_done(self) -> int:
         """How many rows spouts have emitted and bolts have executed. Any worker with new work may start a checkpoint.
@@ -191,34 +184,30 @@ class WorkerCheckpoints:
         """Whether this worker starts the checkpoints, because it has the lowest of the tasks that start trees."""
         return bool(self.tasks) and min(self.tasks) == self.first_task
 
-    def _write(self) -> None:
-        # Write them last, because tuples that were in flight could arrive until the last marker.
-        saved = self.saved
-        for task, inputs in saved.inputs.items():
-            saved.save(task, INPUTS, inputs)
-        self.writing = f"{self.prefix}{self.assignment.generation}-{self.number}"
-        data = b"".join([*saved.records, END])
-        saved.records = []
-        if self.chain:
-            self.bytes_since += len(data)
-        else:
-            self.bytes_whole, self.bytes_since = len(data), 0
-        self.size = len(data)
-        # This returns at once, because tuples must not wait for a slow disk or object store.
-        self.files.write(self.writing, data)
-
-    def _finish_writing(self, now: float) -> None:
+    def _continue_writing(self, now: float) -> None:
         try:
-            if not self.files.written(self.writing):
+            if self.writing and not self.files.written(self.writing):
                 return
+            self.writing = ""
+            for step in self.steps:
+                if step is None:
+                    return
+                # This returns at once, because tuples must not wait for a slow disk or object store.
+                self.files.write(*step)
+                if not self.files.written(step[0]):
+                    self.writing = step[0]
+                    return
         except StoreError as error:
             self.report(min(self.tasks), error, None)
-            self.chain = []  # the changes are in no other file, so the next one must contain all rows
+            self.files.keep_only(f"{self.chain.name}.", frozenset())  # its pieces may be what fills the disk
+            self.chain.fail()
             self.is_cut = False
             self.work_covered = -1  # so that this worker starts another checkpoint, even if it has no new work
             self.next_at = now + 1.0
             return
-        self.chain.append(self.writing)
+        self._finish_writing(now)
+
+    def _finish_writing(self, now: float) -> None:
         self.is_cut = False
         # Wait for the confirmation, which sets the usual interval. If it never comes, start another checkpoint.
         self.next_at = self.began_at + self.give_up_s
@@ -226,8 +215,8 @@ class WorkerCheckpoints:
             self.number,
             self.assignment.generation,
             tuple(sorted(self.tasks)),
-            tuple(self.chain),
-            self.size,
+            tuple(self.chain.names),
+            self.chain.size,
             sum(map(len, self.saved.inputs.values())),
             now - self.began_at,
             self.is_paused,
@@ -246,6 +235,4 @@ class WorkerCheckpoints:
             local_task.confirm(number)
         if number == self.number:
             self.work_covered = self.work_at_cut
-            if self.last_chain:
-                self.spare_files, self.last_chain = self.last_chain, []
-            self.files.keep_only(self.prefix, frozenset([*self.chain, *self.spare_files]))
+            self.files.keep_only(self.chain.prefix, self.chain.confirm())

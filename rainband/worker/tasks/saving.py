@@ -8,15 +8,16 @@
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from rainband.state.files import encode_record
+from rainband.state.files import INPUTS, encode_record
 from rainband.state.rows import Rows
 from rainband.topology.tuples import Source, Tuple, make_tuple
 
 ROWS_AT_ONCE = 1000
+FIRST_ROWS = 32  # while the size of a row is unknown
+RECORD_BYTES = 1 << 20
 
 Input = tuple[int, int, tuple[object, ...]]
 """A saved tuple: stream number, emitting task, values."""
@@ -37,7 +38,8 @@ class Cut:
         self.records: list[bytes] = []
         self.inputs: dict[int, list[Input]] = {}  # the tuples that were in flight, by receiving task
         self.positions: dict[int, bool] = {}  # see CheckpointPart.positions
-        self.tables: deque[tuple[int, str, Rows]] = deque()
+        self.tables: list[tuple[int, str, Rows]] = []
+        self.unmarked: set[str] = set()  # the workers from which more tuples in flight may arrive
 
     def save(self, task: int, part: str, rows: list[Any]) -> None:
         self.records.append(encode_record((task, part, rows)))
@@ -52,17 +54,30 @@ class Cut:
         rows.cut(self.whole)
         self.tables.append((task, name, rows))
 
-    def copy_some(self) -> bool:
-        """Copy a few rows of the tables. Returns whether there may be more."""
-        while self.tables:
-            task, name, rows = self.tables[0]
-            columns = rows.take(ROWS_AT_ONCE)
-            if columns[0]:
-                self.records.append(encode_record((task, name, *columns)))
-                rows.note_written(len(columns[0]), len(self.records[-1]))
-                return True
-            self.tables.popleft()
-        return False
+    def all_records(self) -> Iterator[bytes | None]:
+        """Everything that is saved. After each None the worker should do its other work."""
+        for task, name, rows in self.tables:
+            while (columns := rows.take(rows_at_once(rows)))[0]:
+                record = encode_record((task, name, *columns))
+                rows.note_written(len(columns[0]), len(record))
+                yield record
+                yield None
+        yield from self.other_records()
+
+    def other_records(self) -> Iterator[bytes | None]:
+        """All but the tables."""
+        while self.unmarked:
+            yield None
+        for task, inputs in self.inputs.items():
+            self.save(task, INPUTS, inputs)
+        records, self.records = self.records, []
+        yield from records
+
+
+def rows_at_once(rows: Rows) -> int:
+    if not rows.bytes_written:
+        return FIRST_ROWS
+    return max(1, min(ROWS_AT_ONCE, RECORD_BYTES * rows.rows_written // rows.bytes_written))
 
 
 class Restoring(NamedTuple):
