@@ -1,0 +1,174 @@
+"""`Fields`: the names, types and defaults of the values in a row, from `outputs=` or from the model in `of=`."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+import typing
+import unicodedata
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from types import NoneType, UnionType
+from typing import Any, NamedTuple
+
+import msgspec
+from msgspec import UNSET
+
+from rainband import UsageError
+
+Row = tuple[Any, ...]
+Decoded = Row | Exception | None
+"""What becomes of a record: a row, the error that makes it a dead letter, or None if it is skipped."""
+
+
+class Field(NamedTuple):
+    """`key` is its name in the data. `default` makes the value of a missing one, and is None if it is required."""
+
+    name: str
+    key: str
+    type: Any = Any
+    default: Callable[[], Any] | None = None
+
+
+class Fields:
+    """The fields of a row. `outputs` chooses among those of `of`, if both are given.
+
+    With `optional`, missing values of a row without a model are None. Raises UsageError.
+    """
+
+    def __init__(self, outputs: Sequence[str] = (), of: type[Any] | None = None, *, optional: bool = False) -> None:
+        self.model = of
+        self.is_pydantic = hasattr(of, "model_validate")
+        if of is None:
+            self.read = [Field(name, name, Any, NoneType if optional else None) for name in outputs]
+        else:
+            self.read = list(_fields_of(of))
+        self.types = {field.name: field.type for field in self.read}
+        if dataclasses.is_dataclass(of):  # __post_init__ may compute more
+            self.types = {field.name: _hints(of)[field.name] for field in dataclasses.fields(of)}
+        self.names = tuple(outputs or self.types)
+        if unknown := [name for name in self.names if name not in self.types]:
+            raise UsageError(f"outputs has {unknown[0]!r}, but of= has only {list(self.types)}", "Leave outputs out")
+        hooks = ("model_validate", "__post_init__", "__attrs_attrs__", "__pydantic_validator__")
+        self._makes_model = any(hasattr(of, hook) for hook in hooks) or self.names != self._read_names()
+
+    def _read_names(self) -> tuple[str, ...]:
+        return tuple([field.name for field in self.read])
+
+    def validated(self, rows: list[Decoded]) -> list[Decoded]:
+        """Pass rows of the fields in `read` through the model, if it has code of its own."""
+        if not self._makes_model:
+            return rows
+        return [attempt(self._through_model, row) if isinstance(row, tuple) else row for row in rows]
+
+    def _through_model(self, row: Row) -> Row:
+        assert self.model is not None
+        if self.is_pydantic:
+            given = {field.key: value for field, value in zip(self.read, row, strict=True) if value is not UNSET}
+            made = self.model.model_validate(given)
+        else:
+            made = self.model(**dict(zip(self._read_names(), row, strict=True)))
+        return tuple([made[name] if isinstance(made, dict) else getattr(made, name) for name in self.names])
+
+    def is_parsed_by_model(self, name: str) -> bool:
+        """Whether the model has code that expects the value of this field as it is in the data."""
+        model: Any = self.model
+        if not self.is_pydantic:
+            return any(each.name == name and each.converter for each in getattr(model, "__attrs_attrs__", ()))
+        early = {"BeforeValidator", "WrapValidator", "PlainValidator"}
+        return any(type(note).__name__ in early for note in model.model_fields[name].metadata) or any(
+            each.info.mode != "after" and {name, "*"} & set(each.info.fields)
+            for each in model.__pydantic_decorators__.field_validators.values()
+        )
+
+    def places_in(self, names: Sequence[str]) -> list[list[int]]:
+        """For each field, where `names` has it: spelled exactly, or else with other case, spaces or punctuation."""
+        exact: dict[str, list[int]] = {}
+        similar: dict[str, list[int]] = {}
+        keys = {field.key for field in self.read}
+        for place, name in enumerate(names):
+            exact.setdefault(name, []).append(place)
+            if name not in keys:
+                similar.setdefault(plain_name(name), []).append(place)
+        return [
+            exact.get(field.key) or similar.get(plain_name(field.key)) or similar.get(plain_name(field.name), [])
+            for field in self.read
+        ]
+
+
+def plain_name(name: str) -> str:
+    """The same text for "Pickup Time" and "pickup_time"."""
+    return re.sub(r"[\W_]+", "", unicodedata.normalize("NFKC", name).casefold()) or name
+
+
+def attempt(function: Callable[[Any], Any], record: Any) -> Any:
+    """What `function` returns for a record, or the error that it raises. An outage is not the fault of a record."""
+    try:
+        return function(record)
+    except ConnectionError:
+        raise
+    except Exception as error:
+        return error
+
+
+def without_none(kind: Any) -> tuple[Any, bool]:
+    """(int, True) for `int | None`, and (int, False) for `int`."""
+    if typing.get_origin(kind) not in (typing.Union, UnionType):
+        return kind, False
+    others = [each for each in typing.get_args(kind) if each is not NoneType]
+    return others[0] if len(others) == 1 else kind, NoneType in typing.get_args(kind)
+
+
+def _fields_of(model: Any) -> Iterator[Field]:
+    fix = "Pass the class of a dataclass, a msgspec Struct, a pydantic model or a TypedDict"
+    if not isinstance(model, type):
+        raise UsageError(f"of is {model!r:.80}, which is not a class", fix)
+    if hasattr(model, "model_fields"):
+        for name, info in model.model_fields.items():
+            aliases = getattr(info.validation_alias, "choices", [info.validation_alias])
+            key = next((alias for alias in aliases if isinstance(alias, str)), name)
+            yield Field(name, key, info.annotation, None if info.is_required() else lambda: UNSET)
+        return
+    hints = _hints(model)
+    if issubclass(model, msgspec.Struct):
+        for each in msgspec.structs.fields(model):
+            yield Field(each.name, each.encode_name, each.type, _default(each, msgspec.NODEFAULT))
+    elif dataclasses.is_dataclass(model):
+        for field in dataclasses.fields(model):
+            if field.init:
+                yield Field(field.name, field.name, hints[field.name], _default(field, dataclasses.MISSING))
+    elif hasattr(model, "__required_keys__"):
+        for name, kind in hints.items():
+            mark = typing.get_origin(kind)
+            kind = typing.get_args(kind)[0] if mark in (typing.Required, typing.NotRequired) else kind
+            required = mark is typing.Required or (mark is not typing.NotRequired and name in model.__required_keys__)
+            yield Field(name, name, kind, None) if required else Field(name, name, kind | None, NoneType)
+    elif hasattr(model, "__attrs_attrs__"):
+        import attr
+
+        for one in model.__attrs_attrs__:
+            default = getattr(one.default, "factory", partial(_same, one.default))
+            yield Field(one.name, one.name, hints.get(one.name, Any), None if one.default is attr.NOTHING else default)
+    elif hasattr(model, "_fields") and hasattr(model, "_field_defaults"):
+        defaults = {name: partial(_same, value) for name, value in model._field_defaults.items()}
+        yield from [Field(name, name, hints.get(name, Any), defaults.get(name)) for name in model._fields]
+    else:
+        raise UsageError(f"of is {model.__name__}, which declares no fields", fix)
+
+
+def _hints(model: type) -> dict[str, Any]:
+    try:
+        return typing.get_type_hints(model, include_extras=True)
+    except NameError as error:
+        fix = "Define or import the types of its fields at the top of its module"
+        raise UsageError(f"of={model.__name__}: {error}", fix) from None
+
+
+def _default(field: Any, missing: object) -> Callable[[], Any] | None:
+    if field.default is not missing:
+        return partial(_same, field.default)
+    return None if field.default_factory is missing else field.default_factory
+
+
+def _same(value: object) -> object:
+    return value
