@@ -74,6 +74,8 @@ def _options() -> Iterator[Option]:
     yield _seconds("topology.tick.tuple.freq.secs", None, "how often a bolt's tick() is called", COMPONENT)
     buffer = "how many tuples a worker may send to a task before the task has executed some of them"
     yield _whole("topology.executor.receive.buffer.size", 4096, 1, 2**31, buffer, "tuples")
+    large = "how much of large tuples may wait for a task, per worker; ignored with topology.batch.timeout.ms"
+    yield _whole("topology.executor.receive.buffer.bytes", 4 << 20, 1024, 2**40, large, "bytes")
     yield _whole(
         "topology.max.task.parallelism", None, 1, 10_000, "most executors of a component", scope=COMPONENT
     )

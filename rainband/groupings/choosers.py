@@ -79,6 +79,8 @@ class Shuffle(Chooser):
 
     If all are blocked, the rest of what a call emits goes to the target that was blocked last, because it had room most
     recently. With round robin, a target that has stopped would also get tuples, and its queue would grow without limit.
+
+    With `shares`, a target takes only that part of its turns. `owed` adds up what it has not got yet.
     """
 
     def __init__(self, n: int, seed: int, targets: Sequence[int] = ()) -> None:
@@ -87,6 +89,15 @@ class Shuffle(Chooser):
         self.size: i64 = len(self.order)
         self.next: i64 = 0
         self.newest = self.order[0]
+        self.shares: list[float] = []
+        self.owed: list[float] = []
+
+    def set_shares(self, shares: list[float]) -> None:
+        """Give the targets tuples in this proportion."""
+        own = [shares[index] for index in self.order]
+        most = max(own)
+        self.owed = self.owed or [0.0] * self.n
+        self.shares = [share / most for share in shares] if min(own) < most else []
 
     def set_blocked(self, index: int, blocked: bool) -> None:
         """Mark a target as blocked or not. Repeating it changes nothing."""
@@ -95,6 +106,9 @@ class Shuffle(Chooser):
         Chooser.set_blocked(self, index, blocked)
 
     def choose(self, values: tuple[object, ...]) -> int:
+        shares = self.shares
+        if shares:
+            self._skip_to_owed(shares)
         at = self.next
         index = self.order[at]
         at += 1
@@ -102,6 +116,17 @@ class Shuffle(Chooser):
         if self.blocked_count > 0 and self.blocked[index]:
             return self._pass_over(index)
         return index
+
+    def _skip_to_owed(self, shares: list[float]) -> None:
+        """Go on to the next target that has room and is owed a whole tuple, or once around."""
+        for _ in range(self.size):
+            index = self.order[self.next]
+            if not self.blocked[index]:
+                self.owed[index] += shares[index]
+                if self.owed[index] >= 1.0:
+                    self.owed[index] -= 1.0
+                    return
+            self.next = (self.next + 1) % self.size
 
     def _pass_over(self, index: int) -> int:
         """The next target in order that is not blocked. If all are, the one that was blocked last."""
@@ -196,17 +221,18 @@ class Fields(Keyed):
         Keyed.__init__(self, positions, n, fields)
         self.groups: i64 = groups
         self.group_mask: i64 = groups - 1
+        self.group_bits: i64 = groups.bit_length() - 1
         self.tasks: i64 = n
 
     def choose(self, values: tuple[object, ...]) -> int:
         key = values[self.position] if self.single else self.key_of(values)
         if COMPILED and type(key) is str and self.hash_version == HASH_VERSION:
             assert isinstance(key, str)
-            return (spread_of_str(key) & self.group_mask) * self.tasks // self.groups
+            return (spread_of_str(key) & self.group_mask) * self.tasks >> self.group_bits
         if COMPILED and type(key) is int and self.hash_version == HASH_VERSION:
             assert isinstance(key, int)
             if -INT_MAX <= key <= INT_MAX:
-                return (spread_of_int(key) & self.group_mask) * self.tasks // self.groups
+                return (spread_of_int(key) & self.group_mask) * self.tasks >> self.group_bits
         try:
             index = self.cache.get(key)
         except TypeError:  # unhashable

@@ -19,6 +19,7 @@ LOCAL_OR_SHUFFLE = "local_or_shuffle"
 CUSTOM = "custom"
 
 KINDS = (SHUFFLE, FIELDS, PARTIAL_KEY, ALL, GLOBAL, NONE, DIRECT, LOCAL_OR_SHUFFLE, CUSTOM)
+SPREADING_KINDS = (SHUFFLE, NONE, LOCAL_OR_SHUFFLE)  # they avoid slow tasks, and block only if all are full
 KEYED_KINDS = (FIELDS, PARTIAL_KEY)
 
 

@@ -18,8 +18,9 @@ SURE_TYPES: Final = frozenset((type(None), bool, int, float, str, bytes, date, t
 shapes: Final[dict[type, tuple[str, ...]]] = {}
 
 
-def columns_of(rows: Sequence[tuple[object, ...]]) -> list[list[object]]:
-    """The columns of `rows`, which must not be empty. Raises ValueError if the rows have different widths."""
+def columns_of(given: Sequence[tuple[object, ...]]) -> list[list[object]]:
+    """The columns of at least one row. Raises ValueError if the rows have different widths."""
+    rows: list[tuple[object, ...]] = given if isinstance(given, list) else list(given)  # compiled, a list is faster
     width: i64 = len(rows[0])
     for row in rows:
         if len(row) != width:

@@ -46,7 +46,8 @@ CREDIT: Final = 2
 CONTROL: Final = 3
 DATA: Final = 4
 BACKLOG: Final = 5
-MESSAGE_KINDS: Final = 5
+LOAD: Final = 6
+MESSAGE_KINDS: Final = 6
 
 MORE: Final = 1
 
@@ -109,9 +110,10 @@ def record(kind: int, size: int, more: bool) -> bytes:
     return _RECORD.pack(kind, MORE if more else 0, size)
 
 
-def records(frame: bytes) -> list[tuple[int, bool, bytes]]:
+def records(frame: bytes) -> list[tuple[int, bool, memoryview]]:
     """The (kind, more follows, payload) of each record in a BATCH. Raises WireError if they do not fill it exactly."""
-    found: list[tuple[int, bool, bytes]] = []
+    found: list[tuple[int, bool, memoryview]] = []
+    view = memoryview(frame)
     at = HEADER_BYTES
     end = len(frame)
     while at < end:
@@ -123,7 +125,7 @@ def records(frame: bytes) -> list[tuple[int, bool, bytes]]:
             raise WireError(f"unknown message kind {kind}")
         if flags > MORE or size > end - at or (flags == MORE and size == 0):
             raise WireError("a record does not fit into its frame")
-        found.append((kind, flags == MORE, frame[at : at + size]))
+        found.append((kind, flags == MORE, view[at : at + size]))
         at += size
     return found
 

@@ -113,9 +113,9 @@ class Link:
 
     # -- what the worker calls ------------------------------------------------------------------------------
 
-    def send(self, kind: int, payload: bytes, roots: object = None) -> None:
-        """Queue a message of `kind` (ACKS, CREDIT, CONTROL, DATA). If the peer dies first, `roots` is returned."""
-        self.sender.queue.add(kind, payload, roots)
+    def send(self, kind: int, payload: bytes, roots: object = None, head: bytes = b"") -> None:
+        """Queue the message `head + payload` of `kind`, such as DATA. If the peer dies first, `roots` is returned."""
+        self.sender.queue.add(kind, payload, roots, head)
         if not self.dirty:
             self.mark_dirty()
 

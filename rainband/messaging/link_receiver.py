@@ -37,7 +37,7 @@ class LinkReceiver:
         self.owed_bytes = 0
         self.resend_due = False
         self.ask_at = 0.0
-        self.partial: list[list[bytes]] = [[] for _ in range(MESSAGE_KINDS + 1)]
+        self.partial: list[list[memoryview]] = [[] for _ in range(MESSAGE_KINDS + 1)]
         self.partial_bytes: list[int] = [0] * (MESSAGE_KINDS + 1)
 
     def take(self, seq: int, frame: bytes, now: float) -> list[tuple[int, bytes]]:
@@ -93,10 +93,10 @@ class LinkReceiver:
                 if whole is not None:
                     messages.append((kind, whole))
             else:
-                messages.append((kind, payload))
+                messages.append((kind, payload.tobytes()))
         return messages
 
-    def _assemble(self, kind: int, more: bool, payload: bytes) -> bytes | None:
+    def _assemble(self, kind: int, more: bool, payload: memoryview) -> bytes | None:
         """Add a piece. Returns the message after its last piece, or drops it if it exceeds `message_bytes_max`."""
         pieces = self.partial[kind]
         size = self.partial_bytes[kind] + len(payload)

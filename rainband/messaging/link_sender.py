@@ -37,24 +37,30 @@ class MessageQueue:
     """Messages that wait for room in a frame, by kind. Acks, credit and control messages are sent before tuples."""
 
     def __init__(self) -> None:
-        self.by_kind: list[deque[tuple[bytes, object]]] = [deque() for _ in range(MESSAGE_KINDS + 1)]
+        self.by_kind: list[deque[tuple[bytes, object, bool]]] = [deque() for _ in range(MESSAGE_KINDS + 1)]
         self.offsets: list[int] = [0] * (MESSAGE_KINDS + 1)
         self.messages = 0
         self.bytes = 0
 
-    def add(self, kind: int, payload: bytes, roots: object) -> None:
-        self.by_kind[kind].append((payload, roots))
+    def add(self, kind: int, payload: bytes, roots: object, head: bytes = b"") -> None:
+        if head and len(payload) > FRAME_BYTES_MAX:  # it is sent in pieces anyway, so spare the copy
+            self._add_piece(kind, head, None, True)
+            head = b""
+        self._add_piece(kind, head + payload, roots, False)
+
+    def _add_piece(self, kind: int, payload: bytes, roots: object, more: bool) -> None:
+        self.by_kind[kind].append((payload, roots, more))
         self.messages += 1
         self.bytes += len(payload)
 
     def roots(self) -> list[object]:
         """The roots of all queued messages."""
-        return [roots for queue in self.by_kind for _, roots in queue if roots is not None]
+        return [roots for queue in self.by_kind for _, roots, _ in queue if roots is not None]
 
     def fill(self, body: list[object], roots: list[object], tuples_may_leave: bool) -> None:
         """Move as much as fits into one frame to `body`, and the roots of completed messages to `roots`."""
         room = FRAME_BYTES_MAX - HEADER_BYTES
-        # BACKLOG has the last number. It asks about the tuples queued before it, so it must arrive after them.
+        # BACKLOG asks about the tuples queued before it, so it must arrive after them.
         for kind in range(frames.ACKS, MESSAGE_KINDS + 1):
             if not self.by_kind[kind]:
                 continue
@@ -69,12 +75,12 @@ class MessageQueue:
         """Move messages of one kind into `body`, splitting those larger than a frame. Returns the room left."""
         queue = self.by_kind[kind]
         while queue:
-            payload, root = queue[0]
+            payload, root, more = queue[0]
             offset = self.offsets[kind]
             left = len(payload) - offset
             space = room - RECORD_BYTES
             if left <= space:
-                body.append(frames.record(kind, left, False))
+                body.append(frames.record(kind, left, more))
                 body.append(memoryview(payload)[offset:] if offset else payload)
                 queue.popleft()
                 self.offsets[kind] = 0

@@ -10,11 +10,18 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from difflib import get_close_matches
 from functools import lru_cache
+from sys import intern
 from typing import Any, Final
+
+from mypy_extensions import mypyc_attr
 
 from rainband.errors import UnknownField
 
 CLOSED: Final = object()
+
+
+def interned(name: str) -> str:
+    return intern(name) if type(name) is str else name
 
 
 class Source:
@@ -42,7 +49,9 @@ class Source:
         self.timed = timed
         self.wall = wall
         self.names: tuple[Any, ...] = (component, stream, task, fields, number, timed)  # pickled once for all tuples
-        self.index: dict[str, int] = {name: position for position, name in enumerate(fields)}
+        # Names in user code are interned. If these are too, a look-up compares no characters.
+        self.first: object = interned(fields[0]) if fields else CLOSED
+        self.index: dict[str, int] = {interned(name): position for position, name in enumerate(fields)}
 
     def unknown(self, name: str) -> UnknownField:
         """The error for a field that this stream does not have."""
@@ -53,6 +62,7 @@ class Source:
         )
 
 
+@mypyc_attr(acyclic=True)
 class Tuple:
     """The values that a bolt receives. Supports `tup["word"]`, `tup[0]`, unpacking, `len` and iteration.
 
@@ -78,6 +88,8 @@ class Tuple:
         return self._anchor is not CLOSED
 
     def __getitem__(self, key: object) -> Any:
+        if key is self._source.first:
+            return self._values[0]
         if isinstance(key, str):
             position = self._source.index.get(key)
             if position is None:
@@ -127,12 +139,15 @@ class Tuple:
         return f"Tuple({pairs}; from {self._source.component}/{self._source.stream} task {self._source.task})"
 
 
+@mypyc_attr(acyclic=True)
 class TimedTuple(Tuple):
     """A tuple of a timed stream. The last item of `_values` is its time, which `values` leaves out."""
 
     __slots__ = ()
 
     def __getitem__(self, key: object) -> Any:
+        if key is self._source.first:
+            return self._values[0]
         if isinstance(key, str):
             position = self._source.index.get(key)
             if position is None:

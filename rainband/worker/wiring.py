@@ -13,7 +13,7 @@ from rainband.acker.ledger import Ledger
 from rainband.acker.pending import PendingTrees
 from rainband.config.settings import Config
 from rainband.groupings.choosers import Chooser, Keyed, LocalOrShuffle, make_chooser
-from rainband.groupings.specs import ALL, CUSTOM, FIELDS, GLOBAL, KEYED_KINDS, LOCAL_OR_SHUFFLE, NONE, SHUFFLE
+from rainband.groupings.specs import ALL, CUSTOM, FIELDS, GLOBAL, KEYED_KINDS, LOCAL_OR_SHUFFLE, SPREADING_KINDS
 from rainband.metrics.histogram import Histogram
 from rainband.metrics.keys import HotKeys
 from rainband.state.clocks import SpoutClock
@@ -49,8 +49,6 @@ from rainband.worker.tasks.stateful import StatefulTask
 from rainband.worker.tasks.transactions import TransactionEmitter
 from rainband.worker.trees.pending_limit import PendingLimit
 from rainband.worker.trees.tracker import TreeTracker
-
-SPREADING = (SHUFFLE, NONE, LOCAL_OR_SHUFFLE)  # they avoid full tasks, and so block their source only if all are full
 
 
 class Wiring:
@@ -114,6 +112,11 @@ class Wiring:
             task: Target(task, self.credit_limit, run_queue) for ids in plan.tasks.values() for task in ids
         }
         tracker.targets = self.targets
+        for name, component in plan.components.items():
+            # A bolt that waits for full batches needs room for one, however large its tuples are.
+            if not self.config_of(component)["topology.batch.timeout.ms"]:
+                for task in plan.tasks[name]:
+                    self.targets[task].bulk.limit = config["topology.executor.receive.buffer.bytes"]
 
     def bolts(self) -> list[BoltTask]:
         """The bolt tasks in this worker."""
@@ -180,6 +183,7 @@ class Wiring:
         local_task.tick_s = None if tick is None else float(tick)
         # Add it last. If user code has raised above, the task does not exist.
         self.tasks[task] = local_task
+        self.tracker.tasks_changed()
         if instruments is not None:
             instruments.added(local_task)
         return local_task
@@ -367,7 +371,7 @@ class Wiring:
             chooser.where = f"'{local_task.component}' emitted on stream '{edge.stream}' to '{edge.consumer}', "
         if subscription.kind in (FIELDS, GLOBAL, ALL):
             self.shared_choosers[id(edge)] = chooser
-        if subscription.kind in SPREADING:
+        if subscription.kind in SPREADING_KINDS:
             edge.choosers.append(chooser)
         if isinstance(chooser, LocalOrShuffle):
             local_task.routes.append((edge.consumer, chooser))
@@ -378,6 +382,7 @@ class Wiring:
         self.tracker.ledgers.pop(task, None)
         self.tracker.spouts.pop(task, None)
         self.tracker.due_trees.pop(task, None)
+        self.tracker.tasks_changed()
         self.pending_limits.pop(task, None)
         runner = self.runners.pop(task, None)
         if runner is not None:
@@ -432,7 +437,7 @@ class Wiring:
                     # Global grouping always chooses the lowest task.
                     watched = edge.targets[:1]
                 edge.full_targets = 0
-                edge.threshold = len(watched) if kind in SPREADING else 1
+                edge.threshold = len(watched) if kind in SPREADING_KINDS else 1
                 for chooser in edge.choosers:
                     for index in range(len(edge.targets)):
                         chooser.set_blocked(index, False)

@@ -17,7 +17,7 @@ from rainband.acker.tree import Tree
 from rainband.config.settings import Config
 from rainband.errors import Refused, ValueRefused, WireError
 from rainband.messaging import frames
-from rainband.messaging.frames import ACKS, BACKLOG, CONTROL, CREDIT, DATA, PEER_DIED
+from rainband.messaging.frames import ACKS, BACKLOG, CONTROL, CREDIT, DATA, LOAD, PEER_DIED
 from rainband.messaging.links import FencedByPeer, Links, PeerLost, PeerReplaced
 from rainband.messaging.topology_numbers import topology_number
 from rainband.records.checkpoints import CheckpointPart
@@ -44,6 +44,7 @@ from rainband.worker.reporting.user_errors import UserErrors
 from rainband.worker.restoring import explained, left_out, restore_tasks
 from rainband.worker.savepoints import records_of
 from rainband.worker.surroundings import Surroundings
+from rainband.worker.tasks.loads import ShuffleLoads
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.outage import OUTAGE_ROWS
 from rainband.worker.tasks.run_ready import run_ready
@@ -149,6 +150,7 @@ class Worker:
         self.links = Links(self.address, self.incarnation, number, buffer_bytes)
         wiring = self.wiring
         self.backlogs = Backlogs(wiring.bolts, self.links)
+        self.loads = ShuffleLoads(self.plan, wiring.targets, self.links)
         self.outboxes: dict[str, Outbox] = {}
         self.inbound = Inbound(
             self.run_queue, self.tracker, wiring.runners, wiring.targets, wiring.credit_limit, wiring.source,
@@ -525,7 +527,9 @@ class Worker:
             elif kind == ACKS:
                 self.inbound.receive_acks(payload)
             elif kind == CREDIT:
-                self.inbound.receive_credit(payload, self.outboxes.get(address))
+                self.inbound.receive_credit(address, payload, self.outboxes.get(address))
+            elif kind == LOAD:
+                self.loads.hear(address, payload)
             # CONTROL carries event clocks, and whole frames with death notices.
             elif kind == CONTROL and self.clocks is not None and not payload.startswith(frames.MAGIC):
                 self.clocks.event_time.hear(address, payload)
@@ -614,10 +618,7 @@ class Worker:
             for ledger in self.tracker.ledgers.values():
                 assert isinstance(ledger, Ledger)
                 self.count("trees_forgotten", ledger.rotate())
-        for outbox in self.outboxes.values():
-            # A receipt makes room in a link without causing an event, so we have to look.
-            if outbox.link_is_full:
-                self.flusher.resume(outbox)
+        self.loads.look(now)
         deadline = self.links.tick(now)
         self.links.flush(now, self.network)
         self.timer_at = min(now + TIMER_S, deadline, self.backlogs.look_at)

@@ -92,7 +92,7 @@ def link_takes_repeated_frames() -> None:
 
     def take(self: LinkReceiver, seq: int, frame: bytes, now: float) -> list[tuple[int, bytes]]:
         if seq <= self.received:
-            return [(kind, payload) for kind, more, payload in frames.records(frame) if not more]
+            return [(kind, bytes(payload)) for kind, more, payload in frames.records(frame) if not more]
         return real(self, seq, frame, now)
 
     put(LinkReceiver, "take", take)

@@ -40,6 +40,11 @@ class Flusher:
         A `busy` worker delays small batches for a few passes, because frames with few tuples cost more per tuple.
         """
         run_queue = self.run_queue
+        # A receipt makes room in a link without causing an event, so we have to look.
+        for target in list(run_queue.overflowing.values()):
+            outbox = target.outbox
+            if outbox is not None and outbox.link_is_full:
+                self.resume(outbox)
         # Do this before listing the outboxes below, so that outboxes with nothing but grants are sent too.
         if run_queue.grants:
             self.flush_grants()

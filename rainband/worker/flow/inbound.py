@@ -17,7 +17,7 @@ from rainband.worker.flow.receive_credit import ReceiveCredit
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.targets import CYCLE_MAX, Target, cycle_is_full
 from rainband.worker.flow.task_runner import TaskRunner
-from rainband.worker.flow.wire import AckMessage, Ids, TupleMessage, all_roots
+from rainband.worker.flow.wire import ASK, AckMessage, Ids, TupleMessage, all_roots
 
 if TYPE_CHECKING:
     from rainband.worker.trees.tracker import TreeTracker
@@ -102,7 +102,7 @@ class Inbound:
             rows: list[tuple[object, ...]] = decode_rows(data, self.pickle_types)
         except WireError:
             # One bad value must not fail the whole batch. So decode each value separately, and keep the good rows.
-            rows, unread = decode_apart(data, self.pickle_types)
+            rows, unread = decode_apart(bytes(data), self.pickle_types)
         count = len(rows)
         if count == 0 or len(rows[0]) != self.width_of(number):
             raise WireError(f"bad tuples: rows do not fit stream number {number}")
@@ -208,11 +208,10 @@ class Inbound:
 
     def tree_of(self, root: i64) -> Tree:
         """The root's own tree, or a proxy. Reuses recent proxies, so that reports about the same root are combined."""
-        if self.tracker.spouts or self.tracker.due_trees:
-            # A tuple has come back to the worker of its spout. Without a proxy, no report has to be sent.
-            original = self.tracker.tree_tracked_here(root)
-            if original is not None:
-                return original
+        # A tuple may have come back to the worker of its spout. Without a proxy, no report has to be sent.
+        original = self.tracker.tree_tracked_here(root)
+        if original is not None:
+            return original
         # Roots are numbered consecutively, so recent ones have different places.
         place = root & PROXIES_MASK
         tree = self.proxies[place]
@@ -356,7 +355,7 @@ class Inbound:
         for root in touches:
             tracker.reset_root_timeout(root)
 
-    def receive_credit(self, payload: bytes, outbox: Outbox | None) -> None:
+    def receive_credit(self, sender: str, payload: bytes, outbox: Outbox | None) -> None:
         """Apply grants from the worker behind `outbox`, for tasks that run there, or did and may come back."""
         try:
             pairs = in_groups(decode_credit(payload), 2)
@@ -364,6 +363,9 @@ class Inbound:
             raise WireError(f"bad credit: {error}") from None
         for position in range(0, len(pairs), 2):
             task, upto = pairs[position], pairs[position + 1]
+            if upto == ASK:
+                self.grant_promptly(sender, task)
+                continue
             target = self.targets.get(task)
             if target is None or outbox is None:
                 continue
@@ -373,6 +375,13 @@ class Inbound:
             elif task in outbox.credit_of_departed:
                 sent, granted = outbox.credit_of_departed[task]
                 outbox.credit_of_departed[task] = (sent, max(granted, upto))
+
+    def grant_promptly(self, sender: str, task: int) -> None:
+        """From now on, tell `sender` of every tuple that `task` has taken."""
+        self.credit_of(self.sender_credits.setdefault(sender, {}), sender, task).grant_step = 1
+        runner = self.runners.get(task)
+        if runner is not None and not runner.inbox:
+            runner.grant_credit()
 
     def forget(self, sender: str) -> None:
         """Reset the credit of `sender`, where another process runs now."""

@@ -15,7 +15,7 @@ from rainband.messaging.link import MESSAGE_BYTES_MAX, Link
 from rainband.messaging.values import encode_rows
 from rainband.worker.flow.outbox import Outbox, TupleBatch
 from rainband.worker.flow.run_queue import RunQueue
-from rainband.worker.flow.wire import UnconfirmedAcks
+from rainband.worker.flow.wire import BIN_32, UnconfirmedAcks
 
 if TYPE_CHECKING:
     from rainband.worker.trees.tracker import TreeTracker
@@ -92,9 +92,11 @@ class Outbound:
             columns.edge_state,
             columns.run_lengths if columns.has_long_runs else [],
             columns.further_roots,
-            data,
+            None,
         ]
-        link.send(DATA, encode(parts), columns.roots_to_keep())
+        # The rows take the place of that None, without being copied into the message.
+        head = encode(parts)[:-1] + BIN_32 + len(data).to_bytes(4, "big")
+        link.send(DATA, data, columns.roots_to_keep(), head)
 
     def check_size(self, rows: list[tuple[object, ...]], size: int) -> None:
         """Raises ValueRefused for a value that is too large, or to split several rows that are too large together."""

@@ -18,8 +18,10 @@ from mypy_extensions import i64
 from rainband.acker.tree import Tree
 from rainband.topology.tuples import Source
 from rainband.worker.flow.run_queue import RunQueue
+from rainband.worker.flow.wire import ASK
 
 ROWS_MAX: Final = 4096
+BATCH_BYTES: Final = 192 * 1024  # of large rows. More would not fit into a frame, nor into the processor's cache
 HOLD_ROWS: Final = 1024
 HOLD_SHARE: Final = 4
 HOLD_PASSES: Final = 4
@@ -40,6 +42,7 @@ class TupleBatch:
         self.sources: list[int] = []
         self.starts: list[int] = []
         self.tracked = False
+        self.bytes: i64 = 0
 
     def source_task_at(self, position: int) -> int:
         """The task that emitted the tuple at `position`."""
@@ -101,12 +104,25 @@ class Outbox:
             batch.tracked = True
         self.rows += 1
 
+    def add_bytes(self, size: i64) -> None:
+        """Count the size of the last tuple, which is large. A batch with enough bytes is closed, and not held back."""
+        batch = self.last_batch
+        assert batch is not None
+        batch.bytes += size
+        if batch.bytes >= BATCH_BYTES:
+            self.last_batch = None
+            self.passes_held = HOLD_PASSES
+
+    def ask_for_credit(self, task: int) -> None:
+        """Let `task` grant credit for every tuple that it takes, because a few large ones use up all of it."""
+        self.grants.extend((task, ASK))
+
     def batch_for(self, source: Source, credited: bool) -> TupleBatch:
         """The batch for the next tuple of `source`."""
         # Tuples with and without credit need separate batches, because a message has one flag for all its tuples.
         key = source.number * 2 + credited
         batch = self.open_batches.get(key)
-        if batch is None or len(batch.rows) >= ROWS_MAX:
+        if batch is None or len(batch.rows) >= ROWS_MAX or batch.bytes >= BATCH_BYTES:
             batch = TupleBatch(source.number, credited)
             self.open_batches[key] = batch
             self.batches.append(batch)

@@ -1,8 +1,8 @@
 """The tasks that receive tuples, the edges that lead to them, and the gates that hold senders back.
 
 The rule: an executor runs only while its `BackPressureGate.blocked` is zero. When a `Target` runs out of room (its
-inbox here is full, or its credit elsewhere is used up), it marks the edges that lead to it. An `Edge` blocks its gate
-when one target is full (fields, all, global, direct ...), or when all are (shuffle):
+inbox here is full, or its credit elsewhere is used up, in rows or in bytes), it marks the edges that lead to it. An
+`Edge` blocks its gate when one target is full (fields, all, global, direct ...), or when all are (shuffle):
 
     shuffle to count-1, count-2     if count-1 is full, use count-2. If both are full, the gate shuts
     fields  to count-1, count-2     if count-1 is full, the gate shuts, because the next word may belong there
@@ -22,6 +22,7 @@ from rainband.acker.tree import Tree
 from rainband.errors import EmitRefused
 from rainband.groupings.choosers import Chooser
 from rainband.topology.tuples import Source, make_tuple
+from rainband.worker.flow.bulk import Bulk
 from rainband.worker.flow.task_runner import TaskRunner
 
 if TYPE_CHECKING:
@@ -108,6 +109,9 @@ class Target:
         self.granted: i64 = credit_limit  # how many may be sent in all
         self.overflow: deque[tuple[Source, tuple[object, ...], Tree | None]] = deque()
         self.edges: list[Edge] = []
+        self.bulk = Bulk()
+        self.queue_s = 0.0  # how long it needs for its queue, and for one tuple: see tasks/loads.py
+        self.cost_s = 0.0
 
     def set_full(self, full: bool) -> None:
         if self.full is not full:
@@ -128,7 +132,7 @@ class Target:
                 anchor.count += 1
             if not runner.ready:
                 self.run_queue.mark_ready(runner)
-            if credited and len(inbox) >= runner.inbox_room and not runner.full:
+            if credited and ((self.bulk.weigh(row) > 0 and self.bulk.is_full) or len(inbox) >= runner.inbox_room):
                 runner.full = True
                 self.set_full(True)
             return
@@ -137,11 +141,10 @@ class Target:
             if outbox is not None:
                 outbox.add(row, source, self.task, anchor, False)
                 return
-        # If there is an overflow, new tuples must wait behind it, or they would overtake older ones.
-        elif outbox is not None and self.sent < self.granted and not self.overflow and not outbox.link_is_full:
-            self.sent += 1
-            outbox.add(row, source, self.task, anchor, True)
-            if self.sent >= self.granted:
+        # A target with an overflow is full, so new tuples cannot overtake older ones.
+        elif outbox is not None and not self.full and not outbox.link_is_full:
+            self.send(outbox, row, source, anchor)
+            if not self.has_credit:
                 self.set_full(True)
             return
         # No room. Keep the tuple and mark the target as full, so that its senders stop after the current call.
@@ -150,6 +153,21 @@ class Target:
         self.overflow.append((source, row, anchor))
         self.run_queue.overflowing[self.task] = self
         self.set_full(True)
+
+    @property
+    def has_credit(self) -> bool:
+        return self.sent < self.granted and not self.bulk.is_full
+
+    def send(self, outbox: Outbox, row: tuple[object, ...], source: Source, anchor: Tree | None) -> None:
+        """Put a tuple into the outbox, and count it against the credit."""
+        self.sent += 1
+        outbox.add(row, source, self.task, anchor, True)
+        size = self.bulk.weigh(row)
+        if size > 0:
+            if not self.bulk.sent:
+                outbox.ask_for_credit(self.task)
+            self.bulk.sent.append((int(self.sent), int(size)))
+            outbox.add_bytes(size)
 
     def take_back(self) -> str:
         """Remove the newest tuple from the inbox of the runner. Returns the stream that it was on."""
@@ -175,9 +193,15 @@ class Target:
         """
         runner = self.runner
         outbox = self.outbox
+        taken = self.granted - self.credit_limit
+        # Rows that were refused or taken back are never taken by the task.
+        has_taken_all = taken >= self.sent if runner is None else not runner.inbox
+        if has_taken_all:
+            self.bulk.clear()
+        self.bulk.taken(taken)
         while self.overflow and (
             runner is not None
-            or (outbox is not None and (beyond_credit or (self.sent < self.granted and not outbox.link_is_full)))
+            or (outbox is not None and (beyond_credit or (self.has_credit and not outbox.link_is_full)))
         ):
             source, row, anchor = self.overflow.popleft()
             if runner is not None:
@@ -186,17 +210,16 @@ class Target:
                 self.run_queue.mark_ready(runner)
                 continue
             assert outbox is not None
-            self.sent += 1
-            outbox.add(row, source, self.task, anchor, True)
+            self.send(outbox, row, source, anchor)
             if anchor is not None:
                 self.run_queue.release(anchor)
         if not self.overflow:
             self.run_queue.overflowing.pop(self.task, None)
         if runner is not None:
-            runner.full = len(runner.inbox) >= runner.inbox_room
+            runner.full = len(runner.inbox) >= runner.inbox_room or self.bulk.is_full
             self.set_full(runner.full)
         else:
-            self.set_full(outbox is None or self.sent >= self.granted or bool(self.overflow))
+            self.set_full(outbox is None or not self.has_credit or bool(self.overflow))
 
     def move_to(self, runner: TaskRunner | None, outbox: Outbox | None, is_new_process: bool = False) -> None:
         """Send to the new place of the task: `runner` in this worker, or another worker behind `outbox`.
@@ -210,6 +233,8 @@ class Target:
         self.outbox = outbox
         if runner is not None:
             runner.target = self
+        self.bulk.clear()
+        self.queue_s = self.cost_s = 0.0
         self.sent = 0
         self.granted = self.credit_limit
         if outbox is not None:

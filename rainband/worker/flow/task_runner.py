@@ -83,6 +83,8 @@ class TaskRunner(GatedTask):
         """Take all tuples from the inbox. That makes room, so senders here may continue, and remote ones get credit."""
         batch = self.inbox
         self.inbox = []
+        if self.target is not None:
+            self.target.bulk.clear()
         if self.full:
             self.full = False
             if self.target is not None:

@@ -16,20 +16,23 @@ emits c, which belongs to the trees 200 and 300. All go to task 9:
 Consecutive tuples of one root are a *run* with a single edge, because they arrive together or not at all.
 
 An ACKS message is the five lists reports, fails, inits, verdicts and timeout resets, and the reasons why roots failed.
-A CREDIT message is [task, upto, task, ...].
+A CREDIT message is [task, upto, task, ...]. With ASK in place of `upto`, a sender asks for prompt grants.
 """
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Final
 
 import msgspec
+
+ASK: Final = 0
+BIN_32: Final = b"\xc6"  # in MessagePack: a length of four bytes follows, and then as many bytes
 
 Id = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
 Task = Annotated[int, msgspec.Meta(ge=0, le=(1 << 31) - 1)]
 Ids = list[Id]
 Tasks = list[Task]
-TupleMessage = tuple[Task, bool, Task | Tasks, Tasks, Ids, Id, Tasks, dict[Task, Ids], bytes]
+TupleMessage = tuple[Task, bool, Task | Tasks, Tasks, Ids, Id, Tasks, dict[Task, Ids], memoryview]
 AckMessage = tuple[Ids, Ids, Ids, Ids, Ids, dict[Id, tuple[Task, Id, str]]]
 
 

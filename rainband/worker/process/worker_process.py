@@ -97,6 +97,7 @@ GENERATION_S = 0.02
 FETCH_S = 20.0
 ANSWER_S = 2.0
 EXIT_S = 3.0
+REUSED_BYTES = 16 << 20
 ERRORS_KEPT_MAX = 100
 SYSTEM = "__system"
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -548,6 +549,8 @@ def _starved_s() -> float:
 def main(words: list[str]) -> NoReturn:
     """Run a worker process, and then end it at once, even if user code has left threads running."""
     faulthandler.enable(2)
+    # Once glibc has freed a block of this size, it reuses smaller ones. Otherwise each large value costs page faults.
+    bytes(REUSED_BYTES)
     try:
         arguments = WorkerArguments.parse(words)
         log = capture_output(arguments.log)

@@ -33,6 +33,16 @@ if TYPE_CHECKING:
 INDEX_SHIFT: Final = COUNTER_BITS + INCARNATION_BITS
 
 
+class RootTask:
+    """Where the trees of one task are: `pending` and `spout` if it runs here, and the task that tracks them."""
+
+    def __init__(self, ordinal: i64) -> None:
+        self.ordinal = ordinal
+        self.pending: PendingTrees | None = None
+        self.spout: SpoutTask | None = None
+        self.acker: Target | None = None
+
+
 class TreeTracker:
     """The trees that this worker tracks: `spouts` by task, and `ledgers` by acker task.
 
@@ -48,6 +58,21 @@ class TreeTracker:
         self.due_trees: dict[int, DueTrees] = {}
         self.ledgers: dict[int, Ledger] = {}
         self.late_reports: i64 = 0
+        self.last = RootTask(-1)
+
+    def root_task(self, root: i64) -> RootTask:
+        """The task of `root`. Trees come in long runs of one task, so the last answer is kept."""
+        last = self.last
+        if last.ordinal != root >> INDEX_SHIFT:
+            last.ordinal = root >> INDEX_SHIFT
+            task = self.spout_task(root)
+            last.pending, last.spout = self.pending_of(task), self.spouts.get(task)
+            last.acker = self.targets.get(self.acker_task_of(root))
+        return last
+
+    def tasks_changed(self) -> None:
+        """Call this when a task has come or gone."""
+        self.last.ordinal = -1
 
     def acker_task_of(self, root: i64) -> int:
         """The task whose worker tracks `root`, or 0 if the id cannot come from this topology."""
@@ -75,7 +100,7 @@ class TreeTracker:
 
     def tree_tracked_here(self, root: i64) -> Tree | None:
         """The open tree of `root`, if this worker alone tracks it."""
-        pending = self.pending_of(self.spout_task(root))
+        pending = self.root_task(root).pending
         tree = pending.get(root) if pending is not None else None
         # A tree that a separate acker tracks gets a proxy here, whose reports go to that acker.
         return tree if tree is not None and tree.tracked_here else None
@@ -135,11 +160,10 @@ class TreeTracker:
 
     def finish_tree(self, tree: Tree, done: bool, reason: int = FAILED) -> None:
         """Finish a tree of this worker with a verdict. Only the first verdict counts."""
-        task = self.spout_task(tree.root)
-        spout = self.spouts.get(task)
+        spout = self.root_task(tree.root).spout
         if spout is not None:
             self.close_tree(spout, tree, done, reason)
-        elif task in self.due_trees:
+        elif (task := self.spout_task(tree.root)) in self.due_trees:
             self.due_trees[task].close(tree)
 
     def close_tree(self, spout: SpoutTask, tree: Tree, done: bool, reason: int) -> None:
@@ -158,19 +182,18 @@ class TreeTracker:
 
     def route_report(self, root: i64, edges: i64) -> None:
         """Report that this worker has consumed and emitted some edges of `root`. `edges` is the XOR of their ids."""
-        task = self.acker_task_of(root)
-        pending = self.pending_of(task)
-        if pending is not None:
-            self.apply_report(pending, root, edges)
+        task = self.root_task(root)
+        if task.pending is not None and not self.acker_tasks:
+            self.apply_report(task.pending, root, edges)
             return
-        outbox = self.outbox_of(task)
+        outbox = task.acker.outbox if task.acker is not None else None
         if outbox is not None:
             outbox.reports.append(int(root))
             outbox.reports.append(int(edges))
             if not outbox.dirty:
                 outbox.mark()
             return
-        ledger = self.ledgers.get(task)
+        ledger = self.ledgers.get(self.acker_task_of(root))
         if ledger is not None:
             self.deliver_verdict(ledger.ack(int(root), int(edges)))
 

@@ -1,0 +1,102 @@
+"""Counts the bytes of large rows on their way to a task. A limit in rows alone would let them fill the memory."""
+
+from __future__ import annotations
+
+from collections import deque
+from itertools import islice
+from typing import Any, Final
+
+from mypy_extensions import i64
+
+from rainband.messaging.columns import SURE_TYPES, shapes
+
+BULKY_BYTES: Final = 1024  # for smaller rows, the limit in rows is enough
+SKIPPED_ROWS: Final = 30  # between two rows that are weighed, while all are small
+WATCHED_ROWS: Final = 256  # that are all weighed after a large one
+VALUE_BYTES: Final = 16
+SAMPLED_ITEMS: Final = 4
+SAMPLED_FIELDS: Final = 64
+DEPTH: Final = 5
+UNLIMITED: Final = 1 << 60
+
+
+def size_of(value: Any, depth: i64) -> i64:
+    """Roughly how many bytes a value has. Of a long list, only the first items are looked at."""
+    if isinstance(value, (str, bytes)):
+        return VALUE_BYTES + len(value)
+    if depth == 0 or type(value) in SURE_TYPES:
+        return VALUE_BYTES
+    if isinstance(value, (list, set, frozenset)):
+        return size_of_parts(value, SAMPLED_ITEMS, depth)
+    if isinstance(value, (tuple, dict)):
+        return size_of_parts(value.values() if isinstance(value, dict) else value, SAMPLED_FIELDS, depth)
+    return size_of_object(value, depth)
+
+
+def size_of_object(value: Any, depth: i64) -> i64:
+    """The size of a table, an array or a model. It calls no method that a user may have written."""
+    library = type(value).__module__.partition(".")[0]
+    if library in ("numpy", "pyarrow"):
+        return int(getattr(value, "nbytes", 0) or getattr(value, "size", 0))
+    if library == "polars" and hasattr(value, "estimated_size"):
+        return int(value.estimated_size())
+    if library == "pandas":
+        return int(getattr(value, "size", 1)) * VALUE_BYTES
+    fields = shapes.get(type(value))
+    if fields is None:
+        return size_of(getattr(value, "__dict__", None), depth - 1)
+    return size_of_parts([getattr(value, name, None) for name in fields], SAMPLED_FIELDS, depth)
+
+
+def size_of_parts(parts: Any, sampled: i64, depth: i64) -> i64:
+    count: i64 = len(parts)
+    size: i64 = 0
+    for part in parts if count <= sampled else islice(parts, sampled):
+        size += size_of(part, depth - 1)
+    return size if count <= sampled else size * count // sampled
+
+
+class Bulk:
+    """The `bytes` of the large rows that this worker has given to one task, and that the task has not taken yet.
+
+    If the task runs in another worker, `sent` has the number and the size of each.
+    """
+
+    def __init__(self) -> None:
+        self.limit: i64 = UNLIMITED
+        self.bytes: i64 = 0
+        self.sent: deque[tuple[int, int]] = deque()
+        self.skipped: i64 = 0  # how many rows need not be weighed
+        self.watched: i64 = 0
+
+    @property
+    def is_full(self) -> bool:
+        return self.bytes >= self.limit
+
+    def weigh(self, row: tuple[object, ...]) -> i64:
+        """Count a row. Returns its size, or 0 if it is small or was not looked at."""
+        if self.skipped > 0:
+            self.skipped -= 1
+            return 0
+        size: i64 = 0
+        for value in row:
+            size += size_of(value, DEPTH)
+        if size >= BULKY_BYTES:
+            self.watched = WATCHED_ROWS
+            self.bytes += size
+            return size
+        if self.watched > 0:
+            self.watched -= 1
+        else:
+            self.skipped = SKIPPED_ROWS
+        return 0
+
+    def taken(self, upto: i64) -> None:
+        """The task has taken the rows up to this number."""
+        while self.sent and self.sent[0][0] <= upto:
+            self.bytes -= self.sent.popleft()[1]
+
+    def clear(self) -> None:
+        if self.bytes > 0:
+            self.bytes = 0
+            self.sent.clear()

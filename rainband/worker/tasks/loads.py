@@ -1,0 +1,142 @@
+"""Lets shuffle follow the load of its targets. Pure: the caller passes the time.
+
+Back-pressure alone does not do that: a slow task collects all pending trees long before its inbox is full, and then
+sets the pace of all. So each worker estimates for how long the queues of its tasks last, and tells those that shuffle
+to them. A task whose queue lasts much longer than the shortest gets a smaller share, until it has caught up.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from rainband.errors import WireError
+from rainband.groupings.choosers import Shuffle
+from rainband.groupings.specs import SPREADING_KINDS
+from rainband.messaging.frames import LOAD
+from rainband.messaging.links import Links
+from rainband.topology.plan import Plan
+from rainband.worker.flow.targets import Edge, Target
+from rainband.worker.tasks.bolts import BoltTask
+
+LOOK_S: Final = 0.04
+TOLERATED_S: Final = 0.025  # of work in a queue, beyond twice the shortest
+QUEUED_MIN: Final = 4  # shorter queues come and go by chance
+KEPT: Final = 0.8  # weight of the earlier calls in the cost of a tuple, at each look
+RECOVERY: Final = 1.15  # of a share, at each look. A jump would flood a slow task before the next one
+SHARE_MIN: Final = 1e-4
+
+Loads = dict[int, tuple[float, float]]  # (queue_s, cost_s) by task
+encode: Final = msgspec.msgpack.Encoder().encode
+decode: Final = msgspec.msgpack.Decoder(Loads).decode
+
+
+class LoadMeter:
+    """Measures how long a task in this worker needs per tuple."""
+
+    def __init__(self, bolt: BoltTask, now: float) -> None:
+        self.bolt = bolt
+        self.concurrency: int = getattr(bolt, "concurrency", 1)
+        self.executed = 0
+        self.execute_s = 0.0
+        self.recent_tuples = 0.0
+        self.recent_s = 0.0
+        self.returned_at = now
+
+    def cost_s(self, now: float) -> float:
+        bolt = self.bolt
+        executed = int(bolt.executed)
+        running = bolt.begun - executed
+        if executed > self.executed or running <= 0:
+            self.returned_at = now
+        if executed > self.executed:
+            self.recent_tuples = KEPT * self.recent_tuples + (executed - self.executed)
+            self.recent_s = KEPT * self.recent_s + (bolt.execute_s - self.execute_s) / self.concurrency
+            self.executed, self.execute_s = executed, bolt.execute_s
+        # Calls that have not returned yet cost at least what they have taken so far.
+        return max(self.recent_s / max(1.0, self.recent_tuples), (now - self.returned_at) / max(1, running))
+
+
+class ShuffledBolt:
+    """The `targets` of one component, their `shares`, and the tasks that shuffle to them."""
+
+    def __init__(self, targets: list[Target], senders: list[Target]) -> None:
+        self.targets = targets
+        self.senders = senders
+        self.shares = [1.0] * len(targets)
+
+    def adjust(self) -> None:
+        """Compute the next shares from the loads, and give them to the choosers in this worker."""
+        tolerated_s = TOLERATED_S + 2 * min([target.queue_s for target in self.targets])
+        cheapest_s = min([target.cost_s for target in self.targets if target.cost_s > 0.0], default=0.0)
+        shares: list[float] = []
+        for target, share in zip(self.targets, self.shares, strict=True):
+            by_speed = cheapest_s / target.cost_s if target.cost_s > 0.0 else 1.0
+            if target.queue_s > tolerated_s:
+                shares.append(max(SHARE_MIN, by_speed * tolerated_s / target.queue_s))
+            else:
+                shares.append(min(1.0, max(by_speed, share * RECOVERY)))
+        if shares == self.shares:
+            return
+        self.shares = shares
+        edges: set[Edge] = {edge for target in self.targets for edge in target.edges}
+        for edge in edges:
+            for chooser in edge.choosers:
+                assert isinstance(chooser, Shuffle)
+                chooser.set_shares(shares)
+
+
+class ShuffleLoads:
+    """The loads of all tasks that a shuffle chooses from, in this worker and in others."""
+
+    def __init__(self, plan: Plan, targets: dict[int, Target], links: Links) -> None:
+        self.targets = targets
+        self.links = links
+        self.meters: dict[int, LoadMeter] = {}
+        self.bolts: list[ShuffledBolt] = []
+        self.look_at = 0.0
+        for name, component in plan.components.items():
+            sources = [source.component for source in component.inputs if source.kind in SPREADING_KINDS]
+            if sources and component.tasks > 1:
+                senders = [targets[task] for source in sources for task in plan.tasks[source]]
+                self.bolts.append(ShuffledBolt([targets[task] for task in plan.tasks[name]], senders))
+
+    def look(self, now: float) -> None:
+        """Measure the tasks here, report what has changed, and adjust the shares."""
+        if now < self.look_at:
+            return
+        self.look_at = now + LOOK_S
+        for bolt in self.bolts:
+            changed = {one.task: (one.queue_s, one.cost_s) for one in bolt.targets if self.measure(one, now)}
+            if changed:
+                for address in sorted({one.outbox.address for one in bolt.senders if one.outbox is not None}):
+                    self.links.link(address).send(LOAD, encode(changed))
+            bolt.adjust()
+
+    def measure(self, target: Target, now: float) -> bool:
+        """Update the load of a task if it runs here. Returns whether it has changed."""
+        bolt, meter = target.runner, self.meters.get(target.task)
+        if not isinstance(bolt, BoltTask):
+            self.meters.pop(target.task, None)
+            return False
+        if meter is None or meter.bolt is not bolt:
+            meter = self.meters[target.task] = LoadMeter(bolt, now)
+        cost_s = meter.cost_s(now)
+        queued = bolt.queued - int(bolt.batch_wanted)  # a batch that is filling up is no backlog
+        queue_s = cost_s * queued if queued >= QUEUED_MIN else 0.0
+        if queue_s == target.queue_s and cost_s / 2 <= target.cost_s <= 2 * cost_s:
+            return False
+        target.queue_s, target.cost_s = queue_s, cost_s
+        return True
+
+    def hear(self, address: str, payload: bytes) -> None:
+        """Take the report of another worker. Raises WireError."""
+        try:
+            loads: Loads = decode(payload)
+        except (msgspec.DecodeError, ValueError) as error:
+            raise WireError(f"bad loads: {error}") from None
+        for task, (queue_s, cost_s) in loads.items():
+            target = self.targets.get(task)
+            if target is not None and target.outbox is not None and target.outbox.address == address:
+                target.queue_s, target.cost_s = queue_s, cost_s
