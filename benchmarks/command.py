@@ -18,6 +18,7 @@ from benchmarks.uncompiled import measure_uncompiled
 # Benchmarks that start what they compare, by module. Each has `compare(rounds)`, which returns its figures.
 COMPARISONS = {
     "kafka-job": "benchmarks.kafka_job.measure",
+    "sharing": "benchmarks.sharing",
 }
 
 

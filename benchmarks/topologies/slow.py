@@ -34,3 +34,19 @@ def topology(directory: str) -> Topology:
     builder.set_spout("rows", Rows(directory, True))
     builder.set_bolt("sink", Slow(directory)).shuffle_grouping("rows")
     return builder.create_topology()
+
+
+class Uneven(probe.Sink):
+    """One task waits 20 ms for each tuple, the other 0.5 ms."""
+
+    blocking = True
+
+    def execute(self, tup: Tuple) -> None:
+        time.sleep((0.02, 0.0005)[self.context.task_index])
+
+
+def uneven(directory: str) -> Topology:
+    builder = TopologyBuilder("uneven")
+    builder.set_spout("rows", Rows(directory, True))
+    builder.set_bolt("sink", Uneven(directory), parallelism=2).shuffle_grouping("rows")
+    return builder.create_topology()
