@@ -3,7 +3,7 @@
     python examples/kafka_to_postgres.py
 
 starts a broker, a database and the topology, kills workers, and compares the table with what was sent. It needs Java,
-Maven, PostgreSQL, and `pip install 'rainband[kafka,postgres]'`. With servers of your own:
+Maven, PostgreSQL, and `pip install '.[kafka,postgres]'`. With servers of your own:
 
     rainband submit examples/kafka_to_postgres.py -- BROKER:9092 postgresql://USER@HOST/DATABASE
 """
