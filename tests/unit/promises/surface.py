@@ -13,7 +13,7 @@ from rainband.cli.main import rainband as commands
 from rainband.config.options import OPTIONS
 from rainband.ui.endpoints import ENDPOINTS
 
-MODULES = ("rainband", "rainband.sinks", "rainband.sources")
+MODULES = ("rainband", "rainband.sinks", "rainband.sources", "rainband.testing")
 PLAIN = (str, int, float, tuple, type(None))
 
 
