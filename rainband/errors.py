@@ -134,6 +134,12 @@ class Refused(RainbandError):
     exit_code = 3
 
 
+class NeedsConsent(Refused):
+    """The request may do harm, which the message describes. Repeat it with `force` if you want it anyway."""
+
+    code = "needs_consent"
+
+
 class TopologyExists(Refused):
     """A topology of that name already runs. Kill it, replace it, or choose another name."""
 

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from rainband.client.blobs import Control, RetryingControl
 from rainband.client.deploys import deploy, rollback_target
+from rainband.client.letters import LetterClient
 from rainband.client.profile import joined_profiles
 from rainband.client.savepoints import (
     POLL_FIRST_S,
@@ -40,6 +41,7 @@ from rainband.records.checkpoints import Checkpoint, CheckpointSummary
 from rainband.records.deploys import GetVersions, Version, Versions
 from rainband.records.heartbeats import ErrorRecord, WorkerState
 from rainband.records.history import History, HistoryPoint
+from rainband.records.letters import Replayed, StoredLetters
 from rainband.records.placement import TopologyStatus
 from rainband.records.questions import (
     Answer,
@@ -338,6 +340,24 @@ class Running:
         for answer in answers.values():
             found |= decode_rows(answer.state)[0][0] if isinstance(answer, StateFound) else {}
         return found
+
+    def dead_letters(self, late: bool = False, component: str | None = None, limit: int | None = None) -> StoredLetters:
+        """The stored dead letters, or the `late` rows, oldest first. Those that a bolt subscribes to are not stored."""
+        return self._letters(component).stored(late, check_whole_number("limit", limit))
+
+    def replay_dead_letters(self, component: str | None = None, force: bool = False) -> Replayed:
+        """Give each stored dead letter to its component again, once. Returns when no crash can undo that.
+
+        Without `force`, raises NeedsConsent if they would reach a keyed sink, where old rows replace newer ones.
+        """
+        return self._letters(component).replay(force, self._clock.now)
+
+    def _letters(self, component: str | None) -> LetterClient:
+        def ask(question: Question) -> dict[str, Answer]:
+            self._pause(POLL_FIRST_S)
+            return self._ask_workers(question, ANSWERS_S)
+
+        return LetterClient(ask, Plan.decode(self.summary().plan), self.statistics(), component or "")
 
     def checkpoints(self) -> tuple[CheckpointSummary, ...]:
         """The latest checkpoints of a topology with state, oldest first, including those that failed."""

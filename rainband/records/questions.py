@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Literal, Union
 
+from rainband.records.letters import AskLetters, LettersFound, ReplayLetters, ReplayProgress
 from rainband.records.record import Record, Token
 
 LogLevel = Literal["DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"]
@@ -72,7 +73,7 @@ class AskProfile(Record, frozen=True, tag="ask_profile"):
     seconds: float = 5.0
 
 
-Question = Union[AskStacks, AskTuples, AskPending, AskState, SetLogLevel, AskProfile]
+Question = Union[AskStacks, AskTuples, AskPending, AskState, SetLogLevel, AskProfile, AskLetters, ReplayLetters]
 
 
 class StacksText(Record, frozen=True, tag="stacks_text"):
@@ -166,7 +167,9 @@ class Profile(Record, frozen=True, tag="profile"):
     stacks: tuple[ProfiledStack, ...] = ()
 
 
-Answer = Union[StacksText, TappedTuples, PendingRows, StateFound, CurrentLogLevel, Profile]
+Answer = Union[
+    StacksText, TappedTuples, PendingRows, StateFound, CurrentLogLevel, Profile, LettersFound, ReplayProgress
+]
 
 
 class WorkerAnswer(Record, frozen=True):

@@ -36,6 +36,7 @@ SavedColumns = tuple[int, str, list[object], list[object], list[object]]
 """The same for a table with many rows: see `Columns`."""
 
 INPUTS, ORDERED, TIMERS, CLOCK, SPOUT, SINK = "<inputs>", "<ordered>", "<timers>", "<clock>", "<spout>", "<sink>"
+LETTERS = "<letters>"
 WHOLE: Final = frozenset((INPUTS, ORDERED, CLOCK, SPOUT, SINK))
 """Parts that are complete in each file. Of other parts, a file has only what changed since the previous file."""
 

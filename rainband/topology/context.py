@@ -41,6 +41,7 @@ class TopologyContext:
         self.metrics = UserMetrics()
         self._plan = plan
         self._report_error = report_error
+        self._give_up: Callable[..., None] = lambda **letter: None  # the worker replaces it
         self._secrets = secrets if isinstance(secrets, Secrets) else Secrets(secrets)
 
     def tasks(self, component: str | None = None) -> tuple[int, ...]:
@@ -81,6 +82,45 @@ class TopologyContext:
         In between, the topology counts as failing, and the page and `rainband health` show the reason.
         """
         self.metrics.outage = describe_error(reason) if isinstance(reason, BaseException) else str(reason or "")
+
+    def dead_letter(
+        self,
+        values: Sequence[object],
+        reason: str | BaseException,
+        *,
+        fields: Sequence[str] = (),
+        component: str = "",
+        stream: str = "default",
+        origin: str = "",
+        state: object = None,
+        message_id: object = None,
+    ) -> None:
+        """Give up a row without failing the call: in a bolt of a topology with state, or in a ReliableSpout.
+
+        It came from `stream` of `component` (default: this one), and `origin` is its place there, such as a line. If
+        you pass a `state`, a replay gets its rows from your component's `rows_of_letter(values, state)`.
+        """
+        why = describe_error(reason) if isinstance(reason, BaseException) else str(reason)
+        self._give_up(
+            source=component or self.component, stream=stream, fields=tuple(fields), values=tuple(values), reason=why,
+            origin=origin, state=state, message_id=message_id,
+        )  # fmt: skip
+
+    def late(
+        self,
+        values: Sequence[object],
+        reason: str,
+        *,
+        fields: Sequence[str] = (),
+        component: str = "",
+        stream: str = "default",
+        late_by_s: float = 0.0,
+    ) -> None:
+        """Like `dead_letter`, for a row that a bolt got `late_by_s` seconds too late."""
+        self._give_up(
+            source=component or self.component, stream=stream, fields=tuple(fields), values=tuple(values),
+            reason=str(reason), late_by_s=float(late_by_s),
+        )  # fmt: skip
 
     def counter(self, name: str) -> Counter:
         """A number that only grows: `self.orders = context.counter("orders")`, then `self.orders.inc()`.

@@ -76,6 +76,7 @@ class ComponentPlan(msgspec.Struct, frozen=True):
     has_records: bool = False
     state_kinds: dict[str, str] = {}
     layout: dict[str, str] = {}
+    replaces_rows: bool = False  # a sink with a key
     sink_key: tuple[str, ...] | None = None
 
     @property

@@ -243,6 +243,7 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
         states=stateful.states_of(component),
         has_records=operator is not None,
         layout={} if operator is None else operator.layout(),
+        replaces_rows=isinstance(component, Sink) and bool(component.key),
         state_kinds=stateful.state_kinds_of(component),
         sink_key=tuple(component.key) if isinstance(component, Sink) else None,
     )

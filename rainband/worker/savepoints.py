@@ -22,6 +22,7 @@ from rainband.state.clocks import SavedClock
 from rainband.state.files import (
     CLOCK,
     INPUTS,
+    LETTERS,
     ORDERED,
     SINK,
     SPOUT,
@@ -36,6 +37,7 @@ from rainband.state.pickles import ClassChanged
 from rainband.state.rows import Saved
 from rainband.state.values import copied
 from rainband.topology.plan import Plan
+from rainband.worker.letters.fitting import LetterMoves
 from rainband.worker.offloop.sinks import MOVED
 
 MAP = "MapState"
@@ -100,18 +102,22 @@ class Moves:
         self.new_inputs: dict[tuple[str, int], NewInput | None] = {}
         self.spouts: dict[str, dict[int, tuple[Any, bool, SavedClock]]] = {}
         self.clocks: dict[str, list[float]] = {}
+        self.letters = LetterMoves(claims, self.task_of_key)
         self.stranded: Counter[str] = Counter()  # waiting tuples that no bolt takes over, by their old bolt
 
     def convert(self, records: Iterator[SavedRows], losses: Losses) -> Iterator[SavedRows]:
         for record in self.claimed(records, losses):
             yield from self.moved(record)
         yield from self.gathered()
+        yield from self.letters.moved()
 
     def claimed(self, records: Iterator[SavedRows], losses: Losses) -> Iterator[SavedRows]:
         """The records that a component takes over. It does not matter whether the others can be loaded."""
         for task, table, rows in records:
             before = self.old.component_of[task]
-            if self._place(before, table)[0]:
+            if table == LETTERS:
+                self.letters.add(task, rows)
+            elif self._place(before, table)[0]:
                 yield losses.sift((task, table, rows), self.old)
             elif table in (INPUTS, ORDERED) and rows and (before, "") not in self.claims.dropped:
                 self.stranded[before] += len(rows)

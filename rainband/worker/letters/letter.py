@@ -15,6 +15,7 @@ class Letter:
 
     `late_by_s` is how far a late row was behind the clock, and None in a dead letter. The letter of a `timer` has its
     key and name. `state` is what the component needs besides to try again, such as the content of a window.
+    `key` is that of the call which gave it up. A row that could not be sent was on its way to `consumer`.
     """
 
     source: str
@@ -28,6 +29,8 @@ class Letter:
     late_by_s: float | None = None
     timer: tuple[object, object] | None = None
     state: Any = None
+    key: object = None
+    consumer: str = ""
 
     @property
     def kind(self) -> str:

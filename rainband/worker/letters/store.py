@@ -1,17 +1,51 @@
-"""The letters of one task."""
+"""The letters of one task. They are part of its state, so storing and replaying them commits with checkpoints."""
 
 from __future__ import annotations
 
+import gzip
+from collections import OrderedDict
+from collections.abc import Callable, Container, Iterable
+from struct import Struct
+from typing import NamedTuple
+
+from rainband.topology.streams import DEAD_LETTERS, LATE
+from rainband.worker.letters.kept import decode_letter, encode_letter, kept_form
 from rainband.worker.letters.letter import Letter
+
+PACKED_BYTES_MAX = 1_000_000  # without checkpoints, letters must fit where a spout's position is stored
+LENGTH = Struct("<I")
+
+Change = tuple[str, bytes | None]
+"""The id of a letter, and its stored form, or None if it is gone."""
+
+
+class Keeping(NamedTuple):
+    """A task keeps up to `bytes_max` of each of the `kinds`. `writer` tells its ids from those of all other tasks."""
+
+    component: str
+    kinds: Container[str]
+    bytes_max: int
+    lateness_s: float
+    writer: str
+    wall: Callable[[], float]
 
 
 class LetterStore:
-    """Counts what one task gives up."""
+    """Counts what one task gives up, and keeps what no bolt subscribes to, by kind and id, oldest first.
 
-    def __init__(self) -> None:
-        self.dead_letters = 0
-        self.late = 0
+    Each kind has its own limit, so that a flood of late rows evicts no dead letter. `version` grows with each change.
+    """
+
+    def __init__(self, keeping: Keeping | None = None) -> None:
+        self.keeping = keeping
+        self.dead_letters = self.late = self.evicted = 0
         self.late_by_s = 0.0
+        self.kept: dict[str, OrderedDict[str, bytes]] = {DEAD_LETTERS: OrderedDict(), LATE: OrderedDict()}
+        self.bytes = {DEAD_LETTERS: 0, LATE: 0}
+        self.version = self.saved_version = 0
+        self._unsaved: dict[str, bytes | None] = {}
+        self._unconfirmed: dict[str, bytes | None] = {}
+        self._last_cut = (0, 0)  # its number, and the version then
 
     def add(self, letter: Letter) -> None:
         if letter.late_by_s is None:
@@ -19,3 +53,80 @@ class LetterStore:
         else:
             self.late += 1
             self.late_by_s = max(self.late_by_s, letter.late_by_s)
+        if self.keeping is not None and letter.kind in self.keeping.kinds:
+            self.keep(letter)
+
+    def keep(self, letter: Letter) -> None:
+        """Store a letter, and evict the oldest ones to make room."""
+        keeping, kind = self.keeping, letter.kind
+        assert keeping is not None
+        at = keeping.wall()
+        letter_id = f"{int(at * 1000):011x}-{keeping.writer}-{self.version:08x}"
+        data = encode_letter(
+            kept_form(letter, letter_id, at, keeping.component, keeping.lateness_s, keeping.bytes_max // 2)
+        )
+        self._put(kind, letter_id, data)
+        self._unsaved[letter_id] = data
+        self.version += 1
+        self._make_room(kind, keeping.bytes_max)
+
+    def remove(self, letter_id: str) -> None:
+        self._drop(letter_id)
+        self.version += 1
+        if self._unsaved.pop(letter_id, None) is None:
+            self._unsaved[letter_id] = None
+
+    def _make_room(self, kind: str, bytes_max: int) -> None:
+        while self.bytes[kind] > bytes_max:
+            self.remove(next(iter(self.kept[kind])))
+            self.evicted += 1
+
+    def _put(self, kind: str, letter_id: str, data: bytes) -> None:
+        if letter_id not in self.kept[kind]:
+            self.kept[kind][letter_id] = data
+            self.bytes[kind] += len(data)
+
+    def _drop(self, letter_id: str) -> None:
+        for kind, kept in self.kept.items():
+            self.bytes[kind] -= len(kept.pop(letter_id, b""))
+
+    # With checkpoints
+
+    def cut(self, number: int, whole: bool) -> list[Change]:
+        """All letters, or the changes that are in no confirmed checkpoint."""
+        self._unconfirmed |= self._unsaved
+        self._unsaved = {}
+        self._last_cut = number, self.version
+        if whole:
+            return [change for kept in self.kept.values() for change in kept.items()]
+        return list(self._unconfirmed.items())
+
+    def confirm(self, number: int) -> None:
+        if number == self._last_cut[0]:
+            self._unconfirmed = {}
+            self.saved_version = self._last_cut[1]
+
+    def restore(self, changes: Iterable[Change]) -> None:
+        for letter_id, data in changes:
+            if data is None:
+                self._drop(letter_id)
+            else:
+                self._put(DEAD_LETTERS if decode_letter(data).late_by_s is None else LATE, letter_id, data)
+
+    # Without checkpoints
+
+    def pack(self) -> bytes:
+        """All dead letters. The packs of several tasks can be joined with `+`."""
+        self._make_room(DEAD_LETTERS, PACKED_BYTES_MAX)
+        self._unsaved = {}
+        self.saved_version = self.version
+        framed = b"".join([LENGTH.pack(len(data)) + data for data in self.kept[DEAD_LETTERS].values()])
+        return gzip.compress(framed, compresslevel=1, mtime=0)
+
+    def unpack(self, pack: bytes) -> None:
+        framed, end = gzip.decompress(pack), 0
+        while end < len(framed):
+            start = end + LENGTH.size
+            end = start + LENGTH.unpack_from(framed, end)[0]
+            self._put(DEAD_LETTERS, decode_letter(framed[start:end]).id, framed[start:end])
+        self.version += 1

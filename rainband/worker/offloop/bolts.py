@@ -12,7 +12,7 @@ from rainband.errors import EmitRefused, FailTuple
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter
 from rainband.worker.letters.letter import Letter
-from rainband.worker.offloop.call import CallsInFlight, OffLoopCall
+from rainband.worker.offloop.call import CURRENT_CALL, CallsInFlight, OffLoopCall
 from rainband.worker.offloop.emits import DelayedEmit
 from rainband.worker.offloop.runners import CallRunner
 from rainband.worker.tasks.bolts import BoltTask
@@ -213,10 +213,22 @@ class OffLoopBoltTask(RetryingTask):
             self.tried_alone(call.error, call.began + call.took_s)
         return again
 
+    def add_letter(self, letter: Letter) -> None:
+        call = CURRENT_CALL.get()
+        if call is None or not self.has_transactions:
+            BoltTask.add_letter(self, letter)
+            return
+        letter.time = call.tups[0].time if call.tups else None
+        tree = call.tups[0]._anchor if call.tups else None
+        assert tree is None or isinstance(tree, Tree)
+        call.notes.append(lambda: self.send_letter(letter, tree))
+
     def send_letter(self, letter: Letter, tree: Tree | None) -> None:
         emitter = self.emitter
         assert isinstance(emitter, BoltEmitter)
         emitter.active, emitter.anchor = True, tree
+        if letter.time is not None:
+            emitter.time = letter.time
         self.post(letter)
         emitter.active, emitter.anchor = False, None
         self.letters.add(letter)

@@ -182,7 +182,7 @@ def tapped(emit: Callable[..., Any], name: str, tell: Callable[[str, Any], objec
     return telling_emit
 
 
-def showable(value: object) -> object:
+def showable(value: object, limit: int = SHOWN_CHARACTERS_MAX) -> object:
     """The value as JSON would show it. Long values, and those that JSON does not support, become text."""
     if value is None or isinstance(value, bool | float) or (type(value) is int and abs(value) < 1 << 63):
         return value
@@ -196,9 +196,9 @@ def showable(value: object) -> object:
         except Exception:  # user types may raise anything
             return f"<{type(value).__name__}>"
         text = data.decode()
-        if len(text) <= SHOWN_CHARACTERS_MAX and is_sendable(plain := msgspec.json.decode(data)):
+        if len(text) <= limit and is_sendable(plain := msgspec.json.decode(data)):
             return plain
-    return text if len(text) <= SHOWN_CHARACTERS_MAX else f"{text[:SHOWN_CHARACTERS_MAX]}..."
+    return text if len(text) <= limit else f"{text[:limit]}..."
 
 
 def is_sendable(plain: object) -> bool:

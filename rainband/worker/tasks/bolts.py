@@ -13,7 +13,7 @@ from typing import Any, Final
 from mypy_extensions import i64, mypyc_attr
 
 from rainband.acker.tree import Tree, TreeGroup
-from rainband.errors import FailTuple, describe_error
+from rainband.errors import EmitRefused, FailTuple, Refused, describe_error
 from rainband.metrics.histogram import CallTimes, Histogram
 from rainband.metrics.keys import SAMPLE_S, HotKeys
 from rainband.topology.streams import DEAD_LETTERS, LATE
@@ -21,6 +21,7 @@ from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import BoltEmitter, Emitter, ManualEmitter
 from rainband.worker.flow.run_queue import Cause
 from rainband.worker.flow.task_runner import TaskRunner
+from rainband.worker.letters.letter import Letter
 from rainband.worker.tasks.return_check import check_returned
 from rainband.worker.tasks.saving import Cut, Restoring
 from rainband.worker.tasks.single_tries import SingleTries
@@ -307,6 +308,14 @@ class BoltTask(TaskRunner):
         self.latency.end_turn()
         if spent > SLOW_CALL_S and done > 0:
             self.slow_s = max(self.slow_s, spent / int(done))
+
+    def add_letter(self, letter: Letter) -> None:
+        """Give up a row as part of the current call."""
+        raise EmitRefused(f"'{self.emitter.component}' gave up a row, but the topology has no state", "Raise FailTuple")
+
+    def replay_timer(self, letter: Letter) -> None:
+        """Do the work of a timer or window that was given up. If that raises, nothing has changed."""
+        raise Refused("it has no timers or windows any more")
 
     def report(self, now: float) -> dict[str, Any]:
         """Its fields of a TaskCount."""

@@ -6,9 +6,10 @@ from typing import Any
 
 from rainband.groupings.choosers import LocalOrShuffle
 from rainband.records.heartbeats import TaskCount
-from rainband.state.files import SPOUT
+from rainband.state.files import LETTERS, SPOUT
 from rainband.topology.context import TopologyContext
 from rainband.worker.flow.outputs import OutputStream
+from rainband.worker.letters.store import LetterStore
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.replay import ReplayingSpout
 from rainband.worker.tasks.saving import Cut, Restoring
@@ -38,6 +39,10 @@ class LocalTask:
         runner = self.bolt or self.spout
         assert runner is not None
         return runner
+
+    @property
+    def letters(self) -> LetterStore:
+        return self.runner.emitter.setup.letters
 
     def reading_state(self) -> tuple[object, bool] | None:
         """For a checkpoint: the position of its spout, and whether it has finished. None before it was opened."""
@@ -90,9 +95,10 @@ class LocalTask:
     def report(self, now: float, errors: int = 0) -> TaskCount:
         """Its exact counters since the worker started."""
         emitter, user = self.runner.emitter, self.context.metrics
-        letters = emitter.setup.letters
+        letters = self.letters
         counts = self.runner.report(now)
         counts.update(dead_letters=letters.dead_letters, late=letters.late, late_by_s=letters.late_by_s)
+        counts["evicted"] = letters.evicted
         if self.reliable is not None and self.spout is not None:
             rows, trees = self.reliable.unfinished, self.reliable.letters.trees_of(self.spout)
             counts.update(replayed=rows.replayed, retrying=len(rows.retries), finished=self.reliable.drained)
@@ -134,9 +140,11 @@ class LocalTask:
 
     def work_done(self) -> int:
         """A number that grows whenever there is something new to save."""
-        return self.runner.work_done()
+        return self.runner.work_done() + self.letters.version
 
     def cut(self, cut: Cut) -> None:
+        if changes := self.letters.cut(cut.number, cut.whole):
+            cut.save(self.task, LETTERS, changes)
         if self.bolt is not None:
             self.bolt.cut(cut)
         if self.spout is not None:
@@ -150,10 +158,13 @@ class LocalTask:
                 cut.save(self.task, SPOUT, [(*reading, emitter.event_clock.saved(cut.now, cut.wall))])
 
     def confirm(self, number: int) -> None:
+        self.letters.confirm(number)
         self.runner.confirm(number)
 
     def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
-        if self.bolt is not None:
+        if part == LETTERS:
+            self.letters.restore(rows)
+        elif self.bolt is not None:
             self.bolt.restore(part, rows, restoring)
         elif self.spout is not None:
             position, finished, clock = rows[0]

@@ -11,9 +11,10 @@ from typing import Any, Final
 from mypy_extensions import mypyc_attr
 
 from rainband.acker.tree import Tree
-from rainband.errors import describe_error
+from rainband.errors import EmitRefused, ValueRefused, describe_error
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import Emitter
+from rainband.worker.letters.kept import shortened
 from rainband.worker.letters.letter import Letter, letter_of
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.retries import FailedWork, RetryQueue
@@ -79,7 +80,11 @@ class RetryingTask(BoltTask):
     def post(self, letter: Letter) -> None:
         """Emit a letter on its stream."""
         row = [letter.source, letter.stream, letter.values, letter.retries, letter.reason]
-        self.emit_letter(row, stream=letter.kind)
+        try:
+            self.emit_letter(row, stream=letter.kind)
+        except (EmitRefused, ValueRefused):  # the values may be the very reason why it was given up
+            row[2] = shortened(letter.values)
+            self.emit_letter(row, stream=letter.kind)
 
     def retried_tuples(self) -> list[Tuple]:
         """The tuples that wait for a retry, or behind one."""

@@ -455,3 +455,29 @@ class StatefulTask(TransactionTask):
             self.scope.callback = ""
         self.send_letter(letter, work.tree)
         self.run_queue.release(work.tree)
+
+    def replay_timer(self, letter: Letter) -> None:
+        """A window gets its state from the letter. That of a plain timer has stayed with its key."""
+        if self.on_timer is None or self.due_trees is None or letter.timer is None or letter.time is None:
+            BoltTask.replay_timer(self, letter)
+            return
+        key, name = letter.timer
+        self.transaction.active = True
+        self.call.begin(key, letter.time)
+        try:
+            if self.operator is None:
+                self.on_timer(letter.time, name)
+            else:
+                self.operator.replay(letter.time, name, letter.state)
+            self.call.commit()
+        except BaseException:
+            self.call.rollback()
+            self.transaction.drop()
+            raise
+        finally:
+            self.transaction.active = False
+            self.scope.callback = ""
+        tree = self.due_trees.begin(self.reached, self.run_queue.now)
+        self.transaction.send(tree)
+        self.run_queue.release(tree)
+        self.run_queue.mark_ready(self)  # the clock may have passed timers that the call has set

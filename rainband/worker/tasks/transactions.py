@@ -16,6 +16,7 @@ from typing import Any
 from mypy_extensions import i64, mypyc_attr
 
 from rainband.acker.tree import Tree, TreeGroup
+from rainband.state.rows import ABSENT
 from rainband.state.tables import Call
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import BoltEmitter
@@ -353,6 +354,10 @@ class TransactionTask(RetryingTask):
 
     def add_letter(self, letter: Letter) -> None:
         """Emit a letter as part of the current call. It counts once the call has returned."""
+        call = self.transaction.call
+        letter.key = None if call.key is ABSENT else call.key
+        if letter.time is None and self.transaction.output(letter.kind).timed:
+            letter.time = call.time
         self.post(letter)
         self.transaction.notes.append(partial(self.letters.add, letter))
 

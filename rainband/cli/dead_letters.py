@@ -1,0 +1,114 @@
+"""`rainband dead-letters`: list the rows that a topology has given up, or replay them."""
+
+from __future__ import annotations
+
+import math
+import sys
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+import click
+
+from rainband.cli import options
+from rainband.cli.output import one_line, print_json, print_text
+from rainband.errors import NeedsConsent, UsageError
+
+if TYPE_CHECKING:
+    from rainband.client.client import Client
+    from rainband.client.running import Running
+    from rainband.records.letters import StoredLetters
+
+SHOWN = 100
+
+
+@click.command("dead-letters")
+@click.argument("name")
+@click.option("--late", is_flag=True, help="List the late rows instead.")
+@click.option("--component", metavar="NAME", help="Only those that this component has given up.")
+@click.option("--limit", type=click.IntRange(0), help=f"List only the oldest (default: {SHOWN}, with --json all).")
+@click.option("--replay", is_flag=True, help="Give the dead letters to their component again, once.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask before a replay into a keyed sink.")
+@options.cluster_options
+@options.json_option
+@options.verbose_option
+def dead_letters_command(
+    name: str,
+    late: bool,
+    component: str | None,
+    limit: int | None,
+    replay: bool,
+    yes: bool,
+    client: Client,
+    as_json: bool,
+    verbose: bool,
+) -> int:
+    """List the dead letters of topology NAME that no bolt subscribes to, oldest first.
+
+    Correct the code with submit --replace, then use --replay. A row that fails again becomes a new dead letter. The
+    exit code is 1 if some could not be replayed.
+    """
+    if replay and late:
+        raise UsageError("late rows cannot be replayed, because their time has passed", "Export them with --json")
+    if replay and limit is not None:
+        raise UsageError("--limit is only for listing", "To replay fewer letters, use --component")
+    running = client.topology(name)
+    if replay:
+        return replay_letters(running, component, yes, as_json)
+    found = running.dead_letters(
+        late=late, component=component, limit=SHOWN if limit is None and not as_json else limit
+    )
+    if as_json:
+        print_json(found)
+    else:
+        print_text("\n".join(lines(found, name, late)))
+    return 0
+
+
+def replay_letters(running: Running, component: str | None, yes: bool, as_json: bool) -> int:
+    try:
+        done = running.replay_dead_letters(component=component, force=yes)
+    except NeedsConsent as question:
+        if as_json or not sys.stdin.isatty():
+            raise
+        if not click.confirm(f"The {question.message}. Replay them?"):
+            print_text("nothing was replayed")
+            return 0
+        done = running.replay_dead_letters(component=component, force=True)
+    if as_json:
+        print_json(done)
+    else:
+        left = f"; {done.left:,} could not be replayed and stay stored:" if done.left else ""
+        summary = f"{counted(done.replayed, 'dead letter')} replayed{left}"
+        print_text("\n    ".join([summary, *map(one_line, done.reasons)]))
+    return 1 if done.left else 0
+
+
+def lines(found: StoredLetters, name: str, late: bool) -> Iterator[str]:
+    """The lines of text for people."""
+    for letter in found.letters:
+        needed_s = letter.lateness_needed_s
+        advice = "" if needed_s is None else f"; lateness_s = {math.ceil(needed_s)} would have kept it"
+        at = f"{datetime.fromtimestamp(letter.at):%Y-%m-%d %H:%M:%S}"
+        yield one_line(f"{at} {letter.component}: {letter.error}{advice}")
+        yield f"    {one_line(f'from {letter.origin}: {pairs(letter.values)}')}"
+        if letter.state:
+            yield f"    state: {one_line(pairs(letter.state))}"
+    parts = [f"{counted(found.kept, 'late row' if late else 'dead letter')} stored"]
+    if len(found.letters) < found.kept:
+        parts.append(f"the oldest {len(found.letters):,} are shown (see --limit and --json)")
+    if found.evicted:
+        parts.append(f"{counted(found.evicted, 'older row')} evicted (see topology.dead.letters.max.bytes)")
+    if found.kept and not late:
+        parts.append(f"once the code is corrected: rainband dead-letters {name} --replay")
+    yield "; ".join(parts)
+    for worker in found.silent:
+        yield f"{worker} does not answer, so its letters are missing"
+
+
+def pairs(values: Mapping[str, object]) -> str:
+    return ", ".join([f"{name}={value!r:.200}" for name, value in values.items()])
+
+
+def counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'s' * (count != 1)}"

@@ -1,0 +1,108 @@
+"""Lists and replays the dead letters and late rows that the workers of a topology keep."""
+
+from __future__ import annotations
+
+import secrets
+from collections import Counter
+from collections.abc import Callable, Iterable
+
+from rainband.errors import NeedsConsent, NotReached, UsageError, did_you_mean
+from rainband.records.letters import (
+    AskLetters,
+    LettersFound,
+    Replayed,
+    ReplayLetters,
+    ReplayProgress,
+    StoredLetter,
+    StoredLetters,
+)
+from rainband.records.questions import Answer, Question
+from rainband.records.statistics import Statistics
+from rainband.topology.plan import Plan
+from rainband.topology.streams import DEAD_LETTERS, LATE
+
+PAGE = 2000
+STUCK_S = 60.0
+
+Ask = Callable[[Question], dict[str, Answer]]
+"""Returns the answers by worker ("host:port pid N")."""
+
+
+class LetterClient:
+    """The letters of one `component` of a topology, or with '' those of all."""
+
+    def __init__(self, ask: Ask, plan: Plan, statistics: Statistics, component: str) -> None:
+        self.ask = ask
+        self.plan = plan
+        self.statistics = statistics
+        self.component = component
+        self.silent: set[str] = set()
+
+    def stored(self, late: bool, limit: int | None) -> StoredLetters:
+        letters: list[StoredLetter] = []
+        count = PAGE if limit is None else min(limit, PAGE)
+        pages = self._pages(late, "", count)
+        kept = self._kept(pages)
+        while True:
+            # Beyond the end of one worker's page, its letters would be missing.
+            end = min([page.letters[-1].id for page in pages if page.has_more and page.letters], default=None)
+            found = [letter for page in pages for letter in page.letters if end is None or letter.id <= end]
+            letters += sorted(found, key=lambda letter: letter.id)
+            if end is None or (limit is not None and len(letters) >= limit):
+                silent = tuple(sorted(self.silent))
+                return StoredLetters(tuple(letters[:limit]), kept.total(), self.statistics.evicted, silent)
+            pages = self._pages(late, end, count)
+
+    def replay(self, force: bool, now: Callable[[], float]) -> Replayed:
+        name, workers = self.plan.name, self.statistics.workers_wanted - self.statistics.slots_missing
+        pages = self._pages(False, "", 0)
+        if len(pages) < workers:
+            raise NotReached(f"{name}: not all workers have answered", "Wait until all of them run")
+        sinks = keyed_sinks_below(self.plan, self._kept(pages))
+        if sinks and not force:
+            problem = f"replayed rows may replace newer rows of the same key in {', '.join(map(repr, sinks))}"
+            raise NeedsConsent(problem, "To replay them anyway, pass --yes, or force=True")
+        replay, waiting, until = secrets.token_hex(16), -1, 0.0
+        while True:
+            answers = self.ask(ReplayLetters(secrets.token_hex(16), replay, self.component)).values()
+            found = [answer for answer in answers if isinstance(answer, ReplayProgress)]
+            before, waiting = waiting, sum([progress.waiting for progress in found])
+            if len(found) >= workers and not waiting and all(progress.is_saved for progress in found):
+                done = [progress.done for progress in found]
+                reasons = tuple(dict.fromkeys([reason for one in done for reason in one.reasons]))
+                return Replayed(sum([one.replayed for one in done]), sum([one.left for one in done]), reasons)
+            if before < 0 or waiting < before:
+                until = now() + STUCK_S + float(str(self.plan.config.get("topology.checkpoint.interval.secs", 0)))
+            elif now() > until:
+                fix = f"No letter is lost or replayed twice if you try again. See: rainband errors {name}"
+                raise NotReached(f"{name}: the replay makes no progress", fix)
+
+    def _pages(self, late: bool, after: str, count: int) -> list[LettersFound]:
+        answers = self.ask(AskLetters(secrets.token_hex(16), late, self.component, after, count))
+        if not answers:
+            name = self.plan.name
+            fix = f"They are not lost. Wait until the workers run, or see: rainband errors {name}"
+            raise NotReached(f"{name}: its workers keep the letters, but none has answered", fix)
+        heard = {worker.split(" ")[0] for worker in answers}
+        self.silent |= {f"{worker.host}:{worker.port}" for worker in self.statistics.workers} - heard
+        return [answer for answer in answers.values() if isinstance(answer, LettersFound)]
+
+    def _kept(self, pages: list[LettersFound]) -> Counter[str]:
+        """The number of letters by component. One that the topology no longer has may still have letters."""
+        kept = sum([Counter(page.kept) for page in pages], Counter[str]())
+        if self.component and not kept and self.component not in self.plan.components:
+            fix = did_you_mean(self.component, self.plan.components)
+            raise UsageError(f"{self.plan.name} has no component {self.component!r:.80}", fix)
+        return kept
+
+
+def keyed_sinks_below(plan: Plan, components: Iterable[str]) -> list[str]:
+    """The keyed sinks that old rows of these components reach. A bolt with state makes new results of them."""
+    reached = [name for name in components if name in plan.components]
+    for name in reached:
+        if not plan.components[name].states:
+            for other, known in plan.components.items():
+                streams = {source.stream for source in known.inputs if source.component == name}
+                if streams - {DEAD_LETTERS, LATE} and other not in reached:
+                    reached.append(other)
+    return sorted(name for name in reached if plan.components[name].replaces_rows)

@@ -1,0 +1,95 @@
+"""Stored dead letters and late rows: what clients ask the workers about them, and what they show."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from rainband.records.record import Record, Token
+
+
+class StoredLetter(Record, frozen=True):
+    """A row that `component` gave up at `at` (wall time), because of `error`. Ids sort by age.
+
+    `source` emitted it on `stream`, with the event `time`. `origin` is its place in a file or topic, or else that
+    stream. `values` are by field, as JSON would show them. A window or timer has its key there, and its `state`. A
+    `late` row would have been kept with a `lateness_s` of `lateness_needed_s`.
+    """
+
+    id: str
+    at: float
+    component: str
+    task: int
+    error: str
+    source: str
+    stream: str
+    origin: str
+    values: dict[str, Any]
+    retries: int = 0
+    time: float | None = None
+    state: dict[str, Any] | None = None
+    late: bool = False
+    lateness_needed_s: float | None = None
+
+
+class StoredLetters(Record, frozen=True):
+    """The oldest `letters` of the `kept` ones. `evicted` dead letters and late rows had to make room for newer ones.
+
+    The letters of `silent` workers (`host:port`) are missing.
+    """
+
+    letters: tuple[StoredLetter, ...] = ()
+    kept: int = 0
+    evicted: int = 0
+    silent: tuple[str, ...] = ()
+
+
+class Replayed(Record, frozen=True):
+    """How many dead letters were `replayed`, and how many are `left` in the store, for these `reasons`."""
+
+    replayed: int = 0
+    left: int = 0
+    reasons: tuple[str, ...] = ()
+
+
+class AskLetters(Record, frozen=True, tag="ask_letters"):
+    """Asks for the first `count` letters `after` an id, of one component or of all. The answer is a LettersFound."""
+
+    token: Token
+    late: bool = False
+    component: str = ""
+    after: str = ""
+    count: int = 0
+
+
+class LettersFound(Record, frozen=True, tag="letters_found"):
+    """`kept` counts all letters of the kind that was asked for, by component."""
+
+    token: Token
+    letters: tuple[StoredLetter, ...] = ()
+    has_more: bool = False
+    kept: dict[str, int] = {}
+
+
+class ReplayLetters(Record, frozen=True, tag="replay_letters"):
+    """Replays some more of the dead letters that were there at the first question of this `replay`.
+
+    The answer is a ReplayProgress.
+    """
+
+    token: Token
+    replay: Token
+    component: str = ""
+
+
+class ReplayProgress(Record, frozen=True, tag="replay_progress"):
+    """`waiting` letters have not had their turn. `is_saved`: a checkpoint has all that were replayed."""
+
+    token: Token
+    done: Replayed = Replayed()
+    waiting: int = 0
+    is_saved: bool = True
+
+
+def letters_key(task: int) -> int:
+    """Without checkpoints, the letters of a spout task travel among the positions, under this key."""
+    return -task

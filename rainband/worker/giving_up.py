@@ -1,0 +1,48 @@
+"""Letters that come from no failed call: rows that a component gives up itself, and rows that cannot be sent."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from rainband.acker.tree import Tree
+from rainband.errors import EmitRefused
+from rainband.topology.streams import DEAD_LETTERS, LATE
+from rainband.topology.tuples import Tuple
+from rainband.worker.flow.targets import Target
+from rainband.worker.letters.kept import short, shortened
+from rainband.worker.letters.letter import Letter, letter_of
+from rainband.worker.tasks.local_task import LocalTask
+
+
+def give_up_in_call(local_task: LocalTask, message_id: object = None, **given: Any) -> None:
+    """What `context.dead_letter` and `context.late` do. Raises EmitRefused where the task cannot emit a letter."""
+    letter = Letter(**given)
+    if local_task.bolt is not None:
+        local_task.bolt.add_letter(letter)
+    else:
+        fix = "Only a ReliableSpout can give up rows, and only as dead letters"
+        raise EmitRefused(f"the spout '{local_task.component}' gave up a row", fix)
+
+
+def give_up_unsent(local_task: LocalTask, tup: Tuple, target: Target, consumer: str, reason: str) -> None:
+    """Make a dead letter of a tuple that could not be sent to a task of `consumer` in another worker.
+
+    The call that emitted it has taken effect long ago. A subscriber gets its values as text, or it could not be sent
+    either.
+    """
+    emitter, tree = local_task.runner.emitter, tup._anchor
+    assert tree is None or isinstance(tree, Tree)
+    if tup.stream not in (DEAD_LETTERS, LATE):
+        letter = letter_of(tup, reason)
+        letter.consumer = consumer
+        local_task.letters.add(letter)
+        out = emitter.output(DEAD_LETTERS)
+        row = (tup.component, tup.stream, shortened(tup.values), 0, short(reason), *tup._values[len(tup) :])
+        emitter.route(out, row, tree)
+        return
+    source, stream, values, retries, why = tup.values
+    row = (source, stream, shortened(values), retries, short(why), *tup._values[len(tup) :])
+    if repr(row) == repr(tup._values):  # not even that can be sent
+        local_task.letters.keep(Letter(source, stream, (), values, why, late_by_s=0.0 if tup.stream == LATE else None))
+    else:
+        target.deliver(row, tup._source, tree, False)

@@ -1,0 +1,136 @@
+"""Gives stored dead letters to their component again.
+
+A letter leaves the store in the same step in which it becomes input, so each checkpoint has it in one of the two forms.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass, field
+
+from rainband.errors import Refused, describe_error
+from rainband.records.letters import Replayed, ReplayLetters, ReplayProgress
+from rainband.topology.streams import DEAD_LETTERS
+from rainband.topology.tuples import make_tuple
+from rainband.worker.clocks import WorkerClocks
+from rainband.worker.flow.spout_turns import time_of
+from rainband.worker.letters.fitting import input_for, row_for
+from rainband.worker.letters.kept import KeptLetter, decode_letter
+from rainband.worker.letters.letter import Letter
+from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.wiring import Wiring
+
+AT_ONCE = 2000  # letters per question, so that a replay neither stalls the worker nor floods an inbox
+REASONS_MAX = 5
+REPLAYS_KEPT = 8
+
+
+@dataclass
+class Replay:
+    """`waiting` are tasks and ids of letters. `versions` are those of the tasks' stores after the last replayed one."""
+
+    waiting: deque[tuple[int, str]]
+    replayed: int = 0
+    left: int = 0
+    reasons: list[str] = field(default_factory=list)
+    versions: dict[int, int] = field(default_factory=dict)
+
+
+class LetterReplays:
+    """The replays that clients have asked this worker for."""
+
+    def __init__(self, wiring: Wiring, clocks: WorkerClocks | None) -> None:
+        self.wiring = wiring
+        self.clocks = clocks
+        self.replays: dict[str, Replay] = {}
+
+    def answer(self, question: ReplayLetters) -> ReplayProgress:
+        replay = self.replays.get(question.replay) or self.begin(question)
+        tasks = self.wiring.tasks
+        for _ in range(min(AT_ONCE, len(replay.waiting))):
+            task, letter_id = replay.waiting[0]
+            if task in tasks and (data := tasks[task].letters.kept[DEAD_LETTERS].get(letter_id)) is not None:
+                bolt = tasks[task].bolt
+                if bolt is not None and len(bolt.inbox) > bolt.inbox_room + AT_ONCE:
+                    break
+                self.attempt(replay, tasks[task], decode_letter(data))
+            replay.waiting.popleft()
+        is_saved = all(tasks[task].letters.saved_version >= at for task, at in replay.versions.items() if task in tasks)
+        done = Replayed(replay.replayed, replay.left, tuple(replay.reasons))
+        return ReplayProgress(question.token, done, len(replay.waiting), is_saved)
+
+    def begin(self, question: ReplayLetters) -> Replay:
+        """Note the letters that are here now. One that fails again is a new letter, and is not among them."""
+        waiting = deque(
+            (task, letter_id)
+            for task, local_task in self.wiring.tasks.items()
+            for letter_id, data in local_task.letters.kept[DEAD_LETTERS].items()
+            if not question.component or decode_letter(data).component == question.component
+        )
+        self.replays = dict([*self.replays.items(), (question.replay, Replay(waiting))][-REPLAYS_KEPT:])
+        return self.replays[question.replay]
+
+    def attempt(self, replay: Replay, local_task: LocalTask, kept: KeptLetter) -> None:
+        self.wiring.run_queue.current_task[0] = local_task.task
+        try:
+            self.replay(local_task, kept)
+        except Exception as error:  # also from user code
+            replay.left += 1
+            reason = f"{kept.component}: {describe_error(error).removeprefix('Refused: ')}"
+            if reason not in replay.reasons and len(replay.reasons) < REASONS_MAX:
+                replay.reasons.append(reason)
+        else:
+            replay.replayed += 1
+            replay.versions[local_task.task] = local_task.letters.version
+
+    def replay(self, local_task: LocalTask, kept: KeptLetter) -> None:
+        """Raises if the letter cannot be replayed. Then it stays."""
+        if kept.component != local_task.component:
+            raise Refused("the topology no longer has this component")
+        if not kept.is_whole:
+            raise Refused("the values were too large to store, or cannot be pickled")
+        if not local_task.opened:
+            raise Refused("the spout is not open", "Activate the topology")
+        letter = kept.opened()
+        assert self.clocks is not None
+        if local_task.bolt is None or letter.consumer:
+            self.send(local_task, letter, self.clocks)
+        elif letter.timer is not None:
+            local_task.bolt.replay_timer(letter)
+        else:
+            subscription, fields = input_for(letter, self.wiring.plan, local_task.component)
+            number = self.wiring.stream_numbers[subscription.component, subscription.stream]
+            source = self.wiring.source(number, self.wiring.plan.tasks[subscription.component][0])
+            time = ((kept.at if letter.time is None else letter.time),) * source.timed
+            tups = [make_tuple((*row, *time), source, None) for row in rows_of(local_task, letter, fields)]
+            local_task.bolt.take_back(tups, self.clocks.hold_back(local_task.task))
+        local_task.letters.remove(kept.id)
+
+    def send(self, local_task: LocalTask, letter: Letter, clocks: WorkerClocks) -> None:
+        """Send a row that has never left its task: to all subscribers, or to the one that it has not reached."""
+        emitter, wall = local_task.runner.emitter, self.wiring.wall()
+        out = emitter.plain_output(letter.stream)
+        ready = []
+        for values in rows_of(local_task, letter, out.source.fields):
+            row, time = emitter.checked(values, out), letter.time
+            if time is None and local_task.spout is not None:
+                time = time_of(emitter.component, local_task.spout.emitter.event_time, row, out.source, wall)
+            row += (wall if time is None else time,) * out.timed
+            picked = emitter.choose_targets(out, row)
+            if letter.consumer:
+                picked = [one for one in picked if self.wiring.plan.component_of[one[0].task] == letter.consumer]
+                if len(picked) != 1:
+                    raise Refused(f"the row was for one task of '{letter.consumer}', but would go to {len(picked)}")
+            ready.append((row, picked))
+        tree = clocks.hold_back(local_task.task) if local_task.bolt is not None else None
+        for row, picked in ready:
+            emitter.deliver(out, row, picked, tree)
+        if tree is not None:
+            emitter.run_queue.release(tree)
+
+
+def rows_of(local_task: LocalTask, letter: Letter, fields: tuple[str, ...]) -> list[tuple[object, ...]]:
+    """The rows for a letter. A component that has put its own `state` into it makes them itself."""
+    if letter.state is None:
+        return [row_for(letter, fields)]
+    return [tuple(row) for row in local_task.instance.rows_of_letter(letter.values, letter.state)]

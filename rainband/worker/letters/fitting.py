@@ -1,0 +1,83 @@
+"""Fits stored letters to a topology that has changed since they were given up. Pure."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable, Iterator
+
+from rainband.errors import Refused
+from rainband.groupings.specs import FIELDS, GLOBAL
+from rainband.state.claims import Claims
+from rainband.state.files import LETTERS, SavedRows
+from rainband.topology.plan import InputPlan, Plan
+from rainband.worker.letters.kept import KeptLetter, decode_letter, encode_letter
+from rainband.worker.letters.letter import Letter
+from rainband.worker.letters.store import Change
+
+
+def input_for(letter: Letter, plan: Plan, bolt: str) -> tuple[InputPlan, tuple[str, ...]]:
+    """The input of `bolt` on which a letter came, or else the one that has most of its fields; and the fields."""
+    inputs = [(one, plan.components[one.component].streams[one.stream].fields) for one in plan.components[bolt].inputs]
+    came_on = letter.source, letter.stream
+    return max(
+        inputs, key=lambda one: ((one[0].component, one[0].stream) == came_on, len({*one[1]} & {*letter.fields}))
+    )
+
+
+def row_for(letter: Letter, fields: tuple[str, ...]) -> tuple[object, ...]:
+    """The values of a letter for a stream with these fields. Raises Refused if they have nothing in common.
+
+    A field is found by its name, or by its place if it was renamed. A new field is None.
+    """
+    old = letter.fields
+    if len(old) != len(letter.values) or (fields and not {*old} & {*fields}):
+        raise Refused(f"{len(letter.values)} value(s) with the fields {list(old)} do not fit {list(fields)}")
+    by_name = dict(zip(old, letter.values, strict=True))
+    renamed = {new: by_name[was] for was, new in zip(old, fields, strict=False) if was not in fields}
+    return tuple([by_name.get(name, renamed.get(name)) for name in fields])
+
+
+class LetterMoves:
+    """Gives the letters of a savepoint to the tasks that can replay them. No deploy drops a letter."""
+
+    def __init__(self, claims: Claims, task_of_key: Callable[[str, object], int]) -> None:
+        self.claims = claims
+        self.task_of_key = task_of_key
+        self.found: dict[str, tuple[int, bytes]] = {}
+
+    def add(self, task: int, changes: Iterable[Change]) -> None:
+        old = self.claims.old
+        index = task - old.tasks[old.component_of[task]].start
+        for letter_id, data in changes:
+            if data is None:
+                self.found.pop(letter_id, None)
+            else:
+                self.found[letter_id] = index, data
+
+    def moved(self) -> Iterator[SavedRows]:
+        for letter_id, (index, data) in sorted(self.found.items()):
+            kept = decode_letter(data)
+            names = kept.component, kept.source, kept.consumer
+            kept.component, kept.source, kept.consumer = [self.claims.component(name) or name for name in names]
+            yield self._task_for(kept, index), LETTERS, [(letter_id, encode_letter(kept))]
+
+    def _task_for(self, kept: KeptLetter, index: int) -> int:
+        plan, name = self.claims.new, kept.component
+        if name not in plan.components:
+            return plan.spout_tasks[0]  # until a later version has the component again
+        tasks = plan.tasks[name]
+        if len(tasks) > 1 and plan.components[name].inputs and kept.late_by_s is None and not kept.consumer:
+            with contextlib.suppress(Exception):  # then its replay fails too, and says why
+                letter = kept.opened()
+                source, fields = input_for(letter, plan, name)
+                if letter.timer is not None:
+                    return self.task_of_key(name, letter.timer[0])
+                if source.kind == GLOBAL:
+                    return tasks[0]
+                if source.kind == FIELDS and letter.state is not None:
+                    return self.task_of_key(name, letter.key)
+                if source.kind == FIELDS:
+                    row = row_for(letter, fields)
+                    key = tuple([row[fields.index(field)] for field in source.fields])
+                    return self.task_of_key(name, key[0] if len(key) == 1 else key)
+        return tasks[index % len(tasks)]

@@ -1,0 +1,85 @@
+"""The stored form of a letter. Only the user's values are pickled, so the rest can be read without their classes."""
+
+from __future__ import annotations
+
+import pickle
+import reprlib
+from collections.abc import Iterable
+from typing import Any
+
+import msgspec
+
+from rainband.errors import without_surrogates
+from rainband.state.pickles import dumps
+from rainband.worker.letters.letter import Letter
+
+TEXT_MAX = 200
+REASON_MAX = 2000
+
+SHORT = reprlib.Repr()
+SHORT.maxstring = SHORT.maxother = TEXT_MAX
+
+
+class KeptLetter(msgspec.Struct, array_like=True):
+    """A letter that `component` gave up at `at`. New fields go last, with a default.
+
+    Unless it `is_whole`, its values could not be stored, and `content` has them as short texts.
+    """
+
+    id: str
+    at: float
+    component: str
+    source: str
+    stream: str
+    fields: tuple[str, ...]
+    reason: str
+    retries: int
+    time: float | None
+    origin: str
+    late_by_s: float | None
+    lateness_s: float
+    consumer: str
+    is_whole: bool
+    content: bytes
+
+    def opened(self) -> Letter:
+        """The letter. Raises whatever its classes raise when they are loaded."""
+        values, timer, state, key = pickle.loads(self.content)
+        return Letter(
+            self.source, self.stream, self.fields, values, self.reason, self.retries, self.time, self.origin,
+            self.late_by_s, timer, state, key, self.consumer,
+        )  # fmt: skip
+
+
+encode_letter = msgspec.msgpack.Encoder().encode
+decode_letter = msgspec.msgpack.Decoder(KeptLetter).decode
+
+
+def kept_form(
+    letter: Letter, letter_id: str, at: float, component: str, lateness_s: float, bytes_max: int
+) -> KeptLetter:
+    try:
+        content = dumps((letter.values, letter.timer, letter.state, letter.key))
+    except Exception:  # users' classes may raise anything
+        content = b""
+    is_whole = 0 < len(content) <= bytes_max
+    if not is_whole:
+        content = dumps((shortened(letter.values), None, None, None))
+    reason, origin = without_surrogates(letter.reason[:REASON_MAX]), without_surrogates(letter.origin)
+    return KeptLetter(
+        letter_id, at, component, letter.source, letter.stream, letter.fields, reason, letter.retries, letter.time,
+        origin, letter.late_by_s, lateness_s, letter.consumer, is_whole, content,
+    )  # fmt: skip
+
+
+def shortened(values: Iterable[Any]) -> tuple[object, ...]:
+    """The values in a form that can always be sent and stored: all but numbers become short texts."""
+    return tuple([short(value) for value in values])
+
+
+def short(value: Any) -> object:
+    if value is None or (type(value) in (bool, int, float) and abs(value) < 1 << 63):
+        return value
+    if type(value) is str:
+        return without_surrogates(value if len(value) <= TEXT_MAX else f"{value[:TEXT_MAX]}...")
+    return without_surrogates(SHORT.repr(value[:TEXT_MAX] if type(value) is bytes else value))
