@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from rainband.topology.components import Bolt, DirectStream, ManualBolt, ReliableSpout, Sink, Spout, StatefulBolt
     from rainband.topology.context import TopologyContext
     from rainband.topology.event_times import EventTime
+    from rainband.topology.feed import Feed, SourceBatch
     from rainband.topology.graph import Topology
     from rainband.topology.state import ListState, MapState, State, declarations_of
     from rainband.topology.tuples import Tuple
@@ -100,6 +101,7 @@ _HOMES = {
     ),
     "rainband.topology.context": ("TopologyContext",),
     "rainband.topology.event_times": ("EventTime",),
+    "rainband.topology.feed": ("Feed", "SourceBatch"),
     "rainband.topology.graph": ("Topology",),
     "rainband.topology.state": ("ListState", "MapState", "State", "declarations_of"),
     "rainband.topology.tuples": ("Tuple",),
@@ -129,6 +131,7 @@ __all__ = [
     "EmitRefused",
     "EventTime",
     "FailTuple",
+    "Feed",
     "InvalidConfig",
     "InvalidTopology",
     "JoinBolt",
@@ -151,6 +154,7 @@ __all__ = [
     "Sessions",
     "Sink",
     "Sliding",
+    "SourceBatch",
     "Spout",
     "State",
     "StateRefused",

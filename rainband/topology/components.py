@@ -118,6 +118,8 @@ class ReliableSpout(Spout):
     """The delay before the first retry. It doubles with each further retry, up to `retry_delay_max_s`. Up to 10 % are
     added at random."""
     retry_delay_max_s: float = 60.0
+    keeps_position: bool = True
+    """If False, its `position` and `seek` are not used, because its source cannot go back."""
 
     if TYPE_CHECKING:
 
@@ -315,6 +317,11 @@ def operator_of(component: object) -> Any:
     """A new `Operator` for the component, or None if its class names none."""
     kind = type(component).__operator__ if isinstance(component, StatefulBolt) else None
     return None if kind is None else kind(component)
+
+
+def can_seek(spout: object) -> bool:
+    """Whether it is a spout that can return to a position."""
+    return isinstance(spout, ReliableSpout) and hasattr(spout, "position") and spout.keeps_position is not False
 
 
 def _refuse(component: object, name: str) -> NoReturn:

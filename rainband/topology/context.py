@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from rainband.config.settings import Config
 from rainband.errors import UsageError, describe_error, did_you_mean
 from rainband.metrics.user import Counter, Gauge, Observations, UserMetrics
+from rainband.topology.feed import Feed
 from rainband.topology.plan import Plan
 from rainband.topology.secrets import Secrets
 
@@ -40,6 +41,7 @@ class TopologyContext:
         self.config = Config.layer(plan.config, plan.components[self.component].config) if config is None else config
         self.metrics = UserMetrics()
         self._plan = plan
+        self._make_feed: Callable[[Callable[[], None]], Feed] | None = None
         self._report_error = report_error
         self._give_up: Callable[..., None] = lambda **letter: None  # the worker replaces it
         self._secrets = secrets if isinstance(secrets, Secrets) else Secrets(secrets)
@@ -121,6 +123,15 @@ class TopologyContext:
             source=component or self.component, stream=stream, fields=tuple(fields), values=tuple(values),
             reason=str(reason), late_by_s=float(late_by_s),
         )  # fmt: skip
+
+    def feed(self, tend: Callable[[], None]) -> Feed:
+        """For a ReliableSpout that emits whole batches, as `SourceSpout` does. Call it once, in `open`.
+
+        `tend` is called about twice a second, also while the spout is paused or held back.
+        """
+        if self._make_feed is None:
+            raise UsageError(f"'{self.component}' is not a ReliableSpout in a running topology")
+        return self._make_feed(tend)
 
     def counter(self, name: str) -> Counter:
         """A number that only grows: `self.orders = context.counter("orders")`, then `self.orders.inc()`.

@@ -111,8 +111,7 @@ class ComponentLifecycle:
 
     def seek(self, local_task: LocalTask) -> None:
         """Continue where this placement of the task stopped, or else at the position in the assignment."""
-        seek = getattr(local_task.instance, "seek", None)
-        if seek is None or local_task.reliable is None or self.positions is None:
+        if not local_task.can_seek or self.positions is None:
             return
         stored = self.positions.get(local_task.component, local_task.context.task_index)
         handed = self.handed_positions.get(local_task.task)
@@ -120,10 +119,10 @@ class ComponentLifecycle:
             number, position = decode_rows(stored, self.pickle_types)[0]
             # If the task has run elsewhere since this was stored, the position in the assignment is newer.
             if number == self.placement_numbers.get(local_task.task) or handed is None:
-                self.offloop.call(local_task, seek, position)
+                self.offloop.call(local_task, local_task.seek, position)
                 return
         if handed is not None:
-            self.offloop.call(local_task, seek, decode_rows(handed, self.pickle_types)[0][0])
+            self.offloop.call(local_task, local_task.seek, decode_rows(handed, self.pickle_types)[0][0])
 
     def continue_from(self, local_task: LocalTask, position: object, finished: bool) -> None:
         """Let a spout continue from its position in a checkpoint, as soon as it is open."""
@@ -134,7 +133,7 @@ class ComponentLifecycle:
             local_task.saved = position, finished
             return
         local_task.saved = None
-        self.offloop.call(local_task, local_task.instance.seek, position)
+        self.offloop.call(local_task, local_task.seek, position)
         self.learn_position(local_task)
         if finished:
             reliable.finish()

@@ -7,6 +7,7 @@ inbox and their choosers.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from random import Random
 
 from rainband.acker.ledger import Ledger
@@ -39,6 +40,7 @@ from rainband.worker.reporting.user_errors import UserErrors
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.binding import bind_emits, make_bolt_task, make_spout_task
 from rainband.worker.tasks.bolts import BoltTask
+from rainband.worker.tasks.feeding import SpoutFeed
 from rainband.worker.tasks.instruments import Instruments
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.outage import Outages
@@ -214,6 +216,7 @@ class Wiring:
             local_task.reliable = ReplayingSpout(
                 instance, emitter, self.random, instruments, self.outages, pending_max
             )
+            local_task.context._make_feed = partial(SpoutFeed, local_task.reliable, local_task.context, self.writer)
         if runs_off_loop(instance):
             executor = self.executor_of.get(local_task.task, local_task.task)
             local_task.spout = self.offloop.make_spout_task(

@@ -8,7 +8,7 @@ An emit never blocks. If the target has no room, the tuple waits in its overflow
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, Union
+from typing import Any, Final, Union
 
 from mypy_extensions import i64
 
@@ -17,7 +17,7 @@ from rainband.acker.tree import Tree, TreeGroup
 from rainband.errors import ArgumentForgotten, EmitRefused, ValueRefused
 from rainband.messaging.columns import surely_sendable
 from rainband.messaging.values import PLAIN_TYPES, check_value
-from rainband.state.clocks import SpoutClock
+from rainband.state.clocks import AHEAD_MAX_S, BEGINNING, SpoutClock
 from rainband.topology import advice
 from rainband.topology.tuples import CLOSED, Tuple
 from rainband.worker.flow.outputs import OutputStream
@@ -428,6 +428,7 @@ class SpoutEmitter(Emitter):
         self.acked_at_once: list[object] = []  # message ids, if acks are turned off
         self.partition = ""
         self.event_time: object = None
+        self.given_time: float | None = None  # of the row that is being emitted, if its source has dated it
         self.event_clock = SpoutClock(0.0)
         self.wall: Callable[[], float] | None = None
         self.ignores_future = True
@@ -519,13 +520,50 @@ class SpoutEmitter(Emitter):
         """Add the event time from the spout, or the current time. It advances the spout's clock after this turn."""
         assert self.wall is not None
         wall = self.wall()
-        time = time_of(self.component, self.event_time, row, out.source, wall)
+        time = self.given_time
+        if time is None:
+            time = time_of(self.component, self.event_time, row, out.source, wall)
         if time is None:  # so the row must not move the clock
             return (*row, self.event_clock.latest(wall))
         if self.by_turn and self.turn is None:
             self.begin_turn()
         self.event_clock.emitted(time, self.partition, self.run_queue.now, wall if self.ignores_future else None)
         return (*row, time)
+
+    def emit_rows(self, rows: list[Any], start: int, times: Sequence[float | None] | None, partition: str) -> int:
+        """Emit a batch from `start` on, where checkpoints replay. It shares one tree, and moves the clock once.
+
+        Returns the index of the first item that needs a closer look: it is no row, is refused, or has an odd time.
+        """
+        assert self.wall is not None
+        out, turn, wall = self.plain_output("default"), self.turn or self.begin_turn(), self.wall()
+        index, newest = start, BEGINNING
+        while index < len(rows) and type(rows[index]) is tuple:
+            time = wall if times is None else times[index]
+            if time is None or (time > wall + AHEAD_MAX_S and self.ignores_future):
+                break
+            try:
+                row = self.checked(rows[index], out)
+                self.route(out, row + (time,) if out.timed else row, turn.tree)
+            except Exception:
+                break
+            newest = max(newest, time)
+            index += 1
+        unnamed: list[object] = [None] * (index - start)
+        turn.message_ids += unnamed
+        self.ids_since_cut += unnamed
+        self.begun += len(unnamed)
+        self.tracked += len(unnamed)
+        if unnamed and out.timed:
+            self.event_clock.emitted(newest, partition, self.run_queue.now, None, len(unnamed))
+        return index
+
+    def expect(self, partition: str, time: float | None) -> None:
+        """Let the clock wait for a partition, whose next row has this time if that is known."""
+        assert self.wall is not None
+        self.event_clock.expect([partition], self.run_queue.now)
+        if time is not None and (time <= self.wall() or not self.ignores_future):
+            self.event_clock.emitted(time, partition, self.run_queue.now, None, 0)
 
     def time_of_row(self, values: tuple[object, ...], stream: str) -> float:
         """The event time that a row would have if it were emitted now. Rows without a time of their own come first."""

@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 from mypy_extensions import i64
 
 from rainband.topology.components import Spout
+from rainband.topology.streams import DEAD_LETTERS
 from rainband.worker.flow.emitters import EMITS_MAX, SpoutEmitter
 from rainband.worker.offloop.call import CURRENT_CALL, CallsInFlight, OffLoopCall
 from rainband.worker.offloop.emits import DelayedEmit, has_async_callbacks
@@ -93,9 +94,17 @@ class OffLoopSpoutTask(SpoutTask):
         self.verdict_calls += 1
         self.runner.submit(OffLoopCall(self, lambda: callback(message_id), self.emitter.component, name))
 
+    def call_aside(self, function: Callable[[], None]) -> None:
+        self.call_back("tend", lambda _: function(), None)
+
+    def on_loop(self, action: Callable[[], None]) -> None:
+        call = CURRENT_CALL.get()
+        assert call is not None
+        call.ops.append(action)
+        self.room = 0  # it may be a whole batch, so the round ends
+
     def run(self, budget: i64, now: float) -> bool:
-        if self.deliver_verdicts():
-            self.idle_until = 0.0
+        self.begin_turn(now)
         reliable = self.reliable
         if not self.active or now < self.paused_until:
             return False
@@ -226,7 +235,7 @@ class OffLoopSpoutTask(SpoutTask):
         ops = call.ops
         end = len(ops)
         # While next_tuple runs, the position after its emits is not known.
-        while end > call.applied and not call.closed and isinstance(ops[end - 1], DelayedEmit):
+        while end > call.applied and not call.closed and not isinstance(ops[end - 1], PositionMark):
             end -= 1
         while call.applied < end:
             op = ops[call.applied]
@@ -234,6 +243,10 @@ class OffLoopSpoutTask(SpoutTask):
             if isinstance(op, DelayedEmit):
                 self.emitted = True
                 self.deliver_emit(op)
+            elif callable(op):
+                begun = self.emitter.begun
+                op()
+                self.emitted = self.emitted or self.emitter.begun != begun
             elif unfinished is not None:
                 unfinished.end()
                 unfinished.begin(op.position)
@@ -247,10 +260,12 @@ class OffLoopSpoutTask(SpoutTask):
         """Let the next generation repeat the rows of a call that has outlived this one."""
         while isinstance(successor, OffLoopSpoutTask) and successor.successor is not None:
             successor = successor.successor
-        emits = [op for op in call.ops[call.applied :] if isinstance(op, DelayedEmit)]
+        emits = [op for op in call.ops[call.applied :] if not isinstance(op, PositionMark)]
         call.applied = len(call.ops)
         for op in emits:
-            if self.reliable is not None:
+            if callable(op):
+                op()
+            elif self.reliable is not None:
                 rows = self.reliable.unfinished
                 rows.emitted(op.subject, op.row, op.out.source.stream, op.direct, op.partition)
                 rows.lost(op.subject, successor.emitter.run_queue.now)
@@ -266,7 +281,6 @@ class OffLoopSpoutTask(SpoutTask):
             if is_round:
                 self.called(1)  # `calls_again` has counted only the calls that returned
             self.give_up(call.error, call.unsent)
-            self.report_error(call.error)
         if not is_round:
             self.verdict_calls -= 1
         else:
@@ -278,12 +292,18 @@ class OffLoopSpoutTask(SpoutTask):
                 self.rest(self.emitter.run_queue.now)
 
     def give_up(self, error: BaseException, unsent: Unsent | None) -> None:
-        """Turn the rows that could not be emitted into dead letters, after a call raised `error`."""
+        """Report the error of a call, and turn the rows that it could not emit into dead letters."""
+        goes_on = False
         if self.reliable is not None and not self.moved_away:
             self.reliable.letters.unsent = unsent
             self.emitter.active = True
-            self.reliable.letters.raised(error, self.reliable.unfinished)
+            goes_on = self.reliable.letters.raised(error)
             self.emitter.active = False
+        if goes_on:
+            self.emitted = True
+            self.record_error(error)
+        else:
+            self.report_error(error)
 
     def deliver_emit(self, op: DelayedEmit) -> None:
         emitter = self.emitter
@@ -292,10 +312,11 @@ class OffLoopSpoutTask(SpoutTask):
             row = emitter.dated(op.row, op.out) if op.out.timed else op.row
             if self.reliable is not None:
                 stream = op.out.source.stream
-                self.reliable.unfinished.emitted(op.subject, op.row, stream, op.direct, op.partition)
+                self.reliable.remember(op.subject, op.row, stream, op.direct, op.partition)
+                if stream == DEAD_LETTERS:
+                    self.reliable.letters.keep_own(op.row)
         except Exception as error:
             self.give_up(error, Unsent(error, [op.subject], [op.row], op.out.source.stream))
-            self.report_error(error)
             return
         tree = emitter.begin_tree(op.subject)
         emitter.deliver(op.out, row, op.targets, tree)

@@ -105,7 +105,7 @@ class GivenUpRows:
         for local_task in tasks:
             if local_task.reliable is None or not local_task.reliable.letters.subscribed:
                 continue
-            count = local_task.reliable.unfinished.dead_letters
+            count = local_task.reliable.emitter.setup.letters.dead_letters
             more = count - self._told.get(local_task.task, 0)
             self._told[local_task.task] = count
             if more > 0:

@@ -5,17 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rainband.errors import RainbandError, RowGivenUp, describe_error
+from rainband.errors import RainbandError, describe_error
 from rainband.messaging.values import check_value
 from rainband.topology.streams import DEAD_LETTERS
-from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import EMITS_MAX, NOT_GIVEN, SpoutEmitter
+from rainband.worker.letters.letter import Letter
 from rainband.worker.tasks.binding import bind_methods
-from rainband.worker.tasks.unfinished import DeadLetterId, UnfinishedRow, UnfinishedRows
+from rainband.worker.tasks.unfinished import DeadLetterId, UnfinishedRows
 
 if TYPE_CHECKING:
     from rainband.topology.components import ReliableSpout
     from rainband.worker.tasks.spouts import SpoutTask
+
+REFUSED_AT_FIRST = 10
 
 
 class Unsent(NamedTuple):
@@ -60,12 +62,40 @@ class DeadLetters:
     """Sends dead letters with `emit`, and counts their trees separately, because statistics count only the user's rows.
     """
 
-    def __init__(self, instance: ReliableSpout, emitter: SpoutEmitter, emit: Callable[..., Any]) -> None:
+    def __init__(
+        self, instance: ReliableSpout, emitter: SpoutEmitter, emit: Callable[..., Any], rows: UnfinishedRows
+    ) -> None:
+        self.rows = rows
         self.instance = instance
         self.emitter = emitter
         self.emit = emit
         self.unsent: Unsent | None = None
         self.trees = LetterTrees()
+
+    def give_up(self, letter: Letter, message_id: object = None) -> None:
+        """Emit, count and keep the letter of a row that was not emitted."""
+        self.emitter.begun_max = self.emitter.begun + EMITS_MAX
+        self.send(*self.rows.refused(message_id, self.shown(letter.values), letter.stream, letter.reason))
+        self.emitter.setup.letters.add(letter)
+
+    def give_up_failed(self, message_id: object, reason: str) -> Letter:
+        """The same for a row whose replays are used up."""
+        row = self.rows.rows[message_id]
+        letter = self.letter_of(row.values, row.stream, reason)
+        letter.retries, letter.time = row.retries, row.time
+        self.send(*self.rows.replace_by_dead_letter(message_id, reason))
+        self.emitter.setup.letters.add(letter)
+        return letter
+
+    def keep_own(self, emitted: Sequence[object]) -> None:
+        """Count and keep a letter that the spout has emitted on `dead_letters` itself."""
+        _, stream, values, _, reason = emitted
+        self.emitter.setup.letters.add(self.letter_of(self.shown(values), str(stream), str(reason)))
+
+    def letter_of(self, values: tuple[object, ...], stream: str, reason: str) -> Letter:
+        out = self.emitter.outputs.get(stream)
+        fields = out.source.fields if out is not None and out.width == len(values) else ()
+        return Letter(self.emitter.component, stream, fields, values, reason)
 
     def send(self, letter: DeadLetterId, values: tuple[Any, ...]) -> None:
         """Emit a dead letter, for the first time or again after its tree failed."""
@@ -86,39 +116,36 @@ class DeadLetters:
         failed += sum([isinstance(found, DeadLetterId) for found, _ in task.failed_ids])
         return LetterTrees(max(tracked, acked + failed), acked, failed)
 
-    def given_up(self, message_id: object, row: UnfinishedRow, why: str) -> tuple[RowGivenUp, Tuple] | None:
-        """The error and the row to report for a row that was given up, or None if a bolt receives its dead letter."""
-        if self.subscribed:
-            return None
-        return RowGivenUp(why, message_id=message_id), Tuple(row.values, self.emitter.outputs[row.stream].source)
-
     @property
     def subscribed(self) -> bool:
         """Whether any bolt subscribes to the dead letters."""
         return bool(self.emitter.outputs[DEAD_LETTERS].routes)
 
-    def raised(self, error: BaseException, rows: UnfinishedRows) -> None:
+    def raised(self, error: BaseException) -> bool:
         """Turn the rows that were not emitted into dead letters, if an emit caused the `error` of a call.
 
         The spout has read past those rows, so they would be lost. If the spout caught the error of the emit itself, it
         has handled the row.
+
+        Returns whether the spout may go on at once, because only these rows were bad. One that has never emitted a good
+        row is probably broken, and must not give up all its input.
         """
         unsent, self.unsent = self.unsent, None
         reason: BaseException | None = error
         while unsent is not None and reason is not None and reason is not unsent.error:
             reason = reason.__context__
         if unsent is None or reason is None:
-            return
+            return False
         why = f"not emitted: {describe_error(reason)}"
         if isinstance(reason, RainbandError):
             count = len(unsent.rows)
             given_up = "this row is given up" if count == 1 else f"{count} rows are given up, the first"
             reason.message += f"; {given_up}: {unsent.rows[0]!r:.200}"
-        self.emitter.begun_max = self.emitter.begun + EMITS_MAX
         for message_id, values in zip(unsent.message_ids, unsent.rows, strict=True):
             named = None if message_id is NOT_GIVEN else message_id
-            self.send(*rows.refused(named, self.shown(values), unsent.stream, why))
+            self.give_up(self.letter_of(self.shown(values), unsent.stream, why), named)
         skip_once(self.instance, unsent.message_ids)
+        return self.trees.tracked < REFUSED_AT_FIRST or self.emitter.emitted > self.trees.tracked
 
     def shown(self, values: object) -> tuple[object, ...]:
         """The row in a form that can be sent in a dead letter: other values become text."""

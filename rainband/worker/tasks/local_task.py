@@ -11,6 +11,7 @@ from rainband.topology.context import TopologyContext
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.letters.store import LetterStore
 from rainband.worker.tasks.bolts import BoltTask
+from rainband.worker.tasks.feeding import SpoutFeed, without_notes
 from rainband.worker.tasks.replay import ReplayingSpout
 from rainband.worker.tasks.saving import Cut, Restoring
 from rainband.worker.tasks.spouts import SpoutTask
@@ -43,6 +44,17 @@ class LocalTask:
     @property
     def letters(self) -> LetterStore:
         return self.runner.emitter.setup.letters
+
+    @property
+    def feed(self) -> SpoutFeed | None:
+        return None if self.reliable is None else self.reliable.feed
+
+    def seek(self, stored: object) -> Any:
+        """Call `seek` of its spout with a stored position."""
+        position, notes = without_notes(stored)
+        if self.feed is not None:
+            self.feed.stored_notes = notes
+        return self.instance.seek(position)
 
     def reading_state(self) -> tuple[object, bool] | None:
         """For a checkpoint: the position of its spout, and whether it has finished. None before it was opened."""
@@ -102,7 +114,6 @@ class LocalTask:
         if self.reliable is not None and self.spout is not None:
             rows, trees = self.reliable.unfinished, self.reliable.letters.trees_of(self.spout)
             counts.update(replayed=rows.replayed, retrying=len(rows.retries), finished=self.reliable.drained)
-            counts["dead_letters"] = rows.dead_letters
             for name, of_letters in trees._asdict().items():
                 counts[name] -= of_letters
             counts["pending"] -= trees.tracked - trees.acked - trees.failed
@@ -151,6 +162,8 @@ class LocalTask:
             emitter = self.spout.emitter
             # The ids and the position must be of the same moment. Otherwise a row could be acked and then be lost.
             emitter.cut(cut.number)
+            if self.feed is not None:
+                self.feed.cut(cut.number)
             reading = self.reading_state()
             if reading is not None:
                 if reading[0] is not None:
@@ -160,6 +173,8 @@ class LocalTask:
     def confirm(self, number: int) -> None:
         self.letters.confirm(number)
         self.runner.confirm(number)
+        if self.feed is not None:
+            self.feed.confirm(number)
 
     def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
         if part == LETTERS:
@@ -184,9 +199,9 @@ class LocalTask:
         new.acked_ids = [*old.acked_ids, *[name for name in covered if name is not None]]
         uncovered = old.emitter.uncovered()
         if survivor.reliable is not None and self.reliable is not None:
-            self.reliable.unfinished = rows = survivor.reliable.unfinished
-            self.reliable.finished = survivor.reliable.finished
-            rows.repeat(uncovered, restoring.now)
+            self.reliable.take_over(survivor.reliable, uncovered, restoring.now)
+            if survivor.feed is not None:
+                survivor.feed.attach(self.reliable, self.context)
             return
         new.finished, new.calls_left = old.finished, old.calls_left
         if new.repeats:  # the rows may come back in any order, so event time has to wait for them

@@ -1,16 +1,22 @@
-"""Replays for a ReliableSpout: failed rows are emitted again before new ones, and end up as dead letters."""
+"""Replays for a ReliableSpout: failed rows are emitted again before new ones, and end up as dead letters.
+
+In a topology with state, a spout with a position returns to its checkpoint instead. Then only message ids are kept.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
-from rainband.errors import EmitRefused
+from rainband.errors import EmitRefused, RowGivenUp
 from rainband.state.values import copied
-from rainband.topology.components import ReliableSpout
+from rainband.topology.components import ReliableSpout, can_seek, overrides
+from rainband.topology.streams import DEAD_LETTERS
+from rainband.topology.tuples import Source, Tuple
 from rainband.worker.flow.emitters import NOT_GIVEN, SpoutEmitter, argument_forgotten
 from rainband.worker.flow.run_queue import Cause
+from rainband.worker.letters.letter import Letter
 from rainband.worker.tasks.binding import bind_methods
 from rainband.worker.tasks.dead_letters import DeadLetters, Unsent
 from rainband.worker.tasks.instruments import Instruments, instrumented
@@ -19,7 +25,10 @@ from rainband.worker.tasks.unfinished import DeadLetterId, UnfinishedRow, Unfini
 from rainband.worker.trees.verdicts import LOST
 
 if TYPE_CHECKING:
+    from rainband.worker.tasks.feeding import SpoutFeed
     from rainband.worker.tasks.outage import Outages
+
+NOT_KEPT: Final = UnfinishedRow((), "", -1, None)
 
 
 def row_to_keep(values: Any) -> tuple[object, ...]:
@@ -45,18 +54,20 @@ class ReplayingSpout:
         outages: Outages,
         pending_max: int,
     ) -> None:
-        self.instance = instance
+        self.instance: Any = instance
         self.emitter = emitter
         self.random = random
-        delays_s = instance.retry_delay_s, instance.retry_delay_max_s
-        self.unfinished = UnfinishedRows(instance.max_retries, *delays_s, pending_max)
+        retries: Any = instance.max_retries, instance.retry_delay_s, instance.retry_delay_max_s
+        self.unfinished = UnfinishedRows(retries[0], float(retries[1]), float(retries[2]), pending_max)
         self.outages = outages
         self.instruments = instruments
         self.finished = False
-        position: Callable[[], object] | None = getattr(instance, "position", None)
-        # A copy, because the spout may change the original, such as a dict of offsets.
-        self.position = None if position is None else lambda: copied(position())
-        self.user_next = instance.next_tuple
+        self.feed: SpoutFeed | None = None
+        self.position: Callable[[], object] | None = self.position_to_store if can_seek(instance) else None
+        self.checkpoints_replay = emitter.acks_wait and self.position is not None
+        self.partitions_known = -1  # how many its position had when it was last asked, if that is a dict
+        self.hears_acks = overrides(instance, "ack")
+        self.user_next: Callable[[], object] = instance.next_tuple
         self.user_ack: Callable[[Any], object] = instance.ack
         self.user_fail: Callable[[Any], object] = instance.fail
         self.task: SpoutTask | None = None
@@ -66,11 +77,13 @@ class ReplayingSpout:
         self.finished_at_position = False
         again: dict[str, Callable[..., Any]] = {"emit": emitter.emit, "emit_direct": emitter.emit_direct}
         self.replay_emits = instrumented(again, emitter, instruments)
-        self.letters = DeadLetters(instance, emitter, self.replay_emits["emit"])
+        self.letters = DeadLetters(instance, emitter, self.replay_emits["emit"], self.unfinished)
+        self.plain_emit: Callable[..., Any] = self.emit
+        self.tested_emit = instrumented({"emit": self.plain_emit}, emitter, instruments)["emit"]
 
     def bind(self, wait_s: float) -> SpoutTask:
         emits: dict[str, Callable[..., Any]] = {
-            "emit": self.emit,
+            "emit": self.plain_emit,
             "emit_many": self.emit_many,
             "emit_direct": self.emit_direct,
         }
@@ -81,6 +94,26 @@ class ReplayingSpout:
 
     def finish(self) -> None:
         self.finished = True
+
+    def take_over(self, survivor: ReplayingSpout, uncovered: list[object], now: float) -> None:
+        """Continue with the rows of the last generation, and emit those again that its checkpoint does not cover."""
+        self.unfinished = self.letters.rows = survivor.unfinished
+        self.finished = survivor.finished
+        self.unfinished.repeat(uncovered, now)
+
+    def position_to_store(self) -> object:
+        # A copy, because the spout may change the original, such as a dict of offsets.
+        position = self.instance.position()
+        return self.feed.with_notes(position) if self.feed is not None and type(position) is dict else copied(position)
+
+    def expect_partitions(self) -> None:
+        """Let the clock wait for the partitions in the position: in each turn, and whenever there are more."""
+        is_new_turn = self.emitter.turn is None
+        if self.feed is None and (is_new_turn or self.partitions_known >= 0):
+            position = self.instance.position()
+            if type(position) is dict and (is_new_turn or len(position) != self.partitions_known):
+                self.partitions_known = len(position)
+                self.emitter.event_clock.expect(position, self.emitter.run_queue.now)
 
     def ask_position(self) -> None:
         """Ask the spout for its position, on the thread where its callbacks run."""
@@ -94,7 +127,7 @@ class ReplayingSpout:
         self.position_known = True
         self.last_position = position
         self.finished_at_position = finished
-        if type(position) is dict:
+        if type(position) is dict and self.feed is None:
             self.emitter.event_clock.expect(position, self.emitter.run_queue.now)
 
     def reading_state(self) -> tuple[object, bool]:
@@ -112,6 +145,27 @@ class ReplayingSpout:
     def drained(self) -> bool:
         return self.finished and not self.unfinished.rows
 
+    @property
+    def takes_batches(self) -> bool:
+        """Whether nobody needs to see single rows: no replay, no `ack`, no test and no tap."""
+        emit = self.tested_emit if self.runs_off_loop else self.instance.emit
+        return self.checkpoints_replay and not self.hears_acks and emit is self.plain_emit
+
+    def emit_as_spout(self, row: object, message_id: object, partition: str) -> None:
+        """Emit a row of a batch, on the loop, so that whoever watches the spout sees it."""
+        emit = self.tested_emit if self.runs_off_loop else self.instance.emit
+        emit(row, message_id=message_id, partition=partition)
+
+    def remember(self, message_id: object, values: object, stream: str, direct: int, partition: str | int) -> None:
+        """Note a row that is about to be emitted. Raises EmitRefused for a message id that is still pending."""
+        if message_id is NOT_GIVEN:
+            raise argument_forgotten(self.emitter.component, "message_id")
+        if self.checkpoints_replay:
+            self.unfinished.add(message_id, NOT_KEPT)
+        else:
+            row = self.unfinished.emitted(message_id, row_to_keep(values), stream, direct, partition)
+            row.time = self.emitter.given_time
+
     def emit(
         self,
         values: Sequence[object],
@@ -122,12 +176,12 @@ class ReplayingSpout:
     ) -> tuple[int, ...]:
         known = False
         try:
-            if message_id is NOT_GIVEN:
-                raise argument_forgotten(self.emitter.component, "message_id")
-            # Before the emit, because this refuses a message id that is still pending.
-            self.unfinished.emitted(message_id, row_to_keep(values), stream, partition=partition)
+            self.remember(message_id, values, stream, -1, partition)
             known = True
-            return self.emitter.emit(values, message_id=message_id, stream=stream, partition=partition)
+            tasks = self.emitter.emit(values, message_id=message_id, stream=stream, partition=partition)
+            if stream == DEAD_LETTERS:
+                self.letters.keep_own(values)
+            return tasks
         except BaseException as error:
             self.not_sent(error, message_id, values, stream, known)
             raise
@@ -148,13 +202,11 @@ class ReplayingSpout:
         return len(listed)
 
     def emit_direct(
-        self, task: int, values: Sequence[object], *, message_id: object = NOT_GIVEN, stream: str = "default"
+        self, task: object, values: Sequence[object], *, message_id: object = NOT_GIVEN, stream: str = "default"
     ) -> tuple[int, ...]:
         known = False
         try:
-            if message_id is NOT_GIVEN:
-                raise argument_forgotten(self.emitter.component, "message_id")
-            self.unfinished.emitted(message_id, row_to_keep(values), stream, task)
+            self.remember(message_id, values, stream, task if isinstance(task, int) else -1, "")
             known = True
             return self.emitter.emit_direct(task, values, message_id=message_id, stream=stream)
         except BaseException as error:
@@ -175,7 +227,9 @@ class ReplayingSpout:
             self.replay_emits["emit_direct"](row.direct, row.values, message_id=message_id, stream=row.stream)
         else:
             emit = self.replay_emits["emit"]
+            self.emitter.given_time = row.time
             emit(row.values, message_id=message_id, stream=row.stream, partition=row.partition)
+            self.emitter.given_time = None
 
     def next_tuple(self) -> object:
         task = self.task
@@ -189,17 +243,21 @@ class ReplayingSpout:
             task.sleep_until = self.unfinished.next_due()
             return None
         task.sleep_until = 0.0
-        if self.position is not None:
+        if self.checkpoints_replay:
+            self.expect_partitions()
+        elif self.position is not None:
             self.reached(self.position(), self.finished)
             # This is the position before the call, so that reading from there repeats all rows of the call.
             self.unfinished.begin(self.last_position)
         try:
             return self.user_next()
         except BaseException as error:
-            self.letters.raised(error, self.unfinished)
-            raise
+            if not self.letters.raised(error):
+                raise
+            task.record_error(error)
+            return None
         finally:
-            if self.position is not None:
+            if self.unfinished.current is not None:
                 self.unfinished.end()
 
     def ack(self, message_id: object) -> object:
@@ -209,7 +267,7 @@ class ReplayingSpout:
             return None
         if self.instruments is not None:
             self.instruments.settled(self.emitter.component, self.emitter.task, message_id, True)
-        return self.user_ack(message_id)
+        return self.user_ack(message_id) if self.hears_acks else None
 
     def fail(self, message_id: object, reason: int) -> object:
         now = self.emitter.run_queue.now
@@ -228,12 +286,16 @@ class ReplayingSpout:
             return None
         text = f"{'timed out' if reason else 'failed'} after {row.retries} replays"
         text += f": {why[2]}" if why[2] else ""
-        self.letters.send(*self.unfinished.replace_by_dead_letter(message_id, text))
-        given_up = self.letters.given_up(message_id, row, text)
-        if given_up is not None and self.task.on_error is not None:
-            self.task.on_error(self.emitter.task, *given_up)
+        letter = self.letters.give_up_failed(message_id, text)
+        if not self.letters.subscribed:
+            self.report_given_up(letter, message_id)
         # The spout is notified of a failure only when its row is given up.
         return self.user_fail(message_id)
+
+    def report_given_up(self, letter: Letter, message_id: object) -> None:
+        if self.task is not None and self.task.on_error is not None:
+            row = Tuple(letter.values, Source(letter.source, letter.stream, self.emitter.task, letter.fields))
+            self.task.on_error(self.emitter.task, RowGivenUp(letter.reason, message_id=message_id), row)
 
     def counts(self, message_id: object, why: Cause, now: float) -> bool:
         """Whether this failed try counts. It does not while the bolt that failed it is out (see `outage`).

@@ -82,11 +82,27 @@ class SpoutTask(GatedTask):
         self.hit_pending_limit = False
         self.slow_s = 0.0
         self.on_error: OnError | None = None
+        self.before_turn: Callable[[float], None] | None = None  # also of a turn in which it may not emit
+        self.moves = 0  # of its position, which a checkpoint must save even if no row came with them
+
+    def on_loop(self, action: Callable[[], None]) -> None:
+        """For a callback of the spout: do this on the worker's loop, in order with its emits."""
+        action()
+
+    def call_aside(self, function: Callable[[], None]) -> None:
+        """Call a function where the spout's callbacks run."""
+        try:
+            function()
+        except Exception as error:
+            self.record_error(error)
 
     def report_error(self, error: BaseException) -> None:
         """Report the error, and pause this spout for 1, 2, 4 ... 60 s."""
         self.pause_s = PAUSE_MIN_S if self.pause_s == 0.0 else min(PAUSE_MAX_S, 2 * self.pause_s)
         self.paused_until = self.emitter.run_queue.now + self.pause_s
+        self.record_error(error)
+
+    def record_error(self, error: BaseException) -> None:
         on_error = self.on_error
         if on_error is not None:
             on_error(self.task, error, None)
@@ -157,7 +173,7 @@ class SpoutTask(GatedTask):
 
     def work_done(self) -> int:
         """A number that grows whenever there is something new to save."""
-        return int(self.emitter.begun)
+        return int(self.emitter.begun) + self.moves
 
     def confirm(self, number: int) -> None:
         """Ack the rows that checkpoint `number` covers, which is now complete."""
@@ -253,11 +269,16 @@ class SpoutTask(GatedTask):
         emitter.active = False
         return True
 
-    def run(self, budget: i64, now: float) -> bool:
-        """Take one turn. Returns True if there may be more to do at once."""
+    def begin_turn(self, now: float) -> None:
         if self.deliver_verdicts():
             # The spout may have something to emit now, since ack and fail are calls of user code.
             self.idle_until = 0.0
+        if self.before_turn is not None:
+            self.before_turn(now)
+
+    def run(self, budget: i64, now: float) -> bool:
+        """Take one turn. Returns True if there may be more to do at once."""
+        self.begin_turn(now)
         if self.finished or not self.active or now < self.paused_until or now < self.idle_until:
             self.end_blocked(now)
             return False

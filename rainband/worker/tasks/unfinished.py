@@ -23,7 +23,7 @@ from rainband.topology.streams import DEAD_LETTERS
 class UnfinishedRow:
     """An emitted row that is not finished. `delays` counts all its replays, `retries` those after counted tries."""
 
-    __slots__ = ("delays", "direct", "partition", "retries", "segment", "stream", "values")
+    __slots__ = ("delays", "direct", "partition", "retries", "segment", "stream", "time", "values")
 
     def __init__(
         self,
@@ -38,6 +38,7 @@ class UnfinishedRow:
         self.direct = direct
         self.partition = partition
         self.segment = segment
+        self.time: float | None = None  # its event time, if its source gave one beside it
         self.retries = 0
         self.delays = 0
 
@@ -82,7 +83,6 @@ class UnfinishedRows:
         self.segments: deque[PositionSegment] = deque()
         self.current: PositionSegment | None = None
         self.replayed = 0
-        self.dead_letters = 0
 
     def begin(self, position: object) -> None:
         """Start a call of next_tuple at `position`."""
@@ -97,8 +97,16 @@ class UnfinishedRows:
 
     def emitted(
         self, message_id: object, values: tuple[object, ...], stream: str, direct: int = -1, partition: str | int = ""
-    ) -> None:
-        """Add an emitted row. Raises EmitRefused for a message id that is None, unhashable, or still unfinished."""
+    ) -> UnfinishedRow:
+        """Add an emitted row, with all that its replay needs. Raises EmitRefused."""
+        row = UnfinishedRow(values, stream, direct, self.current, partition)
+        self.add(message_id, row)
+        if self.current is not None:
+            self.current.open += 1
+        return row
+
+    def add(self, message_id: object, row: UnfinishedRow) -> None:
+        """Raises EmitRefused for a message id that is None, unhashable, or still unfinished."""
         if message_id is None:
             raise EmitRefused("a ReliableSpout emitted with message_id=None", "Give each row its own id")
         try:
@@ -109,10 +117,7 @@ class UnfinishedRows:
             raise EmitRefused(
                 f"message id {message_id!r} is already pending", "A ReliableSpout needs a different id for each row"
             )
-        self.rows[message_id] = UnfinishedRow(values, stream, direct, self.current, partition)
-        self.dead_letters += stream == DEAD_LETTERS  # a row that the spout itself could not decode
-        if self.current is not None:
-            self.current.open += 1
+        self.rows[message_id] = row
 
     def forget(self, message_id: object) -> None:
         """Remove the row, because its emit failed."""
@@ -185,7 +190,6 @@ class UnfinishedRows:
         return self.letter_of(message_id, UnfinishedRow(values, stream, -1, self.current), reason)
 
     def letter_of(self, message_id: object, row: UnfinishedRow, reason: str) -> tuple[DeadLetterId, tuple[Any, ...]]:
-        self.dead_letters += 1
         letter = DeadLetterId(message_id)
         named = message_id if check_value(message_id) is None else repr(message_id)
         values = (named, row.stream, row.values, row.retries, reason)

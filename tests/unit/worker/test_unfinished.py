@@ -28,7 +28,6 @@ def test_replays_after_delays_that_double_up_to_the_limit_then_gives_up() -> Non
     assert delays == [1.0, 2.0, 4.0, 4.0]
     letter, values = kept.replace_by_dead_letter("a", "failed")
     assert values == ("a", "default", (1,), 4, "failed")
-    assert kept.dead_letters == 1
     assert letter in kept.rows
 
 

@@ -1,0 +1,64 @@
+"""`Feed`: how a spout that reads partitions in batches talks to the engine. `SourceSpout` is built on it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+
+if TYPE_CHECKING:
+    from rainband.topology.context import TopologyContext
+
+
+class SourceBatch(NamedTuple):
+    """Records of one partition. For each, `rows` has a tuple to emit, an error for a dead letter, or None.
+
+    `times` are their event times, and `ids` makes their message ids. `raw`, `origin` and `state` take the index of a
+    record, and give what its dead letter says.
+    """
+
+    partition: str
+    rows: list[Any]
+    times: Sequence[float | None] | None = None
+    ids: Callable[[], Sequence[object]] | None = None
+    raw: Callable[[int], object] = str
+    origin: Callable[[int], str] = str
+    state: Callable[[int], object] | None = None
+
+
+class Feed(Protocol):
+    """From `TopologyContext.feed`. Use it in the spout's callbacks only. The spout's position must be a flat dict."""
+
+    context: TopologyContext
+    """That of the task now. A spout without a position outlives its first."""
+    deploy: str
+    """Another text after each submit or replace."""
+    safe: int
+    """The number of the last batch that will never have to be read again."""
+    notes: dict[str, Any]
+    """Stored with the position, without being part of it."""
+    stored_notes: dict[str, Any]
+    """Those that were stored with the position that `seek` gets."""
+
+    def now(self) -> float:
+        """Monotonic seconds, which are virtual in tests."""
+
+    def room(self) -> int:
+        """How many records the next batch should have at most."""
+
+    def send(self, batch: SourceBatch) -> int:
+        """Emit the rows, and give up the others. Returns the number of the batch."""
+
+    def moved(self) -> None:
+        """Say that the position has changed without a batch."""
+
+    def expect(self, partition: str, time: float | None = None) -> None:
+        """Let event time wait for a partition, whose next row has this `time` if that is known."""
+
+    def forget(self, partition: str) -> None:
+        """Let it no longer wait, because the partition has ended."""
+
+    def is_ahead(self, partition: str) -> bool:
+        """Whether a partition is so far ahead in event time that it should not be read now."""
+
+    def report(self, error: BaseException) -> None:
+        """Record an error."""

@@ -1,0 +1,164 @@
+"""The engine's side of a `Feed`: emits batches, makes dead letters, and knows which batches are safe.
+
+Where checkpoints replay and nobody watches, a batch goes to the emitter whole. Otherwise each row takes the way of any
+other emit, so that it is recorded for its replay, and tests and taps see it.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final
+
+from rainband.errors import describe_error
+from rainband.topology.context import TopologyContext
+from rainband.topology.feed import SourceBatch
+from rainband.topology.streams import DEFAULT
+from rainband.worker.flow.emitters import EMITS_MAX
+from rainband.worker.letters.letter import Letter
+from rainband.worker.tasks.replay import ReplayingSpout
+from rainband.worker.tasks.spouts import SpoutTask
+from rainband.worker.tasks.unfinished import PositionSegment
+
+BATCH_ROWS: Final = 1024
+TEND_S: Final = 0.5
+NOTE: Final = "\0"  # begins the keys of notes in a stored position
+
+
+class SpoutFeed:
+    """See `Feed`. `tend` is called regularly where the spout's callbacks run, also while it may not emit."""
+
+    def __init__(self, spout: ReplayingSpout, context: TopologyContext, deploy: str, tend: Callable[[], None]) -> None:
+        self.spout = spout
+        self.context = context
+        self.deploy = deploy
+        self.tend = tend
+        self.tend_at = 0.0
+        self.notes: dict[str, Any] = {}
+        self.stored_notes: dict[str, Any] = {}
+        self.sent = 0
+        self.delivered = 0
+        self.safe = 0
+        self.records = 0
+        self.unacked: deque[tuple[int, PositionSegment]] = deque()  # batches, if rows are replayed one by one
+        self.cuts: deque[tuple[int, int]] = deque()  # otherwise: checkpoints, with the last batch in each
+        self.attach(spout, context)
+
+    def attach(self, spout: ReplayingSpout, context: TopologyContext) -> None:
+        """Serve this task from now on."""
+        self.spout, self.context = spout, context
+        spout.feed = self
+        self.task.before_turn = self.step
+
+    @property
+    def task(self) -> SpoutTask:
+        assert self.spout.task is not None
+        return self.spout.task
+
+    # For the spout, on its thread
+
+    def now(self) -> float:
+        return self.spout.emitter.run_queue.now
+
+    def room(self) -> int:
+        emitter = self.spout.emitter
+        if emitter.by_turn or not emitter.acking:
+            return min(BATCH_ROWS, emitter.setup.credit_limit)
+        room = min(int(self.task.pending_limit) - len(emitter.pending), self.spout.unfinished.room())
+        return max(1, min(BATCH_ROWS, room))
+
+    def send(self, batch: SourceBatch) -> int:
+        self.sent += 1
+        self.task.on_loop(partial(self._deliver, batch))
+        return self.sent
+
+    def moved(self) -> None:
+        self.task.on_loop(self._count_move)
+
+    def expect(self, partition: str, time: float | None = None) -> None:
+        self.task.on_loop(lambda: self.spout.emitter.expect(partition, time))
+
+    def forget(self, partition: str) -> None:
+        self.task.on_loop(lambda: self.spout.emitter.event_clock.forget(partition))
+
+    def is_ahead(self, partition: str) -> bool:
+        return self.spout.emitter.event_clock.is_ahead(partition)
+
+    def report(self, error: BaseException) -> None:
+        self.task.on_loop(lambda: self.task.record_error(error))
+
+    def with_notes(self, position: dict[Any, Any]) -> dict[Any, Any]:
+        return position | {NOTE + name: note for name, note in self.notes.items()}
+
+    # For the engine, on the loop
+
+    def step(self, now: float) -> None:
+        while self.unacked and not self.unacked[0][1].open:
+            self.safe = self.unacked.popleft()[0]
+        if now >= self.tend_at and not self.task.busy:
+            self.tend_at = now + TEND_S
+            self.task.call_aside(self.tend)
+
+    def cut(self, number: int) -> None:
+        if self.spout.checkpoints_replay:
+            self.cuts.append((number, self.delivered))
+
+    def confirm(self, number: int) -> None:
+        while self.cuts and self.cuts[0][0] <= number:
+            self.safe = self.cuts.popleft()[1]
+
+    def _count_move(self) -> None:
+        self.task.moves += 1
+
+    def _deliver(self, batch: SourceBatch) -> None:
+        spout, emitter, rows = self.spout, self.spout.emitter, batch.rows
+        self.delivered += 1
+        self._count_move()
+        outer = spout.unfinished.current
+        if not spout.checkpoints_replay:
+            spout.unfinished.current = segment = outer or PositionSegment(None)
+            self.unacked.append((self.delivered, segment))
+        was_active, begun = emitter.active, emitter.begun
+        emitter.active, emitter.begun_max = True, begun + EMITS_MAX
+        is_whole, index = spout.takes_batches, 0
+        ids: Sequence[object] = ()
+        while index < len(rows):
+            if is_whole:
+                index = emitter.emit_rows(rows, index, batch.times, batch.partition)
+            if index < len(rows) and rows[index] is not None:
+                ids = ids or (batch.ids() if batch.ids is not None else range(self.records, self.records + len(rows)))
+                self._deliver_one(batch, index, ids[index])
+            index += 1
+        self.records += len(rows)
+        if rows and emitter.begun == begun:
+            emitter.begun += 1  # all were skipped, but the spout is not idle
+        emitter.active, spout.unfinished.current = was_active, outer
+
+    def _deliver_one(self, batch: SourceBatch, index: int, message_id: object) -> None:
+        spout, result = self.spout, batch.rows[index]
+        if not isinstance(result, Exception):
+            if message_id in spout.unfinished.rows:  # a topic was made again, or two topics have this offset
+                message_id = (message_id, self.delivered)
+            spout.emitter.given_time = None if batch.times is None else batch.times[index]
+            try:
+                spout.emit_as_spout(result, message_id, batch.partition)
+                return
+            except Exception as error:
+                result = error
+            finally:
+                spout.emitter.given_time = None
+        origin, state = batch.origin(index), None if batch.state is None else batch.state(index)
+        reason = f"{origin}: {describe_error(result)}"
+        letter = Letter(spout.emitter.component, DEFAULT, ("raw",), (batch.raw(index),), reason)
+        letter.origin, letter.state = origin, [state]
+        spout.letters.give_up(letter, origin.replace(" at offset", ""))
+        spout.report_given_up(letter, origin)
+
+
+def without_notes(stored: object) -> tuple[object, dict[str, Any]]:
+    """The position as its spout gave it, and the notes that were stored with it."""
+    if type(stored) is not dict:
+        return stored, {}
+    keys = {key for key in stored if isinstance(key, str) and key.startswith(NOTE)}
+    return {key: at for key, at in stored.items() if key not in keys}, {key[1:]: stored[key] for key in keys}
