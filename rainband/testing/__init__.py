@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from rainband.testing.bolts import BoltRun, run_bolt
     from rainband.testing.completion import Completed, complete_topology
     from rainband.testing.sinks import check_sink
+    from rainband.testing.sources import check_source
 
 _HOMES = {
     "check_sink": "rainband.testing.sinks",
@@ -32,9 +33,19 @@ _HOMES = {
     "run_bolt": "rainband.testing.bolts",
     "Completed": "rainband.testing.completion",
     "complete_topology": "rainband.testing.completion",
+    "check_source": "rainband.testing.sources",
 }
 
-__all__ = ["BoltRun", "Completed", "LocalCluster", "LocalRunning", "check_sink", "complete_topology", "run_bolt"]
+__all__ = [
+    "BoltRun",
+    "Completed",
+    "LocalCluster",
+    "LocalRunning",
+    "check_sink",
+    "check_source",
+    "complete_topology",
+    "run_bolt",
+]
 
 
 def __getattr__(name: str) -> object:
