@@ -60,6 +60,8 @@ class UserMetrics:
 
     def __init__(self) -> None:
         self.outage = ""
+        self.more_executed = 0  # rows, beyond one for each tuple
+        self.more_emitted = 0
         self.metrics: dict[str, Metric] = {}
 
     def counter(self, name: str) -> Counter:

@@ -133,6 +133,11 @@ class TopologyContext:
             raise UsageError(f"'{self.component}' is not a ReliableSpout in a running topology")
         return self._make_feed(tend)
 
+    def count_rows(self, *, executed: int = 0, emitted: int = 0) -> None:
+        """For tuples that carry a table: let the statistics count so many more rows than there were tuples."""
+        self.metrics.more_executed += executed
+        self.metrics.more_emitted += emitted
+
     def counter(self, name: str) -> Counter:
         """A number that only grows: `self.orders = context.counter("orders")`, then `self.orders.inc()`.
 

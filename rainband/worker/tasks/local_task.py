@@ -119,10 +119,12 @@ class LocalTask:
             counts["pending"] -= trees.tracked - trees.acked - trees.failed
         counts["finished"] = counts.get("finished", self.is_executed) and not self.awaits_checkpoint
         counts["outage"] = counts.get("outage") or user.outage
+        for name in ("executed", "acked") if self.spout is None else ("tracked", "acked"):
+            counts[name] = counts.get(name, 0) + (user.more_executed if self.spout is None else user.more_emitted)
         return TaskCount(
             self.task,
             self.component,
-            emitted=emitter.emitted,
+            emitted=emitter.emitted + user.more_emitted,
             transferred=emitter.transferred,
             errors=errors,
             counters=user.counters(),
