@@ -27,6 +27,7 @@ COMMANDS = {
     "top": ("top", "Show a topology live in the terminal."),
     "ui": ("ui", "Serve the web page and the REST API of the cluster."),
     "errors": ("monitor", "Show the errors of a topology's components."),
+    "dead-letters": ("dead_letters", "List the rows that a topology has given up, or replay them."),
     "logs": ("logs", "Show the output of a topology's workers on this machine."),
     "tap": ("tap", "Show the tuples of a component, live."),
     "trace": ("trace", "Show the rows that have been pending the longest, and what they wait for."),
@@ -88,7 +89,7 @@ class Commands(click.Group):
         if cmd_name not in COMMANDS:
             return None
         module = importlib.import_module(f"rainband.cli.{COMMANDS[cmd_name][0]}")
-        command: click.Command = getattr(module, f"{cmd_name}_command")
+        command: click.Command = getattr(module, f"{cmd_name.replace('-', '_')}_command")
         return command
 
     def resolve_command(

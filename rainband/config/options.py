@@ -81,7 +81,7 @@ def _options() -> Iterator[Option]:
     )
     yield Option("topology.debug", "bool", False, "log every tuple that is emitted or executed", COMPONENT)
     yield Option("topology.exclusive", "bool", False, "has no effect any more; use context.fencing_token")
-    yield Option("topology.tap.mask", "strs", (), "fields whose values `rainband tap` must not show")
+    yield Option("topology.tap.mask", "strs", (), "fields whose values `rainband tap` and `dead-letters` must not show")
     yield _milliseconds("topology.spout.wait.ms", 1.0, "how long to wait before asking an idle spout again")
     throttle = "interval of topology.max.error.report.per.interval"
     yield _seconds("topology.error.throttle.interval.secs", 10.0, throttle)
@@ -92,6 +92,8 @@ def _options() -> Iterator[Option]:
     pickled = "types, as module:Class, whose values may be sent as pickles"
     yield Option("topology.pickle.types", "strs", (), pickled)
     yield _whole("topology.max.value.bytes", 64 << 20, 1024, 1023 << 20, "largest encoded value in a tuple", "bytes")
+    letters = "how much each task stores of its dead letters, and as much of its late rows"
+    yield _whole("topology.dead.letters.max.bytes", 32 << 20, 0, 1 << 30, letters, "bytes", COMPONENT)
     unconfirmed = "how much may be on the way to a worker before it confirms receipt"
     yield _whole("topology.transfer.buffer.bytes", 16 << 20, 65536, 2**40, unconfirmed, "bytes")
     yield _whole("topology.batch.size", 1024, 1, 1_000_000, "most tuples per execute_batch", "tuples", COMPONENT)

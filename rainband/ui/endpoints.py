@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from rainband.records.history import History
+from rainband.records.letters import Replayed, StoredLetters
 from rainband.records.logs import Logs
 from rainband.records.questions import Profile, TappedTuple, Trace
 from rainband.records.requests import Activate, Checkpoints, Deactivate, Done, Kill, Rebalance
@@ -22,7 +23,9 @@ from rainband.ui.questions import (
     OfComponent,
     ProfileSeconds,
     RebalanceOrder,
+    ReplayOrder,
     Since,
+    WantedLetters,
     WantedLogs,
     WantedTuples,
 )
@@ -75,6 +78,11 @@ def _rebalance(view: ClusterView, asked: Question) -> Done:
 def _log_level(view: ClusterView, asked: Question) -> WorkerLogLevels:
     order: LogLevelOrder = asked.given
     return WorkerLogLevels(view.running(asked.name).set_log_level(order.level, order.for_s, order.logger))
+
+
+def _dead_letters(view: ClusterView, asked: Question) -> StoredLetters:
+    wanted: WantedLetters = asked.given
+    return view.running(asked.name).dead_letters(wanted.late, wanted.component, wanted.limit)
 
 
 ENDPOINTS = (
@@ -167,6 +175,22 @@ ENDPOINTS = (
         WantedTuples,
         role=Role.OPERATE,
         media=EVENTS,
+    ),
+    Endpoint(
+        f"{NAMED}/dead-letters",
+        "Its stored dead letters or late rows, oldest first",
+        StoredLetters,
+        _dead_letters,
+        WantedLetters,
+        Role.OPERATE,
+    ),
+    Endpoint(
+        f"{NAMED}/dead-letters/replay",
+        "Give its stored dead letters to their components again",
+        Replayed,
+        lambda view, asked: view.running(asked.name).replay_dead_letters(asked.given.component, asked.given.force),
+        ReplayOrder,
+        Role.OPERATE,
     ),
     Endpoint(
         f"{NAMED}/loglevel",

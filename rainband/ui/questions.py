@@ -47,6 +47,21 @@ class WantedTuples(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     emitted: bool = False
 
 
+class WantedLetters(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The oldest `limit` dead letters, or `late` rows, of one component or of all."""
+
+    late: bool = False
+    component: str | None = None
+    limit: Annotated[int, msgspec.Meta(ge=0, le=100_000)] = 100
+
+
+class ReplayOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The dead letters of one component, or of all. With `force`, even if they may replace newer rows in a sink."""
+
+    component: str | None = None
+    force: bool = False
+
+
 class ProfileSeconds(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """How long to observe."""
 

@@ -30,6 +30,8 @@ from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.targets import BackPressureGate, Edge, Target
 from rainband.worker.flow.task_runner import TaskRunner
 from rainband.worker.flow.task_setup import TaskSetup
+from rainband.worker.giving_up import give_up_in_call
+from rainband.worker.letters.store import PACKED_BYTES_MAX, Keeping
 from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.offloop.emits import runs_off_loop
 from rainband.worker.offloop.sinks import SinkTask
@@ -174,6 +176,8 @@ class Wiring:
             name, task, local_task.outputs, gate, self.run_queue, self.clock, self.pickle_types, component.level,
             self.credit_limit,
         )  # fmt: skip
+        setup.letters.keeping = self.keeping(local_task, component)
+        context._give_up = partial(give_up_in_call, local_task)
         instruments = TupleLog(self.instruments) if context.config["topology.debug"] else self.instruments
         if component.kind == "spout":
             self.add_spout(local_task, setup, instruments)
@@ -189,6 +193,15 @@ class Wiring:
         if instruments is not None:
             instruments.added(local_task)
         return local_task
+
+    def keeping(self, local_task: LocalTask, component: ComponentPlan) -> Keeping:
+        """Which letters a task stores: those that no bolt subscribes to."""
+        unread = {stream for stream, out in local_task.outputs.items() if not out.routes}
+        bytes_max: int = local_task.context.config["topology.dead.letters.max.bytes"]
+        if not self.plan.has_state:
+            bytes_max = min(bytes_max, PACKED_BYTES_MAX // component.tasks)
+        writer = f"{self.fencing_token:x}-{local_task.task}"
+        return Keeping(component.id, unread, bytes_max, component.lateness_s, writer, self.wall)
 
     def instance_of(self, task: int, component: str) -> object:
         """A new instance of the user's class, or the old one if the spout continues from the last generation."""

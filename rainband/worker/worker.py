@@ -15,7 +15,7 @@ from typing import Any
 from rainband.acker.ledger import Ledger
 from rainband.acker.tree import Tree
 from rainband.config.settings import Config
-from rainband.errors import Refused, ValueRefused, WireError
+from rainband.errors import Refused, ValueRefused, WireError, describe_error
 from rainband.messaging import frames
 from rainband.messaging.frames import ACKS, BACKLOG, CONTROL, CREDIT, DATA, LOAD, PEER_DIED
 from rainband.messaging.links import FencedByPeer, Links, PeerLost, PeerReplaced
@@ -26,7 +26,7 @@ from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.state.files import DamagedFile
 from rainband.state.losses import Losses
 from rainband.topology.plan import Plan
-from rainband.topology.tuples import Tuple
+from rainband.topology.tuples import Tuple, make_tuple
 from rainband.worker.checkpoints import MARKER, WorkerCheckpoints
 from rainband.worker.clocks import WorkerClocks
 from rainband.worker.fencing import fencing_token
@@ -36,6 +36,8 @@ from rainband.worker.flow.outbound import Outbound
 from rainband.worker.flow.outbox import Outbox, TupleBatch
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.wire import UnconfirmedAcks, roots_of
+from rainband.worker.giving_up import give_up_unsent
+from rainband.worker.letter_replay import LetterReplays
 from rainband.worker.lifecycle import ComponentLifecycle
 from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.reporting.errors import ErrorReports
@@ -122,6 +124,7 @@ class Worker:
         )
         self.address = assignment.address(slot)
         self.clocks = WorkerClocks(self, surroundings.virtual) if plan.has_state else None
+        self.replays = LetterReplays(self.wiring, self.clocks)
         self.connect(pickles)
         self.timeout_s: float = float(self.config["topology.message.timeout.secs"])
         # With state, spouts do not replay, and if a tree timed out, event time would pass it.
@@ -345,9 +348,9 @@ class Worker:
         self.errors.tell(component, task, f"{what}{last}. {fix}", self.clock.wall())
 
     def value_refused(self, batch: TupleBatch, position: int, error: ValueRefused) -> None:
-        """Report a value that could not be sent, which was found when its batch was encoded, and return its credit."""
+        """Fail a tuple whose values could not be encoded. With state, no spout would replay it, so give it up."""
+        target = self.wiring.targets[batch.targets[position]]
         if batch.credited:
-            target = self.wiring.targets[batch.targets[position]]
             # The tuple was never sent, so it must not use up credit.
             target.sent -= 1
             target.drain_overflow()
@@ -356,7 +359,16 @@ class Worker:
         if error.field is not None:
             where += f", field '{self.plan.components[component].streams[stream].fields[error.field]}'"
         refused = ValueRefused(f"{where}: {error.reason}", error.fix)
-        self.user_errors.report(batch.source_task_at(position), refused, None)
+        task, tree = batch.source_task_at(position), batch.anchors[position]
+        self.user_errors.report(task, refused, None)
+        if self.plan.has_state:
+            tup = make_tuple(batch.rows[position], self.wiring.source(batch.stream_number, task), tree)
+            consumer = self.plan.component_of[target.task]
+            give_up_unsent(self.wiring.tasks[task], tup, target, consumer, describe_error(refused))
+            if tree is not None:
+                self.run_queue.release(tree)
+        elif tree is not None:
+            self.run_queue.fail_tuple(tree, (0, 0, f"{type(error).__name__}: {error.reason}"))
 
     # Life of the components
 

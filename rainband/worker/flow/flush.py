@@ -72,13 +72,16 @@ class Flusher:
         """Send a checkpoint's marker to all other workers, and return their addresses."""
         # Everything emitted so far must be in front of the marker, including tuples that wait for credit or a fuller
         # frame. So their receivers save them, because a host cannot read the files of another.
-        for target in list(self.run_queue.overflowing.values()):
-            target.drain_overflow(beyond_credit=True)
-        for outbox in list(self.outboxes.values()):
-            link = self.links.link(outbox.address)
-            if outbox.batches:
-                self.outbound.send_tuples(outbox, link)
-            link.send(DATA, marker)
+        while True:  # a tuple that cannot be sent leaves a dead letter to send
+            for target in list(self.run_queue.overflowing.values()):
+                target.drain_overflow(beyond_credit=True)
+            unsent = [outbox for outbox in self.outboxes.values() if outbox.batches]
+            if not unsent:
+                break
+            for outbox in unsent:
+                self.outbound.send_tuples(outbox, self.links.link(outbox.address))
+        for address in self.outboxes:
+            self.links.link(address).send(DATA, marker)
         return set(self.outboxes)
 
     def flush_grants(self) -> None:

@@ -114,12 +114,8 @@ class Outbound:
             raise ValueRefused(f"a tuple of {size} bytes is over {TUPLE_BYTES_MAX}", "Send it in pieces")
 
     def split_refused(self, batch: TupleBatch, start: int, end: int, link: Link, error: ValueRefused) -> None:
-        """Halve a batch with a value that cannot be sent until its tuple is alone. Fail its roots, and send the rest.
-        """
+        """Halve a batch with a value that cannot be sent until its tuple is alone. Send the rest."""
         if end - start == 1:
-            anchor = batch.anchors[start]
-            if anchor is not None:
-                self.tracker.run_queue.fail_tuple(anchor, (0, 0, f"{type(error).__name__}: {error.reason}"))
             self.on_refused(batch, start, error)
             return
         middle = (start + end) // 2

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rainband.records.heartbeats import WorkerState
+from rainband.records.letters import AskLetters, ReplayLetters
 from rainband.records.questions import Answer, AskPending, AskState, AskTuples
+from rainband.worker.reporting.letter_answers import answer_letters
 from rainband.worker.reporting.state_answers import answer_state
 from rainband.worker.reporting.trace import pending_rows
 
@@ -18,4 +21,9 @@ def answer_to(question: object, worker: Worker, now: float) -> Answer | None:
         return pending_rows(worker, question, now)
     if isinstance(question, AskState):
         return answer_state(worker.wiring.tasks.values(), question)
+    is_restored = worker.state is WorkerState.RUNNING
+    if isinstance(question, AskLetters) and is_restored:
+        return answer_letters(worker.wiring.tasks.values(), question, worker.plan, worker.config["topology.tap.mask"])
+    if isinstance(question, ReplayLetters) and is_restored:
+        return worker.replays.answer(question)
     return worker.wiring.taps.ask(question, now) if isinstance(question, AskTuples) else None
