@@ -17,7 +17,12 @@ class Scope:
     """The current call of one task, as an operator sees it. A *record* is a set of all states of a key."""
 
     def __init__(
-        self, call: Call, tables: dict[str, Table], timers: Timers, send_late: Callable[[Tuple, str], None]
+        self,
+        call: Call,
+        tables: dict[str, Table],
+        timers: Timers,
+        send_late: Callable[[Tuple, str], None],
+        select: Callable[[Tuple], None],
     ) -> None:
         self._call = call
         self._tables = tables
@@ -33,6 +38,8 @@ class Scope:
         """Set this to the name of a user's callback before calling it, so that it can be out by itself."""
         self.send_late = send_late
         """`send_late(tup, reason)` sends the tuple to the stream `late`."""
+        self.select = select
+        """`select(tup)` gives the call the key and the time of one tuple of its batch."""
         self.cancel_timer = timers.cancel
 
     @property

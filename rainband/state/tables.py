@@ -36,7 +36,7 @@ class Call:
         self.time = 0.0
         self.future_from = FOREVER  # later times are mistakes, such as milliseconds
         self.latest = -FOREVER  # of the other times
-        self.selected: set[object] = set()  # the keys of a call for many tuples
+        self.selected: set[object] = set()  # the earlier keys of a call for many tuples
         self.broadcast = False
         self.touched: CallPart | None = None
 
@@ -58,9 +58,10 @@ class Call:
     def select(self, key: object, time: float) -> None:
         """Switch to another key within the same transaction."""
         self.leave_row()
+        if key != self.key:
+            self.selected.add(self.key)
         self.key = self.row = key
         self.time = time
-        self.selected.add(key)
 
     def leave_row(self) -> None:
         """What the call has done to the old record must not be lost, because both belong to one transaction."""

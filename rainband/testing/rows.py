@@ -19,6 +19,8 @@ def feed(cluster: LocalCluster, topology_id: str, timeout_s: float) -> None:
     """Let all spouts emit their fixed rows, always the one with the oldest event time. Then let the spouts finish."""
     cluster.run(timeout_s, lambda engine: engine.running(topology_id))
     sources = cluster.do(lambda engine: fixed_sources(engine, topology_id))
+    if sources:
+        cluster.do(lambda engine: stop_waiting_for_batches(engine, topology_id))
     while sources:
         rows = [(source, source.instance.next_row()) for source in sources]
         left = [(source, row) for source, row in rows if row is not None]
@@ -39,6 +41,14 @@ def fixed_sources(engine: Engine, topology_id: str) -> list[LocalTask]:
         for _, task in sorted(worker.wiring.tasks.items())
         if isinstance(task.instance, FixedRows)
     ]
+
+
+def stop_waiting_for_batches(engine: Engine, topology_id: str) -> None:
+    """No batch can fill, because the next row waits for this one."""
+    for _, worker in engine.workers(topology_id):
+        for task in worker.wiring.tasks.values():
+            if task.bolt is not None:
+                task.bolt.patience_s = 0.0
 
 
 def time_of_row(source: LocalTask, row: tuple[int, str, tuple[object, ...]]) -> tuple[float, int, int]:

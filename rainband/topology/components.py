@@ -155,6 +155,10 @@ class Bolt(Component):
     If it raises, the tuple fails and the error is recorded. `raise FailTuple("why")` fails it without recording.
     """
 
+    mixed_times: bool = False
+    """If True, `execute_batch` gets tuples of any event times, and dates each result: `emit(values, time=tup.time)`.
+    Otherwise a batch ends where the time changes, if a later bolt can see that time."""
+
     def prepare(self, context: TopologyContext) -> Returned:
         """Called once per task, before anything else. It cannot emit yet."""
         return None
@@ -167,8 +171,13 @@ class Bolt(Component):
         """Called before the task ends, unless its process is killed."""
         return None
 
-    def emit(self, values: Sequence[object], *, stream: str = "default") -> Sequence[int]:
-        """Emit one tuple and return the tasks that it goes to. Raises EmitRefused or ValueRefused, like Spout.emit."""
+    def emit(
+        self, values: Sequence[object], *, stream: str = "default", time: float | datetime | None = None
+    ) -> Sequence[int]:
+        """Emit one tuple and return the tasks that it goes to. Raises EmitRefused or ValueRefused, like Spout.emit.
+
+        Its event time is `time`, or else that of the call: of its tuple, or the latest of its batch.
+        """
         _refuse(self, "emit")
 
     def emit_many(self, rows: Iterable[Sequence[object]], *, stream: str = "default") -> None:

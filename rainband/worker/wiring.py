@@ -40,7 +40,7 @@ from rainband.worker.reporting.taps import Taps
 from rainband.worker.reporting.tuple_log import TupleLog
 from rainband.worker.reporting.user_errors import UserErrors
 from rainband.worker.surroundings import Surroundings
-from rainband.worker.tasks.binding import bind_emits, make_bolt_task, make_spout_task
+from rainband.worker.tasks.binding import bind_emits, make_bolt_task, make_spout_task, with_batches
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.feeding import SpoutFeed
 from rainband.worker.tasks.instruments import Instruments
@@ -263,6 +263,9 @@ class Wiring:
             local_task.instance, emitter, self.wall, Inputs(self.plan, component, self.stream_numbers), pending,
             instruments, self.every_try_counts, local_task.context.config["topology.batch.size"],
         )  # fmt: skip
+        patience_s = float(local_task.context.config["topology.batch.timeout.ms"]) / 1000.0
+        if task.execute_batch is not None:
+            with_batches(task, task.batch_size, patience_s)
         if isinstance(task, StatefulTask) and task.due_trees is not None:
             self.tracker.due_trees[local_task.task] = task.due_trees
         return task
@@ -296,6 +299,7 @@ class Wiring:
             bolt = self.add_transactions(local_task, component, setup, instruments)
         else:
             bolt = self.add_plain_bolt(local_task, setup, instruments)
+        bolt.mixes_times |= instance.mixed_times is True
         bolt.queues = self.queues.setdefault(local_task.component, {})
         if keyed := self.key_positions(component):
             bolt.keys = HotKeys(keyed)

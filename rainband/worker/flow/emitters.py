@@ -8,12 +8,14 @@ An emit never blocks. If the target has no room, the tuple waits in its overflow
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from math import isfinite
 from typing import Any, Final, Union
 
 from mypy_extensions import i64
 
 from rainband.acker.pending import PendingTrees
 from rainband.acker.tree import Tree, TreeGroup
+from rainband.clock import to_seconds
 from rainband.errors import ArgumentForgotten, EmitRefused, ValueRefused
 from rainband.messaging.columns import surely_sendable
 from rainband.messaging.values import PLAIN_TYPES, check_value
@@ -113,6 +115,17 @@ class Emitter:
         """The row to send: checked, and with its event time if its stream carries one."""
         row = self.checked(values, out)
         return self.dated(row, out) if out.timed else row
+
+    def row_at(self, values: Sequence[object], out: OutputStream, time: object) -> tuple[object, ...]:
+        """The same for a row that a bolt has given a time of its own."""
+        seconds = time if type(time) is float and isfinite(time) else to_seconds(time)
+        if seconds is None:
+            raise ValueRefused(
+                f"'{self.component}' emitted with time={time!r:.80}, which is not a time",
+                "Pass seconds since 1970, such as tup.time, or a datetime with a time zone",
+            )
+        row = self.checked(values, out)
+        return (*row, seconds) if out.timed else row
 
     def dated(self, row: tuple[object, ...], out: OutputStream) -> tuple[object, ...]:
         """Add the event time. A bolt's rows have the time of the tuple that is being executed."""
@@ -239,13 +252,13 @@ class BoltEmitter(Emitter):
         Emitter.__init__(self, setup)
         self.anchor: Tree | None = None
 
-    def emit(self, values: Sequence[object], *, stream: str = "default") -> tuple[int, ...]:
+    def emit(self, values: Sequence[object], *, stream: str = "default", time: object = None) -> tuple[int, ...]:
         if not self.active or self.check_thread is not None:
             self.check_caller()
         out = self.default
         if out is None or stream != "default" or out.direct:
             out = self.plain_output(stream)
-        row = self.checked_row(values, out)
+        row = self.checked_row(values, out) if time is None else self.row_at(values, out, time)
         single = out.single
         if single is None:
             return self.route(out, row, self.anchor)

@@ -171,7 +171,7 @@ class OffLoopBoltTask(RetryingTask):
             self.returned_at = self.run_queue.now
         trees: list[Tree] = []
         if tups and tups[0]._source.timed:
-            self.emitter.time = tups[0].time
+            self.emitter.time = self.time_of(tups)
         if isinstance(self.emitter, ManualEmitter):
             self.manual_call_returned(call, self.emitter, tups)
         else:
@@ -254,5 +254,6 @@ class OffLoopBoltTask(RetryingTask):
                     emitter.reset_timeout(tup)
 
     def deliver(self, op: DelayedEmit, anchor: Tree | None) -> None:
-        row = self.emitter.dated(op.row, op.out) if op.out.timed else op.row
+        lacks_time = op.out.timed and len(op.row) == op.out.width
+        row = self.emitter.dated(op.row, op.out) if lacks_time else op.row
         self.emitter.deliver(op.out, row, op.targets, anchor)

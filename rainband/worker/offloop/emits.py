@@ -130,10 +130,11 @@ class OffLoopEmitter:
             if len(call.ops) >= call.ops_max:
                 raise endless(self.emitter.component)
             partition = given.pop("partition", "") if self.keyword == "message_id" else ""
+            time = None if self.keyword else given.pop("time", None)
             subject = self.subject(given)
             out = self.emitter.plain_output(stream) if task is None else self.emitter.output(stream)
             picked = [] if task is None else self.emitter.choose_direct_target(out, task)
-            row = self.emitter.checked(values, out)
+            row = self.emitter.checked(values, out) if time is None else self.emitter.row_at(values, out, time)
             picked = picked or self.emitter.choose_targets(out, row)
         except BaseException as error:
             call.unsent = Unsent(error, [given.get(self.keyword)], [values], stream)

@@ -67,6 +67,7 @@ class BoltTask(TaskRunner):
         # Whether another bolt may see the time of what this one emits.
         read = [out for name, out in setup.outputs.items() if out.routes and name not in (LATE, DEAD_LETTERS)]
         self.dates_emits = any(out.timed for out in read)
+        self.mixes_times = False
         self.late_tick: Callable[[], object] | None = None
         self.ended = False
         self.on_error: OnError | None = None
@@ -79,14 +80,15 @@ class BoltTask(TaskRunner):
     def next_tuples(self, size: i64) -> list[Tuple]:
         """The next tuples for one call of `execute_batch`, at most `size`.
 
-        What a call emits has the time of its tuples. So where that time matters, it is the same for all of them.
+        What a call emits has the time of its tuples. So where that time matters, it is the same for all of them,
+        unless the bolt dates its emits itself.
         """
         batch = self.batch
         start = self.position
         end = start + size
         if end > len(batch):
             end = len(batch)
-        if self.dates_emits and end - start > 1:
+        if self.dates_emits and not self.mixes_times and end - start > 1:
             # Input is mostly in order of time, so tuples of the same time are next to each other.
             time = batch[start].time
             same = start + 1
@@ -95,6 +97,14 @@ class BoltTask(TaskRunner):
             end = same
         self.position = end
         return batch[start:end]
+
+    def time_of(self, tups: list[Tuple]) -> float:
+        """The time of what a call with these tuples emits, unless it gives another one."""
+        time = tups[0].time
+        if self.mixes_times:
+            for tup in tups:
+                time = max(time, tup.time)
+        return time
 
     @property
     def queued(self) -> int:
@@ -498,7 +508,7 @@ class BatchBoltTask(BatchTask):
         emitter = self.anchored
         emitter.anchor = anchor
         if tups[0]._source.timed:
-            emitter.time = tups[0].time
+            emitter.time = self.time_of(tups)
         emitter.active = True
         if anchor is not None:
             # Hold the group here, so that the release below frees its trees even if the call emitted nothing.

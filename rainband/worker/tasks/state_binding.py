@@ -11,6 +11,7 @@ from rainband.clock import to_seconds
 from rainband.errors import UsageError, ValueRefused
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
 from rainband.state.binding import bind_tables
+from rainband.state.operator import Operator
 from rainband.state.timers import Timers
 from rainband.topology.components import Bolt, StatefulBolt, operator_of, overrides
 from rainband.topology.plan import ComponentPlan, Plan
@@ -82,6 +83,12 @@ def bind_transactions(
     if operator is not None:
         operator.open(task.scope)
         task.operator = operator
+        if type(operator).receive_batch is not Operator.receive_batch:
+            task.execute_batch = operator.receive_batch
+            if instruments is not None:
+                task.execute_batch = instruments.wrap_execute(emitter.component, emitter.task, operator.receive_batch)
+            task.batch_size = batch_size
+            task.mixes_times = True
         task.on_timer = operator.on_timer
         if operator.interval_s is not None:
             bind_methods(instance, {"tick": task.show_early})

@@ -83,7 +83,7 @@ class StatefulTask(TransactionTask):
         self.call = emitter.call
         self.tables = tables
         self.timers = timers
-        self.scope = Scope(self.call, tables, timers, self.send_late)
+        self.scope = Scope(self.call, tables, timers, self.send_late, self.select)
         self.broadcasts = broadcasts
         self.dated = any(table.ttl_s != END for table in tables.values())
         self.on_timer: Callable[[float, Any], object] | None = None
@@ -334,6 +334,31 @@ class StatefulTask(TransactionTask):
             self.retries.succeeded(self.take_callback(EXECUTE))
         self.succeeded_call(tup, again)
         return True
+
+    def has_other_work(self) -> bool:
+        return self.has_due or TransactionTask.has_other_work(self)
+
+    def call_with_batch(self, tups: list[Tuple]) -> list[Tree]:
+        call = self.call
+        call.begin(ABSENT, call.time)
+        try:
+            TransactionTask.call_with_batch(self, tups)
+            call.commit()
+        except BaseException:
+            call.rollback()
+            raise
+        finally:
+            call.selected.clear()
+            callback = self.take_callback(EXECUTE)
+        self.retries.succeeded(callback)
+        # What was not late by this clock must not become late on its way to the bolts below.
+        return [] if self.due_trees is None else [self.due_trees.begin(self.reached, self.run_queue.now)]
+
+    def select(self, tup: Tuple) -> None:
+        key = self.key_of(tup)
+        key = ABSENT if key is NO_KEY or key is BROADCAST else key
+        self.call.select(key, tup.time)
+        self.call.broadcast = tup._source.number in self.broadcasts
 
     def take_callback(self, default: str) -> str:
         """The user's callback that a library has named in the call that has just ended."""

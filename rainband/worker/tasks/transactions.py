@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from math import inf
 from typing import Any
 
 from mypy_extensions import i64, mypyc_attr
@@ -61,13 +62,13 @@ class TransactionEmitter(BoltEmitter):
     def dated(self, row: tuple[object, ...], out: OutputStream) -> tuple[object, ...]:
         return (*row, self.call.time)
 
-    def emit(self, values: Sequence[object], *, stream: str = "default") -> tuple[int, ...]:
+    def emit(self, values: Sequence[object], *, stream: str = "default", time: object = None) -> tuple[int, ...]:
         if not self.active or self.check_thread is not None:
             self.check_caller()
         out = self.default
         if out is None or stream != "default" or out.direct:
             out = self.plain_output(stream)
-        row = self.checked_row(values, out)
+        row = self.checked_row(values, out) if time is None else self.row_at(values, out, time)
         single = out.single
         if single is None:
             return self.hold(out, row, self.choose_targets(out, row))
@@ -178,7 +179,20 @@ class TransactionTask(RetryingTask):
         return self.only_time_helps()
 
     def only_time_helps(self) -> bool:
-        return not self.takes_input() and self.due_at > self.run_queue.now
+        fills_batch = self.patience_s > 0.0 and self.since != inf
+        return (fills_batch or not self.takes_input()) and self.due_at > self.run_queue.now
+
+    def waits_for_batch(self) -> bool:
+        """As in BoltTask, but other work that is due does not wait."""
+        if self.has_other_work() or not self.takes_input():
+            self.since = inf
+            return False
+        waits = RetryingTask.waits_for_batch(self)
+        self.due_at = min(self.due_at, self.retries.next_at())
+        return waits
+
+    def has_other_work(self) -> bool:
+        return self.retries.next_at() <= self.run_queue.now
 
     @property
     def queued(self) -> int:
@@ -234,29 +248,28 @@ class TransactionTask(RetryingTask):
 
     def run_batch(self) -> i64:
         """Call the bolt with many tuples at once. If a batch raises, its tuples are tried one by one."""
-        assert self.execute_batch is not None
         tups = self.next_tuples(self.batch_size)
         # `accept` can retry a tuple, which this method cannot.
         if len(tups) == 1:
             self.accept(tups[0])
             return 1
         emitter = self.transaction
-        emitter.call.time = tups[0].time if tups[0]._source.timed else 0.0
+        emitter.call.time = self.time_of(tups) if tups[0]._source.timed else 0.0
         try:
-            result = self.execute_batch(tups)
-            if result is not None:
-                check_returned(emitter.component, "execute_batch", result)
+            trees = self.call_with_batch(tups)
         except BaseException as error:
             emitter.drop()
             self.try_singly(tups, error)
             return 0
         self.retries.succeeded(EXECUTE)
-        trees: list[Tree] = []
         for tup in tups:
             tree = tup._anchor
             if tree is not None:
                 assert isinstance(tree, Tree)
-                trees.append(tree)
+                if trees and trees[-1] is tree:  # as for most tuples, since a spout's turn has one tree
+                    tree.count -= 1
+                else:
+                    trees.append(tree)
                 tup._anchor = None
         group: Tree | None = None
         # Any tuple of the batch may be the reason for an emit, so the emits belong to the trees of all of them.
@@ -270,6 +283,14 @@ class TransactionTask(RetryingTask):
             self.run_queue.release(tree)
         self.acked += len(tups)
         return len(tups)
+
+    def call_with_batch(self, tups: list[Tuple]) -> list[Tree]:
+        """Make the call. Returns the trees that its emits belong to besides those of the tuples, each held once."""
+        assert self.execute_batch is not None
+        result = self.execute_batch(tups)
+        if result is not None:
+            check_returned(self.emitter.component, "execute_batch", result)
+        return []
 
     def accept(self, tup: Tuple) -> None:
         """Execute a new tuple, or let it wait behind a retry of its key."""
