@@ -198,7 +198,7 @@ def layer_faults(path: Path, tree: ast.AST) -> Iterator[str]:
                 yield f"{where}: {top} belongs to {', '.join(sorted(HOMES[top]))}"
             continue
         for target in {rest[0]} if rest else {name if name in RANK else "" for name in names}:
-            if room in LIBRARIES and target not in {"", "extras", "buckets", room}:
+            if room in LIBRARIES and target not in {"", "extras", "buckets", "formats", room}:
                 yield f"{where}: {room} is a library on the names users import, and may not know {target}"
             elif room not in LIBRARIES and RANK[target] > RANK[room]:
                 yield f"{where}: {room} may not know {target or 'rainband itself'}"

@@ -1,0 +1,163 @@
+"""Converts the values of one field to its type: a whole column at once if it is tidy, otherwise one by one."""
+
+from __future__ import annotations
+
+import json
+import typing
+from base64 import b64decode
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from typing import Any
+
+import msgspec
+
+from rainband import EventTime
+from rainband.formats.fields import Field, Fields, without_none
+from rainband.formats.spelling import Spelling, time_of_day
+
+NUMBERS = (int, float, Decimal)
+NULLS = {"", "na", "n/a", "#n/a", "null", "none", "nat", "\\n", "-"}
+TRUTHS = {
+    **dict.fromkeys(("true", "t", "yes", "y", "1"), True),
+    **dict.fromkeys(("false", "f", "no", "n", "0"), False),
+}
+EXPONENT_MAX = 4000  # an int of 1e999999999 would fill the memory
+
+
+class Converter:
+    """For one field. `times` says how to read it if it is a time with a unit or a format of its own."""
+
+    def __init__(self, field: Field, fields: Fields, times: EventTime | None) -> None:
+        self.field = field
+        self.times = times
+        self.spelling = Spelling()
+        self.type = Any if fields.is_parsed_by_model(field.name) else field.type
+        self.checks = not fields.is_pydantic  # which checks for itself
+        kind, self.optional = without_none(self.type)
+        self.has_limits = typing.get_origin(kind) is typing.Annotated
+        self.kind = typing.get_args(kind)[0] if self.has_limits else kind
+        self.is_text = self.kind in (str, Any, object)
+
+    def column(self, cells: Sequence[str]) -> Sequence[Any]:
+        """The values in the cells of a table. Raises ValueError if one of them needs a closer look by `cell`."""
+        if "" not in cells:
+            return self._filled(cells)
+        values = iter(self._filled([cell for cell in cells if cell]))
+        if self.optional:
+            return [next(values) if cell else None for cell in cells]
+        return [next(values) if cell else self.cell("") for cell in cells]
+
+    def _filled(self, cells: Sequence[str]) -> Sequence[Any]:
+        if not self.has_limits:
+            if self.is_text:
+                return cells
+            if self.kind is int or (self.kind is float and self.spelling.decimal == "."):
+                return list(map(self.kind, cells))
+            if self.kind in (datetime, date) and self.times is None and not self.spelling.time_format:
+                return msgspec.convert(cells, list[datetime] if self.kind is datetime else list[date])
+            if self.kind is bool or isinstance(self.kind, type(Enum)):
+                return list(map({cell: self.cell(cell) for cell in set(cells)}.__getitem__, cells))
+        return list(map(self.cell, cells))
+
+    def cell(self, text: str) -> Any:
+        """The value in a cell of a table, where nothing stands for a missing value. Raises ValueError."""
+        if text if self.is_text else text.strip():
+            return self.value(text)
+        if self.optional:
+            return None
+        if self.field.default is not None and self.field.type is not Any:
+            return self.field.default()
+        return self.value(text)
+
+    def value(self, given: Any) -> Any:
+        """The value in its type. Raises ValueError, which names the field."""
+        if self.type is Any or (given is None and self.optional):
+            return given
+        try:
+            value = self._of_text(given) if isinstance(given, str) else self._of_other(given)
+            if not self.checks or (type(value) is self.kind and not self.has_limits):
+                return value
+            return msgspec.convert(value, self.type, strict=False, str_keys=True, dec_hook=of_other_library)
+        except (ValueError, TypeError, ArithmeticError, msgspec.MsgspecError) as error:
+            if self.optional and (given.strip().lower() in NULLS if isinstance(given, str) else given != given):
+                return None
+            raise ValueError(f"field '{self.field.name}': {error}") from None
+
+    def _of_other(self, given: Any) -> Any:
+        if self.kind is datetime and type(given) in NUMBERS:
+            return (self.times or EventTime(self.field.name)).moment(given)
+        if self.kind is str and type(given) is int:
+            return str(given)
+        if self.kind in (int, float) and isinstance(given, Decimal):
+            return self._of_text(str(given))
+        return given
+
+    def _of_text(self, text: str) -> Any:
+        kind = self.kind
+        if self.is_text:
+            return text
+        if kind in NUMBERS:
+            return _whole(self.spelling.number(text)) if kind is int else kind(self.spelling.number(text))
+        if kind in (datetime, date):
+            moment = (self.times or self.spelling).moment(text)
+            return moment.date() if kind is date and moment.time() == time() else moment
+        if kind is time:
+            return time_of_day(text)
+        if kind is timedelta and ":" in text:
+            return _duration(text)
+        if kind is bool:
+            return TRUTHS.get(text.strip().lower(), text)
+        if kind in (bytes, bytearray):
+            return kind(b64decode(text, validate=True))
+        if isinstance(kind, type(Enum)):
+            members: list[Enum] = list(kind)
+            return next((member for member in members if str(member.value) == text.strip()), text)
+        if text.lstrip().startswith(("[", "{")):
+            with suppress(ValueError):
+                return json.loads(text)
+        return text.strip()
+
+
+def converters_of(fields: Fields, event_time: EventTime | None, unit: str | None = None) -> list[Converter]:
+    """One for each field that is read. `unit` is that of all times that are numbers."""
+    special = {event_time.field: event_time} if event_time and (event_time.unit or event_time.format) else {}
+    return [
+        Converter(field, fields, special.get(field.name, EventTime(field.name, unit=unit) if unit else None))
+        for field in fields.read
+    ]
+
+
+def of_other_library(kind: Any, value: Any) -> Any:
+    """msgspec's hook for types that it does not know: pydantic models, and those of NumPy and pandas."""
+    kind = typing.get_origin(kind) or kind
+    if isinstance(value, kind):
+        return value
+    if hasattr(kind, "model_validate"):
+        return kind.model_validate(value)
+    if kind.__name__ == "ndarray":
+        import numpy
+
+        return numpy.asarray(value)
+    if kind.__module__ == "numpy" and kind.__name__.startswith("bool"):  # which takes any text for True
+        return kind(msgspec.convert(value, bool, strict=False))
+    return kind(value)
+
+
+def _whole(number: str) -> int:
+    exact = Decimal(number)
+    if not exact.is_finite() or exact.adjusted() > EXPONENT_MAX or exact != exact.to_integral_value():
+        raise ValueError(f"{number!r:.80} is not a whole number")
+    if "e" in number.lower() and "." in number and len(exact.as_tuple().digits) <= exact.adjusted():
+        raise ValueError(f"{number!r:.80} lacks its last digits, as when a spreadsheet has rounded a long number")
+    return int(exact)
+
+
+def _duration(text: str) -> timedelta:
+    """The duration in "1 day, 2:03:04.5"."""
+    days, _, clock = text.rpartition(",")
+    hours, minutes, seconds = clock.split(":")
+    rest = timedelta(hours=abs(int(hours)), minutes=int(minutes), seconds=float(seconds))
+    return timedelta(int(days.split()[0]) if days else 0) + (-rest if "-" in hours else rest)

@@ -1,0 +1,181 @@
+"""`CsvDecoder` makes rows of the records of one CSV file, column by column."""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import date, datetime
+from itertools import repeat
+from typing import Any
+
+from rainband import EventTime
+from rainband.formats.converting import NUMBERS, Converter, converters_of
+from rainband.formats.fields import Decoded, Fields, attempt
+from rainband.formats.kinds import Csv
+from rainband.formats.spelling import Spelling
+
+CELL_MAX = 2**31 - 1  # topology.max.value.bytes is the limit
+
+
+def cells_of(text: str, delimiter: str, spaced: bool = False) -> list[str]:
+    """The cells of one record. `spaced`: a space follows each delimiter. Raises ValueError."""
+    try:
+        return next(csv.reader([text], delimiter=delimiter, skipinitialspace=spaced, strict=True), [])
+    except csv.Error as error:
+        raise ValueError(f'a quote is not closed where its value ends ({error}). Write "" for a quote') from None
+
+
+def names_in(header: str, delimiter: str) -> list[str]:
+    """The names of the columns, without the spaces around them."""
+    return [" ".join(cell.split()) for cell in next(csv.reader([header], delimiter=delimiter, skipinitialspace=True))]
+
+
+class CsvDecoder:
+    """`header` is the text of the header, if there is one. `sample` has the first records, which show the spelling.
+
+    `columns` has the field of each column, or "". `problem` says why no row of the file can be read. `layout` is the
+    format as it was found, if any parser of CSV reads the file correctly.
+    """
+
+    def __init__(
+        self, format: Csv, header: str | None, fields: Fields, event_time: EventTime | None, sample: Sequence[str] = ()
+    ) -> None:
+        csv.field_size_limit(CELL_MAX)
+        self.delimiter = mark = format.delimiter or ","
+        self.header = header
+        self.fields = fields
+        self.converters = converters_of(fields, event_time)
+        first = [text for text in (header or "", *sample[:20]) if text.strip(f" {mark}")]
+        unquoted = "\n".join([re.sub(r'"[^"]*"', "x", text) for text in first])
+        self.spaced = header is not None and 0 < unquoted.count(mark) == unquoted.count(f"{mark} ")
+        # Where only some cells are in quotes, "" is an empty text, and an empty cell is a missing value.
+        self.quotes_empty_text = not (header or "").startswith('"')
+        self.names = [field.key for field in fields.read] if header is None else names_in(header, mark)
+        found = fields.places_in(self.names if fields.model else distinct(self.names))
+        self.problem = self._problem(found)
+        self.places = [places[0] if places else None for places in found]
+        by_place = dict(zip(self.places, fields.read, strict=True))
+        self.columns = [by_place[place].name if place in by_place else "" for place in range(len(self.names))]
+        self.spelling = self._spelling(format, sample)
+        for each in self.converters:
+            each.spelling = self.spelling
+        self.layout = None if self.problem or self.spaced else replace(format, decimal=self.spelling.decimal)
+
+    def _problem(self, found: list[list[int]]) -> str:
+        for field, places in zip(self.fields.read, found, strict=True):
+            if len(places) > 1:
+                return f"the header has the column {field.key!r} {len(places)} times. Rename all but one"
+            if not places and (field.default is None or not any(found)):
+                fix = "Correct the name" if any(found) else "If there is no header, pass format=Csv(header=False)"
+                return f"the header has no column {field.key!r}, only {self.names!r:.300}. {fix}"
+        return ""
+
+    def _spelling(self, format: Csv, sample: Sequence[str]) -> Spelling:
+        # Semicolons are used where commas are in numbers, so there a point may mark thousands.
+        usual = None if self.delimiter == ";" else "."
+        spelling = Spelling(format.decimal or usual, format.decimal is not None, format.day_first, format.time_format)
+        if self.fields.model is None:
+            return spelling
+        table = [cells for cells in [attempt(self._cells, text) for text in sample] if isinstance(cells, list)]
+
+        def samples(*kinds: type) -> set[str]:
+            pairs = zip(self.converters, self.places, strict=True)
+            return {cells[at] for each, at in pairs if at is not None and each.kind in kinds for cells in table}
+
+        if format.decimal is None:
+            spelling = spelling.with_numbers(samples(*NUMBERS))
+        return spelling.with_dates(samples(datetime, date)) if format.day_first is None else spelling
+
+    def decode(self, records: Sequence[Any]) -> list[Decoded]:
+        """For each record its row, its error, or None if it is empty or repeats the header."""
+        with suppress(UnicodeError, TypeError, csv.Error):
+            texts = list(map(bytes.decode, records))
+            if (columns := self._tidy_columns(texts)) is not None:
+                return self._rows(columns, texts)
+        mixed = [record if isinstance(record, str) else attempt(bytes.decode, record) for record in records]
+        parsed = [attempt(self._cells, text) if isinstance(text, str) else text for text in mixed]
+        good = [index for index, cells in enumerate(parsed) if isinstance(cells, list)]
+        if good:
+            rows = self._rows(list(zip(*[parsed[at] for at in good], strict=True)), [mixed[at] for at in good])
+            for index, row in zip(good, rows, strict=True):
+                parsed[index] = row
+        return parsed
+
+    def _tidy_columns(self, texts: list[str]) -> Sequence[Sequence[str]] | None:
+        """The columns, if all records are rows of the right width."""
+        mark, width = self.delimiter, len(self.names)
+        joined = mark.join(texts)
+        if self.problem or self.header in texts or "\ufeff" in joined:
+            return None
+        columns: Sequence[Sequence[str]]
+        if '"' in joined or "\n" in joined or self.spaced:
+            table = list(csv.reader(texts, delimiter=mark, skipinitialspace=self.spaced, strict=True))
+            if len(table) != len(texts) or set(map(len, table)) != {width}:
+                return None
+            columns = list(zip(*table, strict=True))
+        elif set(map(str.count, texts, repeat(mark))) == {width - 1}:
+            cells = joined.split(mark)
+            columns = [cells[place::width] for place in range(width)]
+        else:
+            return None
+        has_no_empty_row = any(all(map(str.strip, column)) for column in columns)
+        return columns if has_no_empty_row else None
+
+    def _cells(self, text: str) -> list[str] | None:
+        if not self.problem and len(self.names) > 1 and text.lstrip("\ufeff") == self.header:
+            return None  # files were joined
+        cells, width = cells_of(text, self.delimiter, self.spaced), len(self.names)
+        if not "".join(cells).strip() and not ('"' in text and self.quotes_empty_text):
+            return None
+        if self.problem:
+            raise ValueError(self.problem)
+        if len(cells) != width and not self._fits(cells):
+            fix = f". Put values that contain {self.delimiter!r} in quotes" if len(cells) > width else ""
+            raise ValueError(f"it has {len(cells)} value(s) for {width} column(s){fix}")
+        return cells[:width] + [""] * (width - len(cells))
+
+    def _fits(self, cells: list[str]) -> bool:
+        """Whether a row only has empty cells too many, or only lacks cells at its end that may be empty."""
+        if len(cells) > len(self.names):
+            return not "".join(cells[len(self.names) :]).strip()
+        pairs = zip(self.converters, self.places, strict=True)
+        spare = {at for each, at in pairs if self.fields.model and (each.optional or each.field.default)}
+        return all(at in spare or not self.names[at] for at in range(len(cells), len(self.names)))
+
+    def _rows(self, columns: Sequence[Sequence[str]], texts: list[str]) -> list[Decoded]:
+        errors: dict[int, Exception] = {}
+        converted: list[Sequence[Any]] = []
+        for each, place in zip(self.converters, self.places, strict=True):
+            if place is None:
+                assert each.field.default is not None
+                converted.append([each.field.default() for _ in texts])
+                continue
+            values = attempt(each.column, columns[place])
+            if isinstance(values, Exception):
+                values = [attempt(each.cell, cell) for cell in columns[place]]
+                errors = {at: value for at, value in enumerate(values) if isinstance(value, Exception)} | errors
+            if each.kind in (str, bytes) and self.quotes_empty_text and "" in columns[place]:
+                self._keep_empty_texts(each, place, values, texts)
+            converted.append(values)
+        rows: list[Decoded] = list(zip(*converted, strict=True))
+        for index, error in errors.items():
+            rows[index] = error
+        return self.fields.validated(rows)
+
+    def _keep_empty_texts(self, converter: Converter, place: int, values: list[Any], texts: list[str]) -> None:
+        mark = re.escape(self.delimiter)
+        is_quoted = re.compile(rf'(?:(?:(?:"[^"]*")+|(?!")[^{mark}]*){mark}){{{place}}}""(?!")').match
+        for index, text in enumerate(texts):
+            if '""' in text and is_quoted(text):
+                values[index] = converter.kind()
+
+
+def distinct(names: Sequence[str]) -> list[str]:
+    """A name of its own for each column: ["", "a", "a"] gives ["column_1", "a", "a_3"]."""
+    found: list[str] = []
+    for number, name in enumerate(names, 1):
+        found.append(name if name and name not in found else f"{name or 'column'}_{number}")
+    return found

@@ -1,0 +1,155 @@
+"""`Decoder` makes rows of records: of messages in any format, and of objects that a library has parsed."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import is_dataclass, replace
+from decimal import Decimal
+from functools import cached_property
+from typing import Any
+
+import msgspec
+
+from rainband import EventTime, UsageError
+from rainband.formats.converting import converters_of, of_other_library
+from rainband.formats.csv_rows import CsvDecoder
+from rainband.formats.fields import Decoded, Fields, Row, attempt, plain_name
+from rainband.formats.kinds import Csv, Format, Json, Lines, Raw
+
+
+class Decoder:
+    """Each method gives one result for each record: its row, the error that makes it a dead letter, or None."""
+
+    def __init__(self, fields: Fields, format: Format | None = None, event_time: EventTime | None = None) -> None:
+        self.fields = fields
+        self.format = format
+        self.event_time = event_time
+        self.converters = converters_of(fields, event_time, "ms" if getattr(format, "times", "") == "ms" else None)
+        self._keys = frozenset([field.key for field in fields.read])
+        self._decimals = {plain_name(each.field.key) for each in self.converters if each.kind is Decimal}
+        self._places: tuple[list[str], list[list[int]]] = ([], [[] for _ in fields.read])
+        if isinstance(format, Lines | Raw) and len(fields.read) != 1:
+            raise UsageError(
+                f"{type(format).__name__}() gives one value for each row, but the fields are {list(fields.names)}",
+                "Name one field, or pass another format=, such as Csv() or Json()",
+            )
+
+    def decode(self, records: Sequence[Any]) -> list[Decoded]:
+        """Decode messages in its format, or objects if it has none. Raises ConnectionError if a registry is away."""
+        format = self.format
+        if format is None:
+            return self.objects(records)
+        if isinstance(format, Json) and not format.registry:
+            return self._json(records)
+        if isinstance(format, Csv):
+            csv = replace(format, delimiter=format.delimiter or ",", header=False)
+            return CsvDecoder(csv, None, self.fields, self.event_time).decode(records)
+        if isinstance(format, Lines) and self.fields.model is None:
+            with suppress(UnicodeError, TypeError):
+                return list(zip(map(bytes.decode, records)))
+        return self.objects([attempt(self._parse, record) for record in records])
+
+    def objects(self, records: Sequence[Any]) -> list[Decoded]:
+        """Decode dicts, models, sequences of values, and single values. Errors among them stay."""
+        rows = [record if isinstance(record, Exception) else attempt(self._of_object, record) for record in records]
+        return self.fields.validated(rows)
+
+    @cached_property
+    def _parse(self) -> Callable[[Any], Any]:
+        if isinstance(self.format, Lines):
+            return lambda record: [record if isinstance(record, str) else record.decode()]
+        if isinstance(self.format, Raw):
+            return lambda record: [record]
+        from rainband.formats.schemas import message_parser
+
+        assert self.format is not None
+        return message_parser(self.format, self._parse_json)
+
+    def _json(self, records: Sequence[Any]) -> list[Decoded]:
+        rows: list[Decoded] = []
+        remaining, strict = iter(records), self._strict_json
+        while len(rows) < len(records):
+            if strict is not None:
+                with suppress(Exception):  # the rows before the untidy one stay in the list
+                    rows.extend(map(msgspec.structs.astuple, map(strict, remaining)))
+                    break
+            rows.append(attempt(lambda record: self._of_mapping(self._parse_json(record)), records[len(rows)]))
+        return self.fields.validated(rows)
+
+    @cached_property
+    def _strict_json(self) -> Callable[[Any], Any] | None:
+        """Parses and converts a tidy record in one step. None if msgspec cannot do that for these fields."""
+        if self.fields.is_pydantic or any(each.times and each.times.format for each in self.converters):
+            return None
+        specs = []
+        for number, each in enumerate(self.converters):
+            default: dict[str, Any] = {"default_factory": each.field.default} if each.field.default else {}
+            specs.append((f"f{number}", each.type, msgspec.field(name=each.field.key, **default)))
+        # A record that spells its keys otherwise must not pass as one in which all are missing.
+        all_optional = all(field.default for field in self.fields.read)
+        try:
+            struct = msgspec.defstruct("Row", specs, kw_only=True, gc=False, forbid_unknown_fields=all_optional)
+            return msgspec.json.Decoder(struct, dec_hook=of_other_library).decode
+        except (TypeError, ValueError):
+            return None
+
+    def _parse_json(self, record: Any) -> dict[str, Any]:
+        try:
+            found = json.loads(record)  # unlike msgspec, it reads the NaN that Python writes
+        except ValueError as error:
+            framed = record[:1] == b"\0"
+            fix = ". It seems to come with a schema registry: pass a format with registry=URL" if framed else ""
+            raise ValueError(f"it is not JSON: {error}{fix}") from None
+        if not isinstance(found, dict):
+            raise ValueError(f"it is {found!r:.80}, which is not a JSON object")
+        if self._decimals:
+            exact = json.loads(record, parse_float=Decimal)
+            found.update({key: exact[key] for key in found if plain_name(key) in self._decimals})
+        return found
+
+    def _of_object(self, record: Any) -> Row:
+        width = len(self.converters)
+        named = named_values(record)
+        if named is not None and (width > 1 or self.fields.model is not None or self._keys <= named.keys()):
+            return self._of_mapping(named)
+        values = record if isinstance(record, list | tuple) else (record,)
+        if len(values) != width:
+            if len(values) > width or not all(field.default for field in self.fields.read[len(values) :]):
+                raise ValueError(f"it has {len(values)} value(s), but the fields are {list(self.fields.names)}")
+            return self._of_mapping({field.key: value for field, value in zip(self.fields.read, values, strict=False)})
+        if self.fields.model is None:
+            return tuple(values)
+        return tuple([each.value(value) for each, value in zip(self.converters, values, strict=True)])
+
+    def _of_mapping(self, record: Mapping[Any, Any]) -> Row:
+        if self._keys <= record.keys():
+            return tuple([each.value(record[each.field.key]) for each in self.converters])
+        keys, values, row = list(map(str, record)), list(record.values()), []
+        if keys != self._places[0]:
+            self._places = keys, self.fields.places_in(keys)
+        for each, places in zip(self.converters, self._places[1], strict=True):
+            if len(places) == 1:
+                row.append(each.value(values[places[0]]))
+            elif each.field.default is not None and (not keys or self.fields.model or any(self._places[1])):
+                row.append(each.field.default())
+            else:
+                fix = "Correct the name, or give the field a default with of="
+                raise ValueError(f"it has no field {each.field.key!r}, only {keys!r:.300}. {fix}")
+        return tuple(row)
+
+
+def named_values(record: Any) -> Mapping[Any, Any] | None:
+    """The values of a dict, a model or a named tuple by their names. None for anything else."""
+    kind = type(record)
+    if kind in (tuple, list, int, str):
+        return None
+    if isinstance(record, Mapping):
+        return record
+    if is_dataclass(kind):
+        return {name: getattr(record, name, None) for name in kind.__dataclass_fields__}
+    for attribute in ("__struct_fields__", "model_fields", "_fields"):
+        if hasattr(kind, attribute):
+            return {name: getattr(record, name) for name in getattr(kind, attribute)}
+    return {each.name: getattr(record, each.name) for each in getattr(kind, "__attrs_attrs__", ())} or None

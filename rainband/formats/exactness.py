@@ -1,0 +1,44 @@
+"""Prepares a row for an Avro or Protobuf schema. Their libraries would round values and drop fields without a word."""
+
+from __future__ import annotations
+
+import io
+from datetime import datetime
+from importlib import import_module
+from typing import Any
+
+
+def deeply_plain(value: Any) -> Any:
+    """`value` and all that is in it as built-in values."""
+    if isinstance(value, dict):
+        return {key: deeply_plain(item) for key, item in value.items()}
+    return [deeply_plain(item) for item in value] if isinstance(value, list) else value
+
+
+def exact_avro(record: dict[str, Any], schema: Any) -> bytes:
+    """The encoded record of plain values. Raises ValueError unless it reads back as it is."""
+    fastavro, stream = import_module("fastavro"), io.BytesIO()
+    try:
+        fastavro.validate(record, schema)
+        fastavro.schemaless_writer(stream, schema, record)
+    except Exception as error:
+        raise ValueError(f"it does not fit the schema: {' '.join(str(error).split())}") from None
+    stream.seek(0)
+    check_kept(record, fastavro.schemaless_reader(stream, schema))
+    return stream.getvalue()
+
+
+def check_kept(given: Any, kept: Any, name: str = "") -> None:
+    """Raises ValueError if `kept`, which was read back, has lost something of `given`."""
+    if isinstance(given, dict) and isinstance(kept, dict):
+        for key, value in given.items():
+            if key not in kept:
+                raise ValueError(f"field '{key}' is not in the schema")
+            check_kept(value, kept[key], key)
+    elif isinstance(given, list) and isinstance(kept, list):
+        for pair in zip(given, kept, strict=True):
+            check_kept(*pair, name)
+    # Another type is another spelling, such as the milliseconds of a timestamp, unless it is a narrower one.
+    elif (type(kept) in (type(given), float) or isinstance(given, datetime)) and given is not None:
+        if given != kept and given == given:
+            raise ValueError(f"field '{name}': its type in the schema would turn {given!r:.80} into {kept!r:.80}")

@@ -1,0 +1,152 @@
+"""Finds where the records of a text file end, without parsing them. So positions are exact, and a bad record is alone.
+
+All of this works on bytes in which ASCII means ASCII, such as UTF-8 and Windows-1252.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from typing import NamedTuple
+
+BETWEEN_VALUES = re.compile(rb"[\s,\[\]\x1e\x1a]*")
+JSON_TOKEN = re.compile(rb'\\.|["{}\n]', re.DOTALL)
+
+
+class Split(NamedTuple):
+    """Whole records, the number of bytes that they took, and the line on which each begins, counted from 0."""
+
+    records: list[bytes]
+    size: int
+    lines: Sequence[int]
+
+
+class LineSplitter:
+    """Each line is a record."""
+
+    def split(self, data: bytes, limit: int, final: bool) -> Split:
+        """Up to `limit` records from the start of `data`. With `final`, nothing follows, so the rest is a record."""
+        records = data.split(b"\n", limit)
+        rest = records.pop()
+        if final and len(records) < limit:
+            if rest.strip(b"\x1a"):  # the end of a file in DOS
+                records.append(rest)
+            rest = b""
+        size = len(data) - len(rest)
+        if data.find(b"\r", 0, size) >= 0:
+            records = [record.rstrip(b"\r") for record in records]
+        return Split(records, size, range(len(records)))
+
+    def skip(self, data: bytes) -> int:
+        """Where a record that is too large ends in this piece of it, or -1 if the next piece is needed."""
+        return data.find(b"\n") + 1 or -1
+
+
+class CsvSplitter(LineSplitter):
+    """A record goes on while a quote is open. If that is never properly closed, its first line is a record alone."""
+
+    def __init__(self, delimiter: str) -> None:
+        mark = re.escape(delimiter.encode())
+        self.opening = re.compile(rb'(?:^|%b) *"' % mark, re.MULTILINE)
+        self.after_quote = re.compile(rb"%b|\r*\n|\r*\Z" % mark)
+
+    def split(self, data: bytes, limit: int, final: bool) -> Split:
+        lines = super().split(data, limit, final)
+        if data.find(b'"', 0, lines.size) < 0 or not any(line.count(b'"') & 1 for line in lines.records):
+            return lines
+        return _cut(data, islice(self._spans(data, final), limit))
+
+    def _spans(self, data: bytes, final: bool) -> Iterator[tuple[int, int]]:
+        start = 0
+        while start < len(data) and (end := self._end(data, start, final)) >= 0:
+            yield start, end
+            start = end
+
+    def _end(self, data: bytes, start: int, final: bool) -> int:
+        first_end = end = _line_end(data, start, final)
+        at = start
+        while end >= 0 and (opening := self.opening.search(data, at, end)):
+            at = data.find(b'"', opening.end()) + 1
+            while at and data[at : at + 1] == b'"':
+                at = data.find(b'"', at + 1) + 1
+            if not at:
+                return first_end if final else -1
+            if not self.after_quote.match(data, at):
+                return first_end
+            end = _line_end(data, at, final)
+        return end
+
+
+class JsonSplitter(LineSplitter):
+    """For objects that are not one on each line: those in an array, and those that are indented."""
+
+    def __init__(self) -> None:
+        self.skipped = _Braces()
+
+    def split(self, data: bytes, limit: int, final: bool) -> Split:
+        return _cut(data, islice(self._spans(data, final), limit))
+
+    def _spans(self, data: bytes, final: bool) -> Iterator[tuple[int, int]]:
+        text, scan = data.decode("latin-1"), json.JSONDecoder().raw_decode  # one character for each byte
+        end = 0
+        while (gap := BETWEEN_VALUES.match(data, end)) and (start := gap.end()) < len(data):
+            try:
+                end = scan(text, start)[1]
+            except (ValueError, RecursionError):
+                end = _Braces().end(data, start) if text[start] == "{" else _line_end(data, start, final)
+            if not final and (end < 0 or (end == len(data) and text[start] != "{")):
+                return
+            end = len(data) if end < 0 else end
+            yield start, end
+
+    def skip(self, data: bytes) -> int:
+        return self.skipped.end(data, 0)
+
+
+class _Braces:
+    """Finds the end of a JSON object by its braces alone, also of a broken one, and over several pieces."""
+
+    def __init__(self) -> None:
+        self.depth = 0
+        self.in_text = False
+        self.escaping = False  # the last piece ended with a backslash
+
+    def end(self, data: bytes, start: int) -> int:
+        at, self.escaping = start + self.escaping, False
+        for token in JSON_TOKEN.finditer(data, at):
+            at = token.end()
+            if token[0] in b'"\n':  # no text has a line break, so a missing quote harms only its own line
+                self.in_text = token[0] == b'"' and not self.in_text
+            elif not self.in_text and token[0] in b"{}":
+                self.depth = max(0, self.depth + (1 if token[0] == b"{" else -1))
+                if self.depth == 0:
+                    return at
+        self.escaping = at < len(data) and data.endswith(b"\\")
+        return -1
+
+
+def json_splitter(head: bytes) -> LineSplitter:
+    """The splitter for a JSON file that begins so."""
+    lines = [line.rstrip() for line in head.split(b"\n", 20)[:20] if line.strip()]
+    if not lines:
+        return LineSplitter()
+    is_whole = [line.startswith(b"{") and _Braces().end(line, 0) == len(line) for line in lines]
+    opens_array = lines[0].lstrip().startswith(b"[") and not lines[0].endswith(b"]")
+    return LineSplitter() if any(is_whole) and not opens_array and not lines[0].endswith(b"},") else JsonSplitter()
+
+
+def _line_end(data: bytes, start: int, final: bool) -> int:
+    return data.find(b"\n", start) + 1 or (len(data) if final else -1)
+
+
+def _cut(data: bytes, spans: Iterator[tuple[int, int]]) -> Split:
+    records, lines = [], []
+    line = counted = end = 0
+    for start, end in spans:
+        line += data.count(b"\n", counted, start)
+        counted = start
+        records.append(data[start:end].rstrip(b"\r\n"))
+        lines.append(line)
+    return Split(records, end, lines)
