@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections import Counter
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from typing import Any, ClassVar
@@ -100,19 +99,13 @@ def test_it_begins_where_it_is_told_and_follows_new_partitions(broker: KafkaBrok
 
 
 class Watched(KafkaSpout):
-    """Counts how often it has found each new partition."""
+    """Notes when it is paused."""
 
     follow_s = 0.1
-    found: ClassVar[Counter[int]] = Counter()
     pauses: ClassVar[list[str]] = []
 
     def deactivate(self) -> None:
         self.pauses.append(self.topic)
-
-    def _new_partitions(self, client: Any) -> dict[int, int]:
-        new = super()._new_partitions(client)
-        self.found.update(list(new))
-        return new
 
 
 def test_a_partition_that_is_found_again_and_again_during_a_pause_is_read_once(broker: KafkaBroker) -> None:
@@ -127,8 +120,9 @@ def test_a_partition_that_is_found_again_and_again_during_a_pause_is_read_once(b
         running.wait_until(lambda _: bool(Watched.pauses), 60)
         client = topics.AdminClient({"bootstrap.servers": broker.servers})
         client.create_partitions([topics.NewPartitions("paused", 2)])["paused"].result()
-        running.wait_until(lambda _: Watched.found[1] >= 3, 60)
+        running.wait_until(lambda _: len(client.list_topics("paused", 30).topics["paused"].partitions) == 2, 60)
         produce(broker, "paused", [(1, {"n": 2})])
+        running.wait_until(lambda now: now.lag == 1, 60)
         running.activate()
         now = running.wait_until(lambda _: len(running.emitted("rows")) >= 2, 60)
         assert (running.emitted("rows"), now.errors) == ([(1,), (2,)], 0)

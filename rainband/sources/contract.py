@@ -1,0 +1,153 @@
+"""What a source must do: list its partitions, open one at a position, and read a batch. `SourceSpout` does the rest.
+
+All methods are called on one thread. If one raises, the source counts as down: the error is shown, the reader is
+closed, and its partition is opened again, after a pause, at the position behind the last batch.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass
+from datetime import UTC, datetime
+from typing import Any
+from zlib import crc32
+
+from rainband import RainbandError, TopologyContext
+from rainband.formats.decoding import Decoder
+from rainband.formats.fields import Decoded
+from rainband.formats.kinds import Format
+
+LAST_NUMBER = re.compile(r"(\d{1,18})\D*$")
+
+
+class Gap(RainbandError):
+    """Rows were gone from a source before they were read."""
+
+    code = "gap"
+
+
+@dataclass
+class SourceContext:
+    """`task` has the secrets, settings and metrics. `decoder` makes rows with the spout's fields and format. `now`
+    gives seconds that only grow, and are virtual in tests."""
+
+    task: TopologyContext
+    decoder: Decoder
+    now: Callable[[], float] = lambda: datetime.now(UTC).timestamp()
+
+    def settings_in(self, secret: str) -> dict[str, str]:
+        """The settings in a secret that has one `name=value` on each line. There are none if `secret` is ""."""
+        pairs = [line.partition("=") for line in (self.task.secret(secret) if secret else "").splitlines()]
+        return {name.strip(): value.strip() for name, equals, value in pairs if equals}
+
+    def report_gap(self, what: str, rows: int = 0) -> None:
+        """Report that rows are gone, and how many if that is known. The counters `gaps` and `rows_missed` add up."""
+        self.task.counter("gaps").inc()
+        self.task.counter("rows_missed").inc(rows)
+        self.task.report_error(Gap(what))
+
+
+@dataclass
+class Block:
+    """A batch of records, for a reader that knows more about them than a list says.
+
+    `decoder` gives one result for each record: its row, an error, or None to skip it. `origin` says where the record
+    with an index is from, and `raw` what its dead letter shows. `times` gives their event times, which count if the
+    spout names no field, and `ids` their message ids. `state` is kept in dead letters, for `Source.decode_again`.
+
+    `layout` is their format if any parser of it reads them correctly, and `columns` the field of each column in CSV.
+    """
+
+    records: Any
+    decoder: Callable[[Any], list[Decoded]]
+    origin: Callable[[int], str]
+    _: KW_ONLY
+    raw: Callable[[int], object] | None = None
+    times: Callable[[], Sequence[float | None]] | None = None
+    ids: Callable[[], Sequence[object]] | None = None
+    state: Callable[[int], object] | None = None
+    layout: Format | None = None
+    columns: Sequence[str] = ()
+
+    def __len__(self) -> int:
+        return len(self.records)
+
+    def decode(self) -> list[Decoded]:
+        """For each record its row, its error, or None."""
+        return self.decoder(self.records)
+
+
+class Reader:
+    """Reads one partition."""
+
+    position: Any = None
+    """Where to continue after the last batch: a number, a text, or a tuple of those."""
+    ended: bool = False
+    """Set it when the partition will never have more."""
+    has_unread: bool = False
+    """Set it while records wait although `read` has none yet. Then event time waits for them."""
+
+    def read(self, limit: int) -> Sequence[Any] | Block:
+        """Up to `limit` records, or none. They are messages in the spout's format, or else dicts, models or rows."""
+        raise NotImplementedError(f"{type(self).__name__} must define read(self, limit)")
+
+    def lag(self) -> int | None:
+        """How many records wait, if that is known. Called about once a second, also while nothing is read."""
+        return None
+
+    def commit(self, position: Any) -> None:
+        """Called when all rows before `position` are safe: in a complete checkpoint, or without state, acked."""
+
+    def close(self) -> None:
+        """Release what it holds."""
+
+
+class Source:
+    """A system to read from. Each task has its own copy, so connect in `start` or `open`, not in `__init__`."""
+
+    ends: bool = False
+    """If True, partitions are listed once, and the spout finishes when all have ended."""
+    follow_s: float = 30.0
+    """Otherwise they are listed at this interval."""
+    blocking: bool = False
+    """Set it if calls wait for a server. Then they get a thread. `read` should still return within a second."""
+    sequential: bool = False
+    """If True, rows without event time are read from the first partition that has some, not from each in turn."""
+    replays: bool = True
+    """False if `open` cannot return to a position, as with a queue that redelivers what was not committed."""
+
+    context: SourceContext
+
+    def start(self, context: SourceContext) -> None:
+        """Called first. If this raises, the topology does not start."""
+        self.context = context
+
+    def resume(self, positions: Mapping[str, Any]) -> None:
+        """Called with the stored positions, if there are any. Those of other tasks may be among them."""
+
+    def partitions(self) -> Iterable[str] | None:
+        """The names of all partitions, or None if they are not known yet."""
+        return ["0"]
+
+    def task_of(self, partition: str, tasks: int) -> int:
+        """The index of the task that reads a partition. Names that differ in their last number are dealt in turn."""
+        number = LAST_NUMBER.search(partition)
+        rest = partition[: number.start()] if number else partition
+        return (crc32(rest.encode(errors="replace")) + (int(number[1]) if number else 0)) % tasks
+
+    def is_own(self, partition: str) -> bool:
+        """Whether this task reads a partition."""
+        task = self.context.task
+        return self.task_of(partition, len(task.tasks())) == task.task_index
+
+    def open(self, partition: str, position: Any) -> Reader:
+        """A reader that continues at `position`, which is None for a partition that was never read."""
+        raise NotImplementedError(f"{type(self).__name__} must define open(self, partition, position)")
+
+    def decode_again(self, raw: Any, state: Any) -> Decoded:
+        """Decode the record of a dead letter that is replayed."""
+        return self.context.decoder.decode([raw])[0]
+
+    def close(self) -> None:
+        """Called last, after the readers were closed."""

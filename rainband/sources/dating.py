@@ -1,0 +1,60 @@
+"""Finds the event times of a batch of rows."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from math import isfinite
+from operator import attrgetter, itemgetter
+from typing import Any
+
+from rainband import EventTime
+from rainband.formats.fields import Decoded, Row, attempt
+from rainband.sources.contract import Block
+
+PLAINLY_SECONDS = 1e10
+
+
+class Dating:
+    """For a spout with this `event_time` and these fields."""
+
+    def __init__(self, event_time: Any, fields: Sequence[str]) -> None:
+        self.is_dated = event_time is not None
+        self.method = event_time if callable(event_time) else None
+        self.how = event_time if isinstance(event_time, EventTime) else EventTime("FIELD")
+        if isinstance(event_time, str):
+            self.how = EventTime(event_time)
+        self.place = fields.index(self.how.field) if self.how.field in fields else None
+
+    def times(self, block: Block, rows: list[Decoded]) -> Sequence[float | None] | None:
+        """The time of each record, or None if the spout has none. A row whose time is none is replaced by its error."""
+        if not self.is_dated:
+            return None
+        if self.place is None and block.times is not None:
+            return block.times()
+        if self.place is not None and isinstance(times := attempt(self._of_column, rows), list):
+            return times
+        times = [attempt(self.of_row, row) if isinstance(row, tuple) else None for row in rows]
+        for index, time in enumerate(times):
+            if isinstance(time, Exception):
+                rows[index], times[index] = time, None
+        return times
+
+    def of_row(self, row: Row) -> float | None:
+        if self.place is not None:
+            return self.how.seconds(row[self.place])
+        value = self.method(row, "default") if self.method is not None else None
+        return None if value is None else self.how.seconds(value)
+
+    def _of_column(self, rows: list[Any]) -> list[float]:
+        values: list[Any] = list(map(itemgetter(self.place), rows))
+        kinds = set(map(type, values))
+        if kinds <= {int, float} and not self.how.format and isfinite(sum(values)):
+            if self.how.unit:
+                per_second = round(1 / self.how.seconds(1))
+                return [value / per_second for value in values]
+            if max(map(abs, values)) < PLAINLY_SECONDS:
+                return list(map(float, values))
+        if kinds == {datetime} and all(map(attrgetter("tzinfo"), values)):
+            return list(map(datetime.timestamp, values))
+        return list(map(self.how.seconds, values))

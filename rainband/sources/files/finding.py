@@ -1,0 +1,134 @@
+"""Lists and opens the files that paths, globs, folders and URLs name."""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+import stat
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import IO, Any, NamedTuple
+
+from rainband import UsageError
+from rainband.buckets import has_buckets
+from rainband.extras import missing_extra
+
+NOT_DATA = (".", "_", "~$", "Thumbs.db", "desktop.ini")  # in a folder: hidden files, markers of writers, and locks
+VERSIONS = ("ETag", "etag", "mtime", "LastModified", "last_modified", "modify", "created")
+
+
+class Entry(NamedTuple):
+    """A file as it was listed. Remote files have no `inode` and no time in `changed_at`, but a `version`."""
+
+    path: str
+    size: int
+    inode: int = 0
+    changed_at: float = 0.0
+    version: str = ""
+
+
+class LocalFiles:
+    """Files of this machine. Relative paths begin at `folder`."""
+
+    are_whole = False
+    """Whether a file appears only when it is complete."""
+
+    def __init__(self, patterns: Sequence[str], folder: str) -> None:
+        self.patterns = patterns
+        self.folder = folder
+
+    def matching(self) -> list[Entry]:
+        found = [entry for pattern in self.patterns for entry in in_order(self._entries(self._paths(pattern)))]
+        # A link, such as current.log, must not make its file count twice.
+        return list({(entry.inode or entry.path, entry.changed_at): entry for entry in found}.values())
+
+    def beside(self, folders: Iterable[str], is_wanted: Callable[[str], bool]) -> list[Entry]:
+        """The files in these folders whose paths are wanted, whether they match or not."""
+        patterns = [os.path.join(glob.escape(folder), "*") for folder in folders]
+        paths = [path for pattern in patterns for path in glob.glob(pattern, root_dir=self.folder)]
+        return list(self._entries(filter(is_wanted, paths)))
+
+    def open(self, entry: Entry) -> IO[bytes]:
+        return open(os.path.join(self.folder, entry.path), "rb", buffering=0)
+
+    def _paths(self, pattern: str) -> Iterator[str]:
+        is_literal = os.path.exists(os.path.join(self.folder, pattern))  # such as "sales [2026].csv"
+        for path in [pattern] if is_literal else glob.glob(pattern, root_dir=self.folder, recursive=True):
+            if not os.path.isdir(whole := os.path.join(self.folder, path)):
+                yield path
+                continue
+            for folder, folders, names in os.walk(whole, onerror=_unless_gone):
+                folders[:] = [name for name in folders if not name.startswith(NOT_DATA)]
+                inner = path + folder.removeprefix(whole)
+                yield from [os.path.join(inner, name) for name in names if not name.startswith(NOT_DATA)]
+
+    def _entries(self, paths: Iterable[str]) -> Iterator[Entry]:
+        for path in paths:
+            try:
+                found = os.stat(os.path.join(self.folder, path))
+            except FileNotFoundError:
+                continue
+            if stat.S_ISREG(found.st_mode):
+                yield Entry(os.path.normpath(path), found.st_size, found.st_ino, found.st_mtime)
+
+
+class RemoteFiles:
+    """Files at URLs of one fsspec file system."""
+
+    def __init__(self, urls: Sequence[str], settings: Mapping[str, Any]) -> None:
+        try:
+            import fsspec
+        except ImportError:
+            raise missing_extra("FileSpout with a URL", "fsspec", "bundles") from None
+        try:
+            found = [fsspec.core.url_to_fs(url, **settings) for url in urls]
+        except (ImportError, ValueError) as error:
+            raise UsageError(f"FileSpout cannot read {urls[0]}: {error}") from None
+        self.system = found[0][0]
+        self.patterns = [pattern for _, pattern in found]
+        self.are_whole = has_buckets(self.system)
+
+    def matching(self) -> list[Entry]:
+        self.system.invalidate_cache()
+        entries = {
+            path: Entry(path, info["size"] or -1, version=str([info[key] for key in VERSIONS if key in info][:1]))
+            for pattern in self.patterns
+            for path, info in self._listed(pattern).items()
+            if info["type"] == "file" and info["size"] != 0
+        }
+        return in_order(entries.values())
+
+    def open(self, entry: Entry) -> IO[bytes]:
+        is_stream = entry.path.startswith(("http://", "https://")) and ".parquet" not in entry.path
+        file: IO[bytes] = self.system.open(entry.path, "rb", block_size=0 if is_stream else 5 << 20)
+        return file
+
+    def _listed(self, pattern: str) -> dict[str, Any]:
+        try:
+            if re.search(r"\*" if "://" in pattern else r"[*?[]", pattern):
+                found = self.system.glob(pattern, detail=True)
+            elif (info := self.system.info(pattern))["type"] == "file":
+                return {pattern: info}
+            else:
+                found = self.system.find(pattern, detail=True)
+        except FileNotFoundError:
+            return {}
+        named = set(pattern.split("/"))
+        return {
+            path: info
+            for path, info in found.items()
+            if not any(part.startswith(NOT_DATA) and part not in named for part in path.split("/"))
+        }
+
+
+Files = LocalFiles | RemoteFiles
+
+
+def in_order(entries: Iterable[Entry]) -> list[Entry]:
+    """By name, with part-9 before part-10."""
+    return sorted(entries, key=lambda entry: re.sub(r"\d+", lambda digits: digits[0].zfill(20), entry.path))
+
+
+def _unless_gone(error: OSError) -> None:
+    if not isinstance(error, FileNotFoundError):
+        raise error

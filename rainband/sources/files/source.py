@@ -1,0 +1,265 @@
+"""The source under `FileSpout`. Each file is a partition."""
+
+from __future__ import annotations
+
+import io
+import os
+from collections.abc import Callable, Mapping
+from contextlib import closing, suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Any
+from zlib import crc32
+
+from rainband import UsageError
+from rainband.formats import Avro, Csv, Format, Json, Lines, Parquet, Raw
+from rainband.formats.decoding import Decoder
+from rainband.formats.fields import Decoded
+from rainband.sources.contract import Block, Reader, Source, SourceContext
+from rainband.sources.files.finding import Entry, Files, LocalFiles
+from rainband.sources.files.streams import HEAD, Content, Damaged
+from rainband.sources.files.tables import TableRecords
+from rainband.sources.files.text import Replaced, TextOptions, TextRecords, refusal
+from rainband.sources.files.tracking import Position, Tracked, Tracker, family_of, path_of
+
+FORMATS: dict[str, Format] = {
+    **dict.fromkeys(("csv", "tsv", "psv", "tab"), Csv()),
+    **dict.fromkeys(("json", "jsonl", "ndjson"), Json()),
+    **dict.fromkeys(("parquet", "pq"), Parquet()),
+    **dict.fromkeys(("txt", "log"), Lines()),
+    "avro": Avro(),
+}
+TABLES = (Parquet, Avro, Raw)
+Records = TextRecords | TableRecords
+OPEN_MAX, REMOTE_OPEN_MAX = 128, 16
+FOLLOW_S, REMOTE_FOLLOW_S = 0.25, 5.0
+LISTED_PER_S = 1000  # files, so that a full folder does not keep the worker busy
+SETTLE_S = 2.0  # a followed file that cannot be read in parts must be unchanged for so long
+
+
+def format_of(path: str, given: Format | None, width: int) -> Format | None:
+    """The format of a file whose rows have `width` fields. None if its content has to show it."""
+    suffixes = [part.partition("?")[0].partition("-")[0] for part in os.path.basename(path).lower().split(".")[:0:-1]]
+    named = next((FORMATS[suffix] for suffix in suffixes if suffix in FORMATS), Lines())
+    return given or (None if isinstance(named, Lines) and width > 1 else named)
+
+
+def records_of(content: Content, format: Format | None, decoder: Decoder, options: TextOptions) -> Records:
+    if isinstance(format, TABLES):
+        return TableRecords(content, format, decoder, options.bytes_max)
+    return TextRecords(content, format, decoder, options)
+
+
+def decode_text_again(context: SourceContext, raw: Any, state: Any) -> Decoded:
+    """Decode the record of a dead letter as a file of its own, with the header that its file had."""
+    if state is None:
+        return ValueError("its dead letter does not have the record as it was. Correct the file, and read it again")
+    (path, header), decoder = state, context.decoder
+    format = format_of(path, decoder.format, len(decoder.fields.read))
+    if isinstance(format, TABLES):
+        return decoder.objects([raw])[0]
+    text = f"{header}\n{raw}\n" if header is not None and getattr(format, "header", True) else f"{raw}\n"
+    content = Content(io.BytesIO(text.encode()), "", True)
+    block = TextRecords(content, format, decoder, TextOptions()).take(path, 1, True)
+    return block.decode()[0] if block else ValueError("it is not a row in this format")
+
+
+class FileSource(Source):
+    """`find` gives the files, and `shown` names them for people."""
+
+    sequential = True
+
+    def __init__(
+        self, find: Callable[[SourceContext], Files], shown: str, follow: bool, remote: bool, options: TextOptions
+    ) -> None:
+        self.find = find
+        self.shown = shown
+        self.options = options
+        self.ends = not follow
+        self.blocking = remote
+        self.opened: dict[FileReader, None] = {}  # the one that was read longest ago comes first
+        self.records_read, self.bytes_read = 1, 100.0  # for the lag, which begins with a guess
+
+    def start(self, context: SourceContext) -> None:
+        super().start(context)
+        self.files = self.find(context)
+        self.options = replace(self.options, bytes_max=context.task.config["topology.max.value.bytes"])
+        self.tracker = Tracker(self.head_of, not self.ends and not self.blocking)
+
+    def resume(self, positions: Mapping[str, Any]) -> None:
+        for name, position in positions.items():
+            if self.is_own(name):
+                self.tracker.add(name, Position(*position))
+
+    def partitions(self) -> list[str]:
+        matching = self.files.matching()
+        if self.ends and not matching and not self.tracker.used:
+            raise UsageError(f"no file matches {self.shown} on this worker", "Correct the path, or pass follow=True")
+        self.follow_s = max(REMOTE_FOLLOW_S if self.blocking else FOLLOW_S, len(matching) / LISTED_PER_S)
+        with suppress(FileNotFoundError):  # a rotation is under way, so look again next time
+            self.tracker.update([entry for entry in matching if self.is_own(entry.path)], self._beside(matching))
+        return list(self.tracker.files)
+
+    def _beside(self, matching: list[Entry]) -> list[Entry]:
+        if self.ends or not isinstance(self.files, LocalFiles):
+            return []
+        families = {family_of(file.path) for file in self.tracker.files.values()}
+        folders, paths = set(map(os.path.dirname, families)), {entry.path for entry in matching}
+        return self.files.beside(folders, lambda path: path not in paths and family_of(path) in families)
+
+    def task_of(self, partition: str, tasks: int) -> int:
+        # One task must see a followed file under all the names that a rotation may give it.
+        path = path_of(partition)
+        return super().task_of(path if self.ends or self.blocking else family_of(path), tasks)
+
+    def open(self, partition: str, position: Any) -> Reader:
+        file = self.tracker.files[partition]
+        if position is not None:
+            file.position = Position(*position)._replace(inode=file.position.inode)
+        return FileReader(self, file)
+
+    def decode_again(self, raw: Any, state: Any) -> Decoded:
+        return decode_text_again(self.context, raw, state)
+
+    def format_of(self, entry: Entry) -> Format | None:
+        return format_of(entry.path, self.context.decoder.format, len(self.context.decoder.fields.read))
+
+    def content_of(self, entry: Entry) -> Content:
+        is_text = not isinstance(self.format_of(entry), TABLES)
+        return Content(self.files.open(entry), entry.path, is_text, self.options.encoding)
+
+    def head_of(self, entry: Entry) -> bytes:
+        with closing(self.content_of(entry)) as content, suppress(Damaged):
+            return content.read(HEAD)
+        return b""
+
+    def keep_open(self, reader: FileReader) -> None:
+        self.opened[reader] = self.opened.pop(reader, None)
+        if len(self.opened) > (REMOTE_OPEN_MAX if self.blocking else OPEN_MAX):
+            next(iter(self.opened)).close()
+
+
+class FileReader(Reader):
+    """Reads one file under whatever name it has. It may be closed at any time, and then opens the file again."""
+
+    def __init__(self, source: FileSource, file: Tracked) -> None:
+        self.source = source
+        self.file = file
+        self.position = tuple(file.position)
+        self.records: Records | None = None
+        self.inode = 0  # of the open file
+        self.bytes_read = 0.0
+        entry, known = file.entry, file.position
+        is_read = entry is not None and (entry.size, entry.changed_at) == (known.read_size, known.changed_at)
+        self.exhausted = entry if is_read and known.read_size >= 0 else None  # there is no more until it changes
+
+    def read(self, limit: int) -> Block | tuple[()]:
+        file, entry, block = self.file, self.file.entry, None
+        is_readable = self.records is not None if file.is_gone else entry != self.exhausted
+        if entry is not None and is_readable and not self._is_being_written(entry):
+            block = self._take(entry, limit)
+            self.position = tuple(file.position)
+        if block is None and file.is_gone:
+            block = self._leave()
+        elif self.source.ends and entry == self.exhausted:
+            self.ended = True
+        return block or ()
+
+    def lag(self) -> int:
+        entry = self.file.entry
+        if entry is None or entry == self.exhausted:
+            return 0
+        return round(max(0, entry.size - self.bytes_read) * self.source.records_read / self.source.bytes_read)
+
+    def close(self) -> None:
+        self.source.opened.pop(self, None)
+        if self.records is not None:
+            self.records.content.close()
+            self.records = None
+
+    def _is_being_written(self, entry: Entry) -> bool:
+        if self.source.ends or abs(datetime.now(UTC).timestamp() - entry.changed_at) > SETTLE_S:
+            return False
+        return isinstance(self.source.format_of(entry), TABLES)
+
+    def _take(self, entry: Entry, limit: int) -> Block | None:
+        source, file = self.source, self.file
+        try:
+            records = self._open(entry)
+            final = source.ends or source.files.are_whole or bool(records.content.compression)
+            block = records.take(entry.path, limit, final)
+        except (Replaced, FileNotFoundError) as error:
+            self._lose(entry, isinstance(error, Replaced))
+            return None
+        except Damaged as error:
+            return self._give_up(entry, error)
+        if block is None:
+            self._exhaust(entry)
+            if final or source.blocking or isinstance(records, TableRecords):
+                self.close()
+            return None
+        file.position = Position(
+            records.offset, records.line, records.check, *self._head(records), entry.inode, entry.changed_at
+        )
+        before, self.bytes_read = self.bytes_read, records.share_read(entry.size or 1) * entry.size
+        if before:
+            source.records_read += len(block)
+            source.bytes_read += max(0.0, self.bytes_read - before)
+        return block
+
+    def _head(self, records: Records) -> tuple[int, int]:
+        head, known = records.content.head, self.file.position
+        return (len(head), crc32(head)) if len(head) > known.head_size else (known.head_size, known.head_check)
+
+    def _open(self, entry: Entry) -> Records:
+        source, position = self.source, self.file.position
+        if self.inode != entry.inode:
+            self.close()
+        if self.records is None:
+            content, format, decoder = source.content_of(entry), source.format_of(entry), source.context.decoder
+            self.records = records_of(content, format, decoder, source.options)
+            if isinstance(format, TABLES):
+                content.head = source.head_of(entry)
+            self.records.offset, self.records.line, self.records.check = position[:3]
+            self.inode = entry.inode
+            if not source.ends and entry.inode and os.fstat(content.file.fileno()).st_ino != entry.inode:
+                raise FileNotFoundError(entry.path)  # it was rotated after it was listed
+        source.keep_open(self)
+        return self.records
+
+    def _exhaust(self, entry: Entry) -> None:
+        self.exhausted = entry
+        self.file.position = self.file.position._replace(read_size=entry.size, changed_at=entry.changed_at)
+
+    def _lose(self, entry: Entry, was_replaced: bool) -> None:
+        """The content is not where it was. If files are followed, the next listing looks for it."""
+        self.close()
+        if not self.source.ends:
+            self.exhausted, self.file.not_in = entry, entry if was_replaced else None
+        elif was_replaced:
+            self.source.context.report_gap(f"{entry.path} was changed after it was read in part, and is read again")
+            self.file.position = Position()
+        else:
+            self.file.is_gone = True
+
+    def _give_up(self, entry: Entry, error: Damaged) -> Block | None:
+        raw = self.records.unfinished() if self.records else ""
+        self.close()
+        if not self.source.ends and abs(datetime.now(UTC).timestamp() - entry.changed_at) <= SETTLE_S:
+            return None  # it is still being compressed
+        self._exhaust(entry)
+        return refusal(raw, f"{entry.path} line {self.file.position.line}", error)
+
+    def _leave(self) -> Block | None:
+        """End a file that is gone, and say what is lost with it."""
+        file, position = self.file, self.file.position
+        had_more = file.entry.size > max(position.read_size, 0) if file.entry else position.read_size < 0
+        if had_more or (file.entry is None and file.was_replaced and position.head_size):
+            how = "replaced or truncated" if file.was_replaced else "removed"
+            self.source.context.report_gap(f"{file.path} was {how}: what it had from line {position.line} on is lost")
+        raw = self.records.unfinished() if self.records else ""
+        self.close()
+        self.ended, self.position = True, None
+        self.source.tracker.files.pop(file.name, None)
+        error = ValueError("the file was removed before this line had an end")
+        return refusal(raw, f"{file.path} line {position.line}", error) if raw else None

@@ -1,0 +1,154 @@
+"""`FileSpout` emits the rows of files."""
+
+from __future__ import annotations
+
+import codecs
+import io
+import json
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
+from typing import IO, Any
+
+from rainband import EventTime, UsageError
+from rainband.formats import Avro, Csv, Format, Lines, Parquet, Protobuf, Raw
+from rainband.formats.csv_rows import distinct, names_in
+from rainband.formats.decoding import Decoder
+from rainband.formats.fields import Fields, attempt
+from rainband.formats.schemas import avro_records
+from rainband.sources.contract import Block, Source, SourceContext
+from rainband.sources.files.finding import Files, LocalFiles, RemoteFiles
+from rainband.sources.files.source import TABLES, FileSource, format_of, records_of
+from rainband.sources.files.standard_input import StandardInput, pipe
+from rainband.sources.files.streams import PIECE, Content
+from rainband.sources.files.tables import parquet_file, values_in
+from rainband.sources.files.text import Layout, TextOptions
+from rainband.sources.spout import SourceSpout
+
+Path = str | os.PathLike[str]
+JSON_HEAD = 16 * PIECE
+NAME_FIELDS = "Name the fields with outputs=[...] or of=Model"
+
+
+class FileSpout(SourceSpout):
+    """Reads a file, a glob, a folder or an fsspec URL, or a list of those. "-" is standard input.
+
+    The name of a file decides its format and compression. Without `outputs` and `of`, the fields are those of the first
+    file. With `follow`, it reads on as files grow, appear and are rotated; otherwise it finishes after the last.
+
+    `encoding` is for files that are not UTF-8, UTF-16 or Windows-1252. With `errors="replace"`, a row with invalid
+    bytes is read, instead of becoming a dead letter. `settings` are passed to fsspec, and `secret` names a secret with
+    more of them, one `name=value` per line. With `check=False`, the files need only exist where the workers run.
+    """
+
+    def __init__(
+        self,
+        path: Path | Sequence[Path],
+        *,
+        outputs: Sequence[str] = (),
+        of: type[Any] | None = None,
+        format: Format | None = None,
+        event_time: str | EventTime | None = None,
+        follow: bool = False,
+        encoding: str | None = None,
+        errors: str = "strict",
+        settings: Mapping[str, Any] | None = None,
+        secret: str = "",
+        check: bool = True,
+    ) -> None:
+        paths = [path] if isinstance(path, str | os.PathLike) else path
+        self._paths = [os.path.expanduser(os.fspath(each).removeprefix("file://")) for each in paths]
+        _check_arguments(self._paths, format, encoding, errors)
+        self._shown = ", ".join(self._paths[:3])
+        self._is_remote = "://" in self._paths[0]
+        self._folder = "" if self._is_remote or all(map(os.path.isabs, self._paths)) else os.getcwd()
+        self._process = os.getpid() if self._paths == ["-"] else 0
+        self._follow = follow
+        self._text = TextOptions(encoding, errors)
+        self._settings = dict(settings or {})
+        self._secret = secret
+        self._format = format
+        self._may_look = check and not secret and not self._process
+        if self._may_look and not follow and not self._files().matching():
+            where = f" in {self._folder}" if self._folder else ""
+            fix = "Correct the path. Pass follow=True to wait for files, or check=False if only the workers have them"
+            raise UsageError(f"FileSpout: no file matches {self._shown}{where}", fix)
+        super().__init__(outputs=outputs, of=of, format=format, event_time=event_time)
+        if not self.outputs:
+            self.guess_outputs(self._fields_found())
+
+    def make_source(self) -> Source:
+        if self._process:
+            return StandardInput(self._process, self._text)
+        return FileSource(self._files, self._shown, self._follow, self._is_remote, self._text)
+
+    def sample(self, limit: int) -> Block | None:
+        """Up to `limit` records of the first file that has any, read here and now, and not converted by `of`."""
+        decoder = Decoder(Fields(self.default_fields(), optional=True), self._format)
+        for file, path in self._first_files():
+            format = format_of(path, self._format, len(decoder.fields.read))
+            with closing(Content(file, path, not isinstance(format, TABLES), self._text.encoding)) as content:
+                if block := records_of(content, format, decoder, self._text).take(path, limit, True):
+                    return block
+        return None
+
+    def _first_files(self) -> Iterator[tuple[IO[bytes], str]]:
+        if self._process:
+            yield io.BytesIO(pipe().peek()), "-"
+        elif self._may_look:
+            files = self._files()
+            yield from ((files.open(entry), entry.path) for entry in files.matching() if entry.size)
+
+    def _files(self, context: SourceContext | None = None) -> Files:
+        if self._is_remote:
+            return RemoteFiles(self._paths, self._settings | (context.settings_in(self._secret) if context else {}))
+        # A worker on another host has the project's files in its own folder.
+        return LocalFiles(self._paths, self._folder if os.path.isdir(self._folder) else ".")
+
+    def _fields_found(self) -> Sequence[str]:
+        entries = self._files().matching() if self._may_look else []
+        format = format_of(entries[0].path if entries else self._paths[0], self._format, 0)
+        if isinstance(format, Lines | Raw):
+            return ["line" if isinstance(format, Lines) else "value"]
+        for file, path in self._first_files():
+            if names := self._fields_in(file, path, format):
+                return names
+        raise UsageError(f"FileSpout: {self._shown} has no header or row here that shows its fields", NAME_FIELDS)
+
+    def _fields_in(self, file: IO[bytes], path: str, format: Format | None) -> Sequence[str]:
+        with closing(Content(file, path, True, self._text.encoding)) as content:
+            try:
+                if isinstance(format, Parquet):
+                    names = list(dict.fromkeys([*parquet_file(file).schema_arrow.names, *values_in(path)]))
+                elif isinstance(format, Avro):
+                    names = list(next(avro_records(file), ()))
+                else:
+                    head = content.read(size := PIECE if isinstance(format, Csv) else JSON_HEAD)
+                    names = _names_in_text(Layout(head, len(head) < size, format, None, self._text))
+            except ValueError as error:
+                raise UsageError(f"FileSpout cannot read {path}: {error}") from None
+        return [name.strip("_") if name.startswith("__") else name for name in names]  # "__" is reserved
+
+
+def _names_in_text(layout: Layout) -> list[str]:
+    if not isinstance(layout.format, Csv):
+        objects = [attempt(json.loads, layout.text(record)) for record in layout.sample]
+        return list({key: None for each in objects if isinstance(each, dict) for key in each})
+    delimiter = layout.format.delimiter or ","
+    rows = [names_in(layout.text(record), delimiter) for record in layout.sample[:100] if record.strip()]
+    names = [""] * len(rows[0] if rows else ()) if layout.header is None else names_in(layout.header, delimiter)
+    while layout.header and names and not names[-1] and not any(any(row[len(names) - 1 :]) for row in rows):
+        names.pop()  # each line ends with a delimiter
+    return distinct(names)
+
+
+def _check_arguments(paths: list[str], format: Format | None, encoding: str | None, errors: str) -> None:
+    if not paths or not all(paths):
+        raise UsageError("FileSpout: the path is empty", 'Name a file, a glob, a folder, a URL or "-"')
+    if isinstance(format, Protobuf):
+        raise UsageError("FileSpout cannot read Protobuf, which has no file format", "Use Avro or Parquet")
+    try:
+        codecs.lookup(encoding or "utf-8")
+        codecs.lookup_error(errors)
+    except LookupError as error:
+        raise UsageError(f"FileSpout: {error}", "Write it as for Python's open()") from None

@@ -1,0 +1,146 @@
+"""The bytes of a file without its compression, and its text without its encoding."""
+
+from __future__ import annotations
+
+import codecs
+import io
+from contextlib import ExitStack
+from importlib import import_module
+from typing import IO, Any
+
+from rainband.extras import missing_extra
+
+COMPRESSIONS = {".gz": b"\x1f\x8b", ".bz2": b"BZh", ".xz": b"\xfd7zXZ", ".zst": b"\x28\xb5\x2f\xfd", ".zip": b"PK"}
+MODULES = {".gz": "gzip", ".bz2": "bz2", ".xz": "lzma"}
+MARKS = {
+    codecs.BOM_UTF32_LE: "utf-32",  # it begins like the next
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_BE: "utf-16",
+}
+PIECE = 1 << 16
+HEAD = 4096  # bytes at the beginning, by which a file is recognised
+# Bytes that an encoding does not allow become invalid UTF-8, so that only their own record is a dead letter.
+codecs.register_error("rainband-invalid", lambda error: ("\udcff", getattr(error, "end", 0)))
+
+
+class Damaged(ValueError):
+    """The rest of a file cannot be read, however often it is tried."""
+
+
+def compression_of(path: str) -> str:
+    """The suffix of its compression, or ""."""
+    name = path.lower().partition("?")[0] if "://" in path else path.lower()
+    return next((suffix for suffix in COMPRESSIONS if name.endswith(suffix)), "")
+
+
+class Content:
+    """Reads `file` from its beginning, and closes it. With `is_text`, UTF-16 and a named `encoding` become UTF-8."""
+
+    def __init__(self, file: IO[bytes], path: str, is_text: bool, encoding: str | None = None) -> None:
+        self.file = file
+        self.compression = compression_of(path)
+        self.encoding = encoding
+        self.offset = 0
+        self.head = b""
+        self._stack = ExitStack()
+        self._stack.callback(file.close)
+        self._read: Any = None
+        self._detects = is_text
+        self._decoder: codecs.IncrementalDecoder | None = None
+        self._ahead = b""
+        self._damage: Damaged | None = None
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether its offsets are those of the file. Known after the first read."""
+        return not self.compression and self._decoder is None and self.file.seekable()
+
+    def read(self, size: int) -> bytes:
+        """The next `size` bytes, or all that there are now. Raises Damaged, after all that came before the damage."""
+        pieces, have = [self._ahead], len(self._ahead)
+        while have < size and (piece := self._piece(max(size - have, 4))):
+            if self._detects:
+                self._detect(piece)
+            if self._decoder is not None:
+                piece = self._decoder.decode(piece).encode(errors="surrogateescape")
+            pieces.append(piece)
+            have += len(piece)
+        if self._damage is not None and not have:
+            raise self._damage
+        data = b"".join(pieces)
+        data, self._ahead = data[:size], data[size:]
+        if self.offset <= len(self.head) < HEAD:
+            self.head += data[len(self.head) - self.offset : HEAD - self.offset]
+        self.offset += len(data)
+        return data
+
+    def move_to(self, offset: int) -> None:
+        """Continue there. Only a plain file can go back."""
+        if self.is_plain:
+            self.offset, self._ahead = offset, b""
+            self.file.seek(offset)
+        while self.offset < offset and self.read(min(offset - self.offset, 16 * PIECE)):
+            pass
+
+    def close(self) -> None:
+        self._stack.close()
+
+    def _piece(self, size: int) -> bytes:
+        if self._damage is not None:
+            return b""
+        try:
+            self._read = self._read or self._unpacking()
+            return self._read(size) or b""
+        except Exception as error:
+            if not self.compression or not is_damage(error):
+                raise
+            self._damage = Damaged(f"the compressed file is damaged or cut off: {error}")
+            return b""
+
+    def _unpacking(self) -> Any:
+        if self.compression and self.file.seekable():
+            start, magic = self.file.read(8), COMPRESSIONS[self.compression]
+            self.file.seek(0)
+            if not start or not magic.startswith(start[: len(magic)]):  # browsers unpack files, and keep the name
+                self.compression = ""
+        if self.compression in MODULES:
+            return self._stack.enter_context(import_module(MODULES[self.compression]).open(self.file)).read1
+        if self.compression == ".zip":
+            return self._stack.enter_context(only_member(self.file)).read
+        if self.compression == ".zst":
+            try:
+                import pyarrow
+            except ImportError:
+                raise missing_extra("A .zst file", "pyarrow", "parquet") from None
+            return pyarrow.CompressedInputStream(self.file, "zstd").read
+        return self.file.read
+
+    def _detect(self, start: bytes) -> None:
+        self._detects = False
+        encoding = next((name for mark, name in MARKS.items() if start.startswith(mark)), self.encoding)
+        if encoding is None:  # ASCII in UTF-16 has a zero in every other byte
+            even, odd = start[0:200:2], start[1:200:2]
+            if abs(even.count(0) - odd.count(0)) > len(even) / 3:
+                encoding = "utf-16-be" if even.count(0) > odd.count(0) else "utf-16-le"
+        if encoding is not None and not codecs.lookup(encoding).name.startswith("utf-8"):
+            self._decoder = codecs.getincrementaldecoder(encoding)("rainband-invalid")
+
+
+def is_damage(error: Exception) -> bool:
+    """Whether a parser or decompressor raised this about the bytes, and not a disk or server about itself."""
+    library = type(error).__module__.partition(".")[0].lstrip("_")
+    if type(error) is OSError:
+        return error.errno is None
+    return isinstance(error, EOFError | ValueError) or library in ("gzip", "zlib", "lzma", "zipfile", "pyarrow")
+
+
+def only_member(file: IO[bytes]) -> IO[bytes]:
+    """The one file in a zip archive. Raises ValueError."""
+    from zipfile import ZipFile
+
+    archive = ZipFile(file if file.seekable() else io.BytesIO(file.read()))
+    names = [name for name in archive.namelist() if not name.endswith("/") and not name.startswith("__MACOSX")]
+    if len(names) != 1:
+        raise ValueError(f"it has {len(names)} files, not one. Unpack it")
+    return archive.open(names[0])

@@ -1,0 +1,232 @@
+"""Cuts a text file into blocks of records: lines, rows of CSV, or JSON objects."""
+
+from __future__ import annotations
+
+import codecs
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from zlib import crc32
+
+from rainband.formats import Csv, Format, Json, Lines
+from rainband.formats.csv_header import find_header
+from rainband.formats.csv_rows import CsvDecoder, distinct, names_in
+from rainband.formats.decoding import Decoder
+from rainband.formats.fields import Decoded, Fields, attempt
+from rainband.formats.splitting import CsvSplitter, LineSplitter, Split, json_splitter
+from rainband.sources.contract import Block
+from rainband.sources.files.streams import PIECE, Content, Damaged
+
+BLOCK_BYTES = 2 << 20
+TAIL = 256  # bytes before a position, by which it is recognised
+SHOWN = 1000  # bytes of a record that is too large
+BINARY = (b"PK\3\4", b"\xd0\xcf\x11\xe0", b"\x1f\x8b", b"PAR1\x15", b"%PDF-", b"\x89PNG", b"\xff\xd8\xff", b"Obj\1")
+NOT_WESTERN = re.compile(rb"[\xa1-\xff]{4}|[\x81\x8d\x8f\x90\x9d]")
+NOT_UTF_8 = 'it is not UTF-8. Name the encoding of the file, for example with FileSpout(..., encoding="cp1251")'
+
+
+class Replaced(Exception):
+    """What was read is no longer in the file."""
+
+
+@dataclass(frozen=True)
+class TextOptions:
+    """`encoding` and `errors` are those of FileSpout. `bytes_max` limits a record."""
+
+    encoding: str | None = None
+    errors: str = "strict"
+    bytes_max: int = 64 << 20
+
+
+class Layout:
+    """What the beginning of a file shows: its format, its encoding and line ends, and where its rows `start`."""
+
+    def __init__(self, head: bytes, final: bool, format: Format | None, fields: Fields | None, options: TextOptions):
+        if head.startswith(BINARY):
+            raise Damaged("it is not text. Save a spreadsheet as CSV, or give the file the suffix of its format")
+        self.errors = options.errors
+        self.start = len(codecs.BOM_UTF8) if head.startswith(codecs.BOM_UTF8) else 0
+        self.is_utf_8 = options.encoding is not None or not head.decode(errors="ignore").isascii()
+        self.is_western = not NOT_WESTERN.search(head)
+        self.ends_with_cr = b"\r" in head[: len(head) - (not final)] and b"\n" not in re.sub(rb'"[^"]*"', b"", head)
+        head = self.with_line_feeds(head)[self.start :]
+        self.format = format or (Json() if head.lstrip().startswith((b"{", b"[")) else Csv())
+        self.splitter = json_splitter(head) if isinstance(self.format, Json) else LineSplitter()
+        self.header: str | None = None
+        if isinstance(self.format, Csv):
+            delimiter, count = find_header(head, self.format, fields)
+            self.format, self.splitter = replace(self.format, delimiter=delimiter), CsvSplitter(delimiter)
+            above = self.splitter.split(head, count, True)
+            if self.format.header and above.records:
+                self.header = self.text(above.records[-1])
+                if fields is not None and not any(fields.places_in(distinct(names_in(self.header, delimiter)))):
+                    above = Split([], 0, ())  # it may be a row, which must not be lost
+            self.start, head = self.start + above.size, head[above.size :]
+        self.sample = [] if isinstance(format, Lines) else self.splitter.split(head, len(head), final).records
+
+    def with_line_feeds(self, data: bytes) -> bytes:
+        return data.replace(b"\r", b"\n") if self.ends_with_cr else data
+
+    def in_utf_8(self, record: bytes) -> bytes:
+        """Raises ValueError if it is neither UTF-8 nor, as far as one can tell, Windows-1252."""
+        try:
+            record.decode()
+        except UnicodeError:
+            if not self.is_utf_8 and self.is_western and not NOT_WESTERN.search(record):
+                return record.decode("cp1252").encode()
+            if self.errors == "strict":
+                raise ValueError(NOT_UTF_8) from None
+            return record.decode(errors=self.errors).encode()
+        return record
+
+    def text(self, record: bytes) -> str:
+        found = attempt(self.in_utf_8, record)
+        return (found if isinstance(found, bytes) else record).decode(errors="replace")
+
+
+class TextRecords:
+    """Reads `content` from `offset`, which is on `line`. `check` is the checksum of the bytes just before it."""
+
+    def __init__(self, content: Content, format: Format | None, decoder: Decoder, options: TextOptions) -> None:
+        self.content = content
+        self.format = format
+        self.decoder = decoder
+        self.options = options
+        self.offset, self.line, self.check = 0, 1, 0
+        self.layout: Layout | None = None
+        self.csv: CsvDecoder | None = None
+        self.buffer = b""
+        self.tail = b""
+        self.too_large: tuple[bytes, int] | None = None  # the beginning and the line of a record that is being skipped
+
+    def take(self, path: str, limit: int, final: bool) -> Block | None:
+        """The next records, or None if there are none now. `final`: the file will not grow. Raises Damaged, Replaced.
+        """
+        layout = self.layout or self._begin(final)
+        if layout is None:
+            return None
+        wanted, at_end = min(max(PIECE, 128 * limit), BLOCK_BYTES), False
+        while self.too_large is None:
+            split = layout.splitter.split(layout.with_line_feeds(self.buffer), limit, final and at_end)
+            if split.records:
+                return self._block(path, layout, split)
+            if at_end:
+                return None
+            if len(self.buffer) > self.options.bytes_max:
+                self.too_large = self.buffer[:SHOWN].partition(b"\n")[0], self.line
+            else:
+                at_end = not self._fill(max(wanted, min(len(self.buffer), self.options.bytes_max - len(self.buffer))))
+        return self._skip(path, layout, final)
+
+    def unfinished(self) -> str:
+        """The beginning of a record whose end has not come."""
+        return self.buffer[:SHOWN].strip(b"[], \r\n").decode(errors="replace") if self.layout else ""
+
+    def share_read(self, size: int) -> float:
+        """How much of a file of this size lies before the position, roughly."""
+        return self.content.file.tell() / size * self.offset / max(self.content.offset, 1)
+
+    def _begin(self, final: bool) -> Layout | None:
+        self._fill(PIECE)
+        head = self.buffer
+        layout = Layout(head, final and len(head) < PIECE, self.format, self.decoder.fields, self.options)
+        has_record = layout.sample or b"\n" in layout.with_line_feeds(head[layout.start :])
+        if not (final or has_record or len(head) >= PIECE or self.offset):
+            return None
+        if isinstance(layout.format, Csv):
+            sample = [layout.text(record) for record in layout.sample]
+            self.csv = CsvDecoder(layout.format, layout.header, self.decoder.fields, self.decoder.event_time, sample)
+        elif layout.format != self.decoder.format:
+            self.decoder = Decoder(self.decoder.fields, layout.format, self.decoder.event_time)
+        self.layout = layout
+        if self.offset:
+            self._return_to(self.offset)
+        else:
+            self._consume(layout, layout.start)
+        return layout
+
+    def _return_to(self, offset: int) -> None:
+        start = max(0, offset - TAIL)
+        if start > len(self.buffer):
+            self.content.move_to(start)
+        data = self.buffer[start:]
+        data += self.content.read(TAIL) if len(data) < offset - start else b""
+        self.tail, self.buffer = data[: offset - start], data[offset - start :]
+        if crc32(self.tail) != self.check:
+            raise Replaced
+
+    def _fill(self, size: int) -> bool:
+        known = b""
+        if self.content.offset and self.content.is_plain:  # it may have been truncated, and have grown again
+            known = (self.tail + self.buffer[-TAIL:])[-TAIL:]
+            self.content.move_to(self.content.offset - len(known))
+        data = self.content.read(len(known) + size)
+        if not data.startswith(known):
+            raise Replaced
+        self.buffer += memoryview(data)[len(known) :]
+        return len(data) > len(known)
+
+    def _consume(self, layout: Layout, size: int) -> None:
+        self.offset += size
+        self.line += self.buffer.count(b"\r" if layout.ends_with_cr else b"\n", 0, size)
+        self.tail = (self.tail + self.buffer[max(0, size - TAIL) : size])[-TAIL:]
+        self.check = crc32(self.tail)
+        self.buffer = self.buffer[size:]
+
+    def _skip(self, path: str, layout: Layout, final: bool) -> Block | None:
+        assert self.too_large is not None
+        while (end := layout.splitter.skip(layout.with_line_feeds(self.buffer))) < 0:
+            self._consume(layout, len(self.buffer))
+            if not self._fill(BLOCK_BYTES):
+                if not final:
+                    return None
+                break
+        self._consume(layout, max(end, 0))
+        (start, line), self.too_large = self.too_large, None
+        return refusal(layout.text(start), f"{path} line {line}", self._size_error())
+
+    def _size_error(self) -> ValueError:
+        why = ", perhaps because a quote is not closed" if self.csv else ""
+        return ValueError(f"it is larger than topology.max.value.bytes ({self.options.bytes_max:,}){why}")
+
+    def _block(self, path: str, layout: Layout, split: Split) -> Block:
+        records, first = split.records, self.line
+        refused: dict[int, Exception] = {}
+        if isinstance(attempt(bytes.decode, self.buffer[: split.size]), Exception):
+            recoded = [attempt(layout.in_utf_8, record) for record in records]
+            refused = {index: each for index, each in enumerate(recoded) if isinstance(each, Exception)}
+            records = [records[index] if index in refused else each for index, each in enumerate(recoded)]
+        if split.size > self.options.bytes_max:
+            for index in [index for index, record in enumerate(records) if len(record) > self.options.bytes_max]:
+                records[index], refused[index] = records[index][:SHOWN], self._size_error()
+        self._consume(layout, split.size)
+        found = self.csv.layout if self.csv else layout.format
+        return Block(
+            records,
+            _except(refused, self.csv.decode if self.csv else self._decode),
+            lambda index: f"{path} line {first + split.lines[index]}",
+            raw=lambda index: records[index].decode(errors="backslashreplace"),
+            state=lambda index: None if index in refused else (path, layout.header),
+            layout=None if refused else found,
+            columns=self.csv.columns if self.csv else (),
+        )
+
+    def _decode(self, records: Sequence[bytes]) -> list[Decoded]:
+        rows = self.decoder.decode(records)
+        if set(map(type, rows)) == {tuple}:
+            return rows
+        return [row if text.strip() or type(row) is tuple else None for row, text in zip(rows, records, strict=True)]
+
+
+def refusal(raw: str, origin: str, error: Exception) -> Block:
+    """A block that becomes one dead letter."""
+    return Block([raw.encode()], lambda records: [error], lambda index: origin, raw=lambda index: raw)
+
+
+Decode = Callable[[Sequence[bytes]], list[Decoded]]
+
+
+def _except(refused: dict[int, Exception], decode: Decode) -> Decode:
+    if not refused:
+        return decode
+    return lambda records: [refused.get(index, row) for index, row in enumerate(decode(records))]

@@ -1,0 +1,151 @@
+"""Recognises files by their content, so that none is read twice or skipped when names change.
+
+A partition is the content of one file, named after the path at which it was first seen:
+
+    access.log is read as "access.log"
+    it is renamed, or copied and truncated       "access.log" continues in access.log.1, later in access.log.2.gz
+    access.log has other content now             that is "access.log//2", from its beginning
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from functools import cache
+from itertools import count
+from math import inf
+from typing import NamedTuple
+from zlib import crc32
+
+from rainband.sources.files.finding import Entry
+
+ROTATED = re.compile(r"(.+\.[A-Za-z]+|[^.]+?)[.-](\d[\d_.T-]*|old)(\.gz|\.bz2|\.xz|\.zst)?")
+
+
+class Position(NamedTuple):
+    """Where reading stands, and what identifies the file: the checksums of its first and of its last bytes so far.
+
+    `read_size` is the size at which the file was read to its end, or -1.
+    """
+
+    offset: int = 0
+    line: int = 1
+    tail_check: int = 0
+    head_size: int = 0
+    head_check: int = 0
+    inode: int = 0
+    changed_at: float = 0.0
+    read_size: int = -1
+
+    def fits(self, head: bytes) -> bool:
+        return len(head) >= self.head_size and crc32(head[: self.head_size]) == self.head_check
+
+
+@dataclass
+class Tracked:
+    """`entry` is where it was last seen, `is_gone` says that it is nowhere now, and `not_in` is a file that only
+    begins like it. `was_replaced`: another file has its path."""
+
+    name: str
+    position: Position
+    entry: Entry | None = None
+    not_in: Entry | None = None
+    is_gone: bool = False
+    was_replaced: bool = False
+
+    @property
+    def path(self) -> str:
+        return self.entry.path if self.entry is not None else path_of(self.name)
+
+
+class Listing:
+    """The files of one moment that no partition has claimed yet."""
+
+    def __init__(self, entries: list[Entry], head_of: Callable[[Entry], bytes]) -> None:
+        self.free = {entry.path: entry for entry in entries}
+        self.paths = set(self.free)
+        self.by_inode = {entry.inode: entry for entry in entries if entry.inode}
+        self.head_of = cache(head_of)
+
+    def claim(self, file: Tracked, candidates: Iterable[Entry | None]) -> bool:
+        """Give `file` the first candidate that has its content. Returns whether there is one."""
+        position, not_in = file.position, file.not_in
+        for entry in candidates:
+            if entry is None or entry.path not in self.free:
+                continue
+            if not_in is not None and (entry.path, entry.inode) == (not_in.path, not_in.inode):
+                continue
+            if entry == file.entry or not position.head_size or position.fits(self.head_of(entry)):
+                file.entry, file.position = self.free.pop(entry.path), position._replace(inode=entry.inode)
+                return True
+        return False
+
+
+class Tracker:
+    """`head_of` reads the first bytes of a file. Unless files are `rotated`, each is looked for at its path only."""
+
+    def __init__(self, head_of: Callable[[Entry], bytes], rotated: bool) -> None:
+        self.head_of = head_of
+        self.rotated = rotated
+        self.files: dict[str, Tracked] = {}
+        self.used: set[str] = set()  # names that may still have a position
+        self.since: dict[str, float] = {}  # by path: what was rotated away before this time is not to be read
+
+    def add(self, name: str, position: Position, entry: Entry | None = None) -> None:
+        self.files[name] = Tracked(name, position, entry)
+        self.used.add(name)
+        self.since[path_of(name)] = min(position.changed_at, self.since.get(path_of(name), inf))
+
+    def update(self, matching: list[Entry], beside: list[Entry]) -> None:
+        """Find each known file again, and add those that are new. `beside` are files that they may have become."""
+        listing = Listing([*beside, *matching], self.head_of)
+        known = [file for file in self.files.values() if not file.is_gone]
+        self._find([file for file in known if file.position.head_size], listing)
+        self._find([file for file in known if not file.position.head_size], listing)  # anything fits these
+        missed = [entry for entry in beside if entry.changed_at > self.since.get(_original_of(entry.path), inf)]
+        new = [entry for entry in [*missed, *matching] if entry.path in listing.free]
+        if self.rotated:
+            new = [entry for entry in new if not _is_copy(entry, known, listing.head_of)]
+            new.sort(key=lambda entry: entry.changed_at if _original_of(entry.path) else inf)
+        for entry in new:
+            names = (entry.path if number == 1 else f"{entry.path}//{number}" for number in count(1))
+            name = next(name for name in names if name not in self.used)
+            self.add(name, Position(inode=entry.inode, changed_at=entry.changed_at), entry)
+
+    def _find(self, files: list[Tracked], listing: Listing) -> None:
+        if self.rotated:
+            files = [file for file in files if not listing.claim(file, [listing.by_inode.get(file.position.inode)])]
+        for file in files:
+            candidates = [listing.free.get(file.path)]
+            if self.rotated and file.position.head_size:
+                candidates += [entry for path, entry in listing.free.items() if family_of(path) == family_of(file.path)]
+            file.is_gone = not listing.claim(file, candidates)
+            file.was_replaced = file.is_gone and file.path in listing.paths
+
+
+def path_of(name: str) -> str:
+    """The path at which a partition was first seen."""
+    return re.sub(r"//\d+$", "", name)
+
+
+def family_of(path: str) -> str:
+    """What rotation leaves of a path: "logs/app" of logs/app.log, logs/app.log.1 and logs/app-2026-03-04.log."""
+    folder, name = os.path.split(path)
+    return os.path.join(folder, re.split(r"\.|[-_]\d", name)[0])
+
+
+def _original_of(path: str) -> str:
+    """ "app.log" for app.log.2.gz, and "" for a name that is not that of a rotated file."""
+    folder, name = os.path.split(path)
+    found = ROTATED.fullmatch(name)
+    return os.path.join(folder, found[1]) if found else ""
+
+
+def _is_copy(entry: Entry, known: list[Tracked], head_of: Callable[[Entry], bytes]) -> bool:
+    """Whether a rotation is copying or compressing a known file into this one."""
+    original = _original_of(entry.path) or os.path.splitext(entry.path)[0]
+    others = [file.entry for file in known if file.path.startswith(original) and file.entry and not file.is_gone]
+    kin = [other for other in others if original in (other.path, _original_of(other.path))]
+    return any(head_of(other).startswith(head_of(entry)) for other in kin)

@@ -1,0 +1,169 @@
+"""`IterableSpout` emits the items of a collection, or of an iterator that a function returns."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import queue
+import threading
+from collections.abc import AsyncIterable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from rainband import EventTime, UsageError
+from rainband.formats import Format
+from rainband.formats.decoding import named_values
+from rainband.sources.contract import Block, Reader, Source
+from rainband.sources.spout import SourceSpout
+
+AHEAD_MAX = 1000
+WAIT_S = 0.05
+SAMPLE = 1000
+
+
+class IterableSpout(SourceSpout):
+    """Emits `items`: a collection, a data frame, or a function that returns an iterator or an async iterator.
+
+    An item is a dict, a model, a sequence of values, or the value of the only field. One task reads them all, in order.
+
+    A collection counts exactly once. A function is called again after it has raised, or when its worker has died. If it
+    then gives the same items, pass `repeatable=True`: those that were read are skipped, and it counts exactly once too.
+    """
+
+    def __init__(
+        self,
+        items: Collection[Any] | Callable[[], Iterable[Any] | AsyncIterable[Any]],
+        *,
+        outputs: Sequence[str] = (),
+        of: type[Any] | None = None,
+        format: Format | None = None,
+        event_time: str | EventTime | None = None,
+        repeatable: bool = False,
+    ) -> None:
+        source = Iterated(items, repeatable) if callable(items) else Listed(_sequence_of(items))
+        super().__init__(source, outputs=outputs, of=of, format=format, event_time=event_time)
+        if not self.outputs:
+            first = source.items[:SAMPLE] if isinstance(source, Listed) else ()
+            if first and isinstance(first[0], list | tuple) and named_values(first[0]) is None:
+                raise UsageError("IterableSpout: the values of its rows have no names", "Pass outputs=[...]")
+            self.guess_outputs(list({name: None for item in first for name in named_values(item) or ()}) or ["value"])
+
+
+def _sequence_of(items: Any) -> Sequence[Any]:
+    if isinstance(items, Iterator | AsyncIterable):
+        fix = "Pass the function that makes it, without calling it, or a list"
+        raise UsageError("IterableSpout got an iterator, which cannot travel to a worker or start again", fix)
+    if hasattr(items, "columns"):  # Polars, Arrow or pandas
+        rows = getattr(items, "to_dicts", None) or getattr(items, "to_pylist", None)
+        return list(rows() if rows else items.to_dict("records"))
+    if isinstance(items, str | bytes) or not isinstance(items, Iterable):
+        raise UsageError(f"IterableSpout got {items!r:.80}", "Pass a collection or a function. FileSpout reads files")
+    if isinstance(items, range):
+        return items
+    # A list, because a set has another order in each process.
+    return list(items.items() if isinstance(items, Mapping) else items.tolist() if hasattr(items, "tolist") else items)
+
+
+class ItemReader(Reader):
+    """Its position is the number of items that were read."""
+
+    def __init__(self, source: Source, position: int | None) -> None:
+        self.decode = source.context.decoder.decode
+        self.position = position or 0
+
+    def block_of(self, items: Sequence[Any]) -> Block:
+        numbers = range(self.position, self.position + len(items))
+        self.position = numbers.stop
+        return Block(items, self.decode, lambda index: f"item {numbers[index]}", ids=lambda: numbers)
+
+
+class Listed(Source):
+    ends = True
+
+    def __init__(self, items: Sequence[Any]) -> None:
+        self.items = items
+
+    def open(self, partition: str, position: Any) -> Reader:
+        return ListReader(self, position)
+
+
+class ListReader(ItemReader):
+    def __init__(self, source: Listed, position: int | None) -> None:
+        super().__init__(source, position)
+        self.items = source.items
+
+    def read(self, limit: int) -> Block:
+        self.ended = self.lag() <= limit
+        return self.block_of(self.items[self.position : self.position + limit])
+
+    def lag(self) -> int:
+        return max(0, len(self.items) - int(self.position))
+
+
+class Iterated(Source):
+    ends = True
+    blocking = True
+
+    def __init__(self, function: Callable[[], Any], repeatable: bool) -> None:
+        self.function = function
+        self.replays = repeatable
+
+    def open(self, partition: str, position: Any) -> Reader:
+        return IteratorReader(self, position)
+
+
+class IteratorReader(ItemReader):
+    """A thread of its own iterates, because the next item may take for ever, and those before it must not wait."""
+
+    def __init__(self, source: Iterated, position: int | None) -> None:
+        super().__init__(source, position)
+        self.skipped = self.position if source.replays else 0
+        self.items: queue.Queue[Any] = queue.Queue(AHEAD_MAX)
+        self.error: Exception | None = None
+        self.is_closed = False
+        self.thread = threading.Thread(target=self._run, args=[source.function], name="rainband-items", daemon=True)
+        self.thread.start()
+
+    def read(self, limit: int) -> Block:
+        items, has_stopped = [], not self.thread.is_alive()
+        with suppress(queue.Empty):
+            items.append(self.items.get(not has_stopped, WAIT_S))
+            while len(items) < limit:
+                items.append(self.items.get_nowait())
+        if has_stopped and not items:
+            if self.error is not None:
+                raise self.error
+            self.ended = True
+        return self.block_of(items)
+
+    def close(self) -> None:
+        self.is_closed = True
+
+    def _run(self, function: Callable[[], Any]) -> None:
+        try:
+            items = function()
+            if inspect.isawaitable(items) or isinstance(items, AsyncIterable):
+                asyncio.run(self._run_async(items))
+            else:
+                all(map(self._put, items))
+        except BaseException as error:
+            self.error = error if isinstance(error, Exception) else RuntimeError(f"the iterator raised {error!r}")
+
+    async def _run_async(self, items: Any) -> None:
+        items = await items if inspect.isawaitable(items) else items
+        if not isinstance(items, AsyncIterable):
+            all(map(self._put, items))
+            return
+        async for item in items:
+            # Wait for room in a thread, so that the iterator's connections stay alive.
+            if not (await asyncio.to_thread(self._put, item) if self.items.full() else self._put(item)):
+                return
+
+    def _put(self, item: Any) -> bool:
+        """Returns whether to go on."""
+        self.skipped -= 1
+        while self.skipped < 0 and not self.is_closed:
+            with suppress(queue.Full):
+                self.items.put(item, timeout=WAIT_S)
+                break
+        return not self.is_closed

@@ -1,0 +1,96 @@
+"""Makes rows of Kafka's messages."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from operator import methodcaller
+from types import SimpleNamespace
+from typing import Any
+
+from rainband import EventTime
+from rainband.formats import Json
+from rainband.formats.fields import Decoded, attempt
+from rainband.sources.contract import Block, SourceContext
+
+
+def time_stamp(message: Any) -> float | None:
+    kind, milliseconds = message.timestamp()
+    return milliseconds / 1000 if kind and milliseconds >= 0 else None
+
+
+METADATA: dict[str, Callable[[Any], object]] = {
+    "key": methodcaller("key"),
+    "headers": lambda message: message.headers() or [],
+    "topic": methodcaller("topic"),
+    "partition": methodcaller("partition"),
+    "offset": methodcaller("offset"),
+    "timestamp": time_stamp,
+}
+
+
+class Messages:
+    """`spout` is given if it has a `decode` or an `event_time` method of its own, which must see each message."""
+
+    context: SourceContext
+
+    def __init__(self, metadata: Sequence[str], tombstones: bool, spout: Any) -> None:
+        self.metadata = [METADATA[name] for name in metadata]
+        self.tombstones = tombstones
+        self.spout = spout
+
+    def block(self, partition: str, messages: list[Any]) -> Block:
+        kind = type(messages[0])
+        values = list(map(kind.value, messages))
+        if tombstones := values.count(None):
+            self.context.task.counter("tombstones").inc(tombstones)
+        times: list[float | None] = []
+        is_plain = self.context.decoder.format == Json() and not (self.spout or self.metadata or self.tombstones)
+        return Block(
+            values,
+            partial(self._rows, messages, times),
+            lambda index: f"{partition} at offset {messages[index].offset()}",
+            times=lambda: times or [ms / 1000 if ms >= 0 else None for _, ms in map(kind.timestamp, messages)],
+            ids=lambda: [(message.partition(), message.offset()) for message in messages],
+            state=lambda index: {name: attempt(methodcaller(name), messages[index]) for name in METADATA},
+            layout=Json() if is_plain else None,
+        )
+
+    def decode_again(self, value: bytes | None, metadata: dict[str, Any]) -> Decoded:
+        parts = {**metadata, "value": value, "error": None}
+        message = SimpleNamespace(**{name: partial(parts.get, name) for name in parts})
+        return self._rows([message], [], [value])[0]
+
+    def _rows(self, messages: list[Any], times: list[float | None], values: list[Any]) -> list[Decoded]:
+        if self.spout is not None:
+            return [self._by_spout(message, times) for message in messages]
+        decode = self.context.decoder.decode
+        if None in values:
+            decoded = iter(decode([value for value in values if value is not None]))
+            rows = [self._tombstone() if value is None else next(decoded) for value in values]
+        else:
+            rows = decode(values)
+        return list(map(self._with_metadata, rows, messages)) if self.metadata else rows
+
+    def _by_spout(self, message: Any, times: list[float | None]) -> Decoded:
+        spout = self.spout
+        spout.written_at = time_stamp(message)
+        values = attempt(spout.decode, message)
+        if message.value() is None and isinstance(values, Exception | None):
+            values = self._tombstone()
+        if isinstance(values, str | bytes) or not isinstance(values, Sequence | Exception | None):
+            values = TypeError(f"decode() returned {values!r:.80}, which is not a list of values")
+        row = self._with_metadata(tuple(values) if isinstance(values, Sequence) else values, message)
+        time = attempt(self._time_of, row) if isinstance(row, tuple) and callable(spout.event_time) else None
+        times.append(None if isinstance(time, Exception) else time)
+        return time if isinstance(time, Exception) else row
+
+    def _time_of(self, row: tuple[Any, ...]) -> float | None:
+        value = self.spout.event_time(row, "default")
+        return None if value is None else EventTime("FIELD").seconds(value)
+
+    def _tombstone(self) -> Decoded:
+        return (None,) * len(self.context.decoder.fields.names) if self.tombstones else None
+
+    def _with_metadata(self, row: Decoded, message: Any) -> Decoded:
+        return (*row, *[part(message) for part in self.metadata]) if isinstance(row, tuple) else row

@@ -1,0 +1,152 @@
+"""`KafkaSpout` emits each message of some Kafka topics once."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+from rainband import EventTime, TopologyContext, UsageError
+from rainband.formats import Format, Json, Lines, Raw
+from rainband.formats.decoding import Decoder
+from rainband.formats.schemas import check_for_messages
+from rainband.sources.contract import Source, SourceContext
+from rainband.sources.kafka.messages import METADATA, Messages
+from rainband.sources.kafka.source import KafkaSource
+from rainband.sources.kafka.watching import COMMITTED, EARLIEST, LATEST, Subscription
+from rainband.sources.spout import SourceSpout
+
+TOPIC = re.compile(r"[\w.-]{1,249}", re.ASCII)
+
+
+def written_at(spout: KafkaSpout, values: Sequence[object], stream: str) -> float:
+    """The time stamp of the message that is being decoded, or the current time if a test supplies the rows."""
+    return spout.written_at if spout.written_at is not None else datetime.now(UTC).timestamp()
+
+
+class KafkaSpout(SourceSpout):
+    """Reads a `topic`, a list of them, or all that match a pattern: `re.compile(...)`, or text that begins with "^".
+
+    Messages are JSON objects unless `format` says otherwise. `metadata` adds the fields "key", "headers", "topic",
+    "partition", "offset" or "timestamp". Messages without a value are skipped; with `tombstones` their fields are None.
+    Without `event_time`, the time stamps of the messages are used.
+
+    `start` says where a topic is begun: "earliest", "latest", a datetime, seconds since 1970, or "committed" for the
+    offsets of `group`. With `group`, offsets are committed when their rows are safe. `settings` are passed to
+    librdkafka. `secret` names a secret with more settings, one `name=value` per line.
+    """
+
+    event_time: Any = written_at
+    follow_s: float = 30.0
+    """The interval at which the spout looks for new topics that match its pattern."""
+    written_at: float | None = None
+    __metadata: tuple[str, ...] = ()
+    __tombstones = False
+    __group = ""
+
+    def __init__(
+        self,
+        topic: str | Sequence[str] | re.Pattern[str],
+        *,
+        servers: str,
+        outputs: Sequence[str] = (),
+        of: type[Any] | None = None,
+        format: Format | None = None,
+        metadata: Sequence[str] = (),
+        tombstones: bool = False,
+        event_time: str | EventTime | None = None,
+        start: str | float | datetime = EARLIEST,
+        group: str = "",
+        settings: Mapping[str, object] | None = None,
+        secret: str = "",
+    ) -> None:
+        self.topic = topic
+        self.servers = servers
+        self.settings = dict(settings or {})
+        self.start = _checked_start(start, bool(group or "group.id" in self.settings))
+        self.secret = secret
+        self.__metadata, self.__tombstones, self.__group = tuple(metadata), tombstones, group
+        if isinstance(format, Lines | Raw) and not (outputs or of or self.outputs):
+            outputs = ["line" if isinstance(format, Lines) else "value"]
+        super().__init__(outputs=outputs, of=of, format=format, event_time=event_time)
+        if format is not None:
+            check_for_messages(format)
+        if getattr(format, "registry", ""):
+            self.blocking = True
+        if metadata:
+            self.outputs = _with_metadata(self.outputs, metadata)
+
+    def decode(self, message: Any) -> Sequence[object] | None:
+        """The values to emit, or None to skip the message. If it raises, the message becomes a dead letter.
+
+        `message` is a `Message` of confluent_kafka, with `value()`, `key()`, `headers()` and `timestamp()`.
+        """
+        if message.value() is None:
+            return None
+        row = self.__decoder.decode([message.value()])[0]
+        if isinstance(row, Exception):
+            raise row
+        return None if row is None else list(row)
+
+    def make_source(self) -> Source:
+        has_code = getattr(self.decode, "__func__", None) is not KafkaSpout.decode
+        has_method = callable(self.event_time) and getattr(self.event_time, "__func__", None) is not written_at
+        messages = Messages(self.__metadata, self.__tombstones, self if has_code or has_method else None)
+        subscription = Subscription(*_topics(self.topic), self.start, self.follow_s)
+        settings = {"bootstrap.servers": self.servers, **self.settings}
+        return KafkaSource(subscription, messages, settings, self.secret, self.__group)
+
+    def source_context(self, task: TopologyContext, without: Collection[str] = ()) -> SourceContext:
+        context = super().source_context(task, [*without, *self.__metadata])
+        given = context.decoder
+        self.__decoder = context.decoder = Decoder(given.fields, given.format or Json(), given.event_time)
+        return context
+
+    def rows_of_letter(self, values: Sequence[object], state: Any) -> list[tuple[Any, ...]]:
+        kind, milliseconds = state[0]["timestamp"]
+        self.written_at = milliseconds / 1000 if kind else None
+        return super().rows_of_letter(values, state)
+
+    def position(self) -> dict[str, int]:
+        """The next offset of each partition."""
+        positions = super().position()
+        self.engine_feed().notes.update({name: topic_id for name, (_, topic_id) in positions.items()})
+        return {name: offset for name, (offset, _) in positions.items()}
+
+    def seek(self, position: dict[str, int]) -> None:
+        ids = self.engine_feed().stored_notes
+        super().seek({name: (offset, ids.get(name, "")) for name, offset in position.items()})
+
+
+def _checked_start(start: str | float | datetime, has_group: bool) -> str | float:
+    if isinstance(start, str) and start not in (EARLIEST, LATEST, COMMITTED):
+        raise UsageError(f"KafkaSpout: start is {start!r:.80}", 'Write "earliest", "latest", "committed" or a datetime')
+    if isinstance(start, datetime) and start.tzinfo is None:
+        raise UsageError("KafkaSpout: start is a datetime without a time zone", "Write datetime(..., tzinfo=UTC)")
+    if start == COMMITTED and not has_group:
+        raise UsageError('KafkaSpout: start is "committed", but there is no group', 'Name it with group="NAME"')
+    return start.timestamp() if isinstance(start, datetime) else start
+
+
+def _topics(topic: str | Sequence[str] | re.Pattern[str]) -> tuple[list[str], re.Pattern[str] | None]:
+    if isinstance(topic, re.Pattern) or (isinstance(topic, str) and topic.startswith("^")):
+        try:
+            return [], re.compile(topic)
+        except re.error as error:
+            raise UsageError(f"KafkaSpout: {topic!r:.80} is not a regular expression: {error}") from None
+    names = [topic] if isinstance(topic, str) else list(dict.fromkeys(topic))
+    if not names or not all(TOPIC.fullmatch(name) for name in names if name):
+        raise UsageError(f"KafkaSpout: topic is {topic!r:.80}", 'Write a name, a list, or a pattern like "^orders-.*"')
+    return names, None
+
+
+def _with_metadata(outputs: Any, metadata: Sequence[str]) -> Any:
+    if isinstance(outputs, Mapping):
+        return {**outputs, "default": _with_metadata(outputs.get("default", ()), metadata)}
+    for name in metadata:
+        if name not in METADATA:
+            raise UsageError(f"KafkaSpout: metadata is {metadata!r:.80}", f"Write a list with some of {list(METADATA)}")
+        if name in outputs:
+            raise UsageError(f"KafkaSpout: {name!r} is both in metadata and a field", "Leave it out of one of them")
+    return (*outputs, *metadata)

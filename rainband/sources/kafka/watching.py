@@ -1,0 +1,159 @@
+"""Asks the brokers for partitions and their offsets, and commits. It has a thread, because an answer may take long."""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections import deque
+from collections.abc import Callable, Collection, Iterable
+from importlib import import_module
+from typing import Any, NamedTuple
+
+EARLIEST, LATEST, COMMITTED = "earliest", "latest", "committed"
+LOOK_S = 1.0
+TIMEOUT_S = 5.0
+
+
+class Subscription(NamedTuple):
+    topics: list[str]
+    pattern: re.Pattern[str] | None
+    start: str | float
+    follow_s: float
+
+    def has(self, topic: str) -> bool:
+        if self.pattern is None:
+            return topic in self.topics
+        return self.pattern.match(topic) is not None and not topic.startswith("__")
+
+
+class Extent(NamedTuple):
+    """The first offset of a partition and the next one. `topic_id` is "" if the broker does not tell it."""
+
+    low: int
+    high: int
+    topic_id: str
+
+
+def topic_and_number(partition: str) -> tuple[str, int]:
+    topic, _, number = partition.rpartition("-")
+    return topic, int(number)
+
+
+class Watcher(threading.Thread):
+    """Keeps `extents` up to date for the partitions that `is_own` accepts. `looks` counts how often it has done so.
+
+    `starts` has the first offset to read where that is not the earliest. `problem` says why it cannot look.
+    """
+
+    def __init__(
+        self, settings: dict[str, Any], wanted: Subscription, begun: Collection[str], is_own: Callable[[str], bool]
+    ) -> None:
+        super().__init__(name="rainband-kafka", daemon=True)
+        self.kafka: Any = import_module("confluent_kafka")
+        self.settings = settings
+        self.wanted = wanted
+        self.begun = begun  # topics with stored positions, whose other partitions are newer than those
+        self.is_own = is_own
+        self.extents: dict[str, Extent] = {}
+        self.starts: dict[str, int] | None = None
+        self.looks = 0
+        self.problem = ""
+        self.commits: deque[tuple[str, int]] = deque()
+        self.errors: deque[Exception] = deque(maxlen=1)
+        self.stopped = threading.Event()
+        self._last_error = ""
+        self._matching: list[str] = []
+        self._unlisted_s = 0.0
+
+    def run(self) -> None:
+        callbacks = {"error_cb": self._hear_error, "on_commit": self._hear_commit}
+        self.client = self.kafka.Consumer(self.settings | callbacks)
+        self.admin = import_module("confluent_kafka.admin").AdminClient(self.settings)
+        wait_s = 0.0
+        while not self.stopped.wait(wait_s):
+            wait_s = min(LOOK_S, self.wanted.follow_s)
+            self._unlisted_s += wait_s
+            try:
+                self._look()
+                self._commit()
+                self.problem = self._last_error = ""
+            except Exception as error:
+                self.client.poll(0)
+                why = error.args[0].str() if isinstance(error, self.kafka.KafkaException) else str(error)
+                self.problem = f"Kafka at {self.settings['bootstrap.servers']}: {self._last_error or why}"
+        if not self.problem:
+            self._commit()
+        self.client.close()
+
+    def _look(self) -> None:
+        clusters = self._metadata()
+        metadata = {name: cluster.topics[name] for name, cluster in clusters.items()}
+        topics = {name: topic for name, topic in metadata.items() if topic.error is None}
+        leaders = {f"{name}-{at}": one.leader for name, topic in topics.items() for at, one in topic.partitions.items()}
+        own = sorted(filter(self.is_own, leaders))
+        # One that is known and has no leader now must not keep the others from being read.
+        asked = [name for name in own if leaders[name] >= 0 or name not in self.extents]
+        # librdkafka asks the controller for ids, and some servers that speak Kafka's protocol name none.
+        ids = self._ids([name for name in topics if own and clusters[name].controller_id in clusters[name].brokers])
+        lows, highs = self._offsets(asked, self.kafka.OFFSET_BEGINNING), self._offsets(asked, self.kafka.OFFSET_END)
+        if self.starts is None:
+            self.starts = self._starts(own, highs)
+        found = {name: Extent(lows[name], highs[name], ids.get(topic_and_number(name)[0], "")) for name in asked}
+        self.extents = {name: found.get(name) or self.extents[name] for name in own}
+        self.looks += 1
+        for name in set(self.wanted.topics) - topics.keys():
+            raise LookupError(f"topic {name!r}: {metadata[name].error.str()}")
+        if not topics and self.wanted.pattern is not None:
+            raise LookupError(f"no topic matches {self.wanted.pattern.pattern!r}")
+
+    def _metadata(self) -> dict[str, Any]:
+        if self.wanted.pattern is not None and (not self._matching or self._unlisted_s >= self.wanted.follow_s):
+            self._matching = list(filter(self.wanted.has, self.client.list_topics(timeout=TIMEOUT_S).topics))
+            self._unlisted_s = 0.0
+        names = self.wanted.topics or self._matching
+        return {name: self.client.list_topics(name, timeout=TIMEOUT_S) for name in names}
+
+    def _ids(self, topics: Collection[str]) -> dict[str, str]:
+        if not topics:
+            return {}
+        answers = self.admin.describe_topics(self.kafka.TopicCollection(list(topics)), request_timeout=TIMEOUT_S)
+        ids = {name: answer.result().topic_id for name, answer in answers.items()}
+        return {name: str(each) for name, each in ids.items() if each.get_most_significant_bits()}
+
+    def _offsets(self, names: Iterable[str], milliseconds: int) -> dict[str, int]:
+        """The first offsets from that time on. As times, OFFSET_BEGINNING and OFFSET_END mean what they say."""
+        return self._ask(self.client.offsets_for_times, names, milliseconds)
+
+    def _ask(self, question: Any, names: Iterable[str], offset: int) -> dict[str, int]:
+        asked = [self.kafka.TopicPartition(*topic_and_number(name), offset) for name in names]
+        answers = question(asked, timeout=TIMEOUT_S) if asked else []
+        for error in [answer.error for answer in answers if answer.error is not None]:
+            raise self.kafka.KafkaException(error)
+        return {f"{answer.topic}-{answer.partition}": answer.offset for answer in answers}
+
+    def _starts(self, own: list[str], highs: dict[str, int]) -> dict[str, int]:
+        start = self.wanted.start
+        if start == EARLIEST or (self.wanted.pattern is not None and any(map(self.wanted.has, self.begun))):
+            return {}
+        new = [name for name in own if topic_and_number(name)[0] not in self.begun]
+        if start == COMMITTED:
+            committed = self._ask(self.client.committed, new, self.kafka.OFFSET_INVALID)
+            return {name: offset for name, offset in committed.items() if offset >= 0}
+        found = {} if isinstance(start, str) else self._offsets(new, int(start * 1000))
+        return {name: found[name] if found.get(name, -1) >= 0 else highs[name] for name in new}
+
+    def _commit(self) -> None:
+        newest = dict([self.commits.popleft() for _ in range(len(self.commits))])
+        if newest:
+            offsets = [self.kafka.TopicPartition(*topic_and_number(name), at) for name, at in newest.items()]
+            self.client.commit(offsets=offsets, asynchronous=True)
+        self.client.poll(0)
+
+    def _hear_commit(self, error: Any, partitions: list[Any]) -> None:
+        if error is not None:
+            group = self.settings["group.id"]
+            self.errors.append(ConnectionError(f"cannot commit for {group!r}. Has it other consumers? {error.str()}"))
+
+    def _hear_error(self, error: Any) -> None:
+        if error.code() != self.kafka.KafkaError._ALL_BROKERS_DOWN:  # the error before it says why
+            self._last_error = error.str()

@@ -1,0 +1,264 @@
+"""Reads the partitions that belong to one task, one batch at a time.
+
+With event time, the partition furthest behind is read first, and one that is far ahead waits. Files in a folder may
+follow each other in time, or cover the same time. So the first row of each is looked at before any is sent.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from math import inf
+from operator import attrgetter
+from typing import Any
+
+from rainband import SourceBatch, TopologyContext, UsageError
+from rainband.sources.contract import Block, Reader, Source
+from rainband.sources.dating import Dating
+from rainband.sources.probation import Probation
+
+PAUSE_MIN_S, PAUSE_MAX_S = 0.5, 10.0
+UNLISTED = "the list of partitions"
+
+
+class Trouble:
+    """The last error of something that is tried again after growing pauses. `why` is "" while it works."""
+
+    def __init__(self) -> None:
+        self.why = ""
+        self.until = -inf
+        self.pause_s = 0.0
+
+    def note(self, error: Exception, now: float) -> None:
+        self.pause_s = min(2 * self.pause_s, PAUSE_MAX_S) if self.why else PAUSE_MIN_S
+        self.why, self.until = str(error) or type(error).__name__, now + self.pause_s
+
+
+class Partition:
+    """`waiting` has batches that were read but not sent, and `sent` the numbers of those that are not committed, each
+    with the position behind it. `time` is how far it has come in event time."""
+
+    def __init__(self, name: str, position: Any) -> None:
+        self.name = name
+        self.read_to = position
+        self.reader: Reader | None = None
+        self.trouble = Trouble()
+        self.waiting: deque[tuple[SourceBatch, Any]] = deque()
+        self.sent: deque[tuple[int, Any]] = deque()
+        self.time = -inf
+
+
+class Partitions:
+    """`positions` lie behind all that was sent. `unread` has the partitions that may have records now."""
+
+    def __init__(self, source: Source, context: TopologyContext, dating: Dating) -> None:
+        self.source = source
+        self.context = context
+        self.feed = context.feed(self.tend)
+        self.dating = dating
+        self.probation = Probation()
+        self.positions: dict[str, Any] = {}
+        self.unread = {UNLISTED}
+        self.active: dict[str, Partition] = {}
+        self.ended: set[str] = set()
+        self.uncommitted: dict[str, Partition] = {}
+        self.listing = Trouble()
+        self.first_error = ""
+        self.stuck = ""
+        self.committed = 0
+
+    @property
+    def have_ended(self) -> bool:
+        return self.source.ends and not self.active and UNLISTED not in self.unread
+
+    def resume(self, positions: Mapping[str, Any]) -> None:
+        self.source.resume(positions)
+        self.positions.update({name: at for name, at in positions.items() if self.source.is_own(name)})
+        deploy, count = self.feed.stored_notes.get(self._note_name(), ("", 0))
+        if deploy == self.feed.deploy:
+            self.probation = Probation(count)
+            self._note_probation()
+
+    def read(self) -> None:
+        """Send the next batch, if there is one."""
+        now = self.feed.now()
+        self._list(now)
+        self._commit()
+        for partition in self._in_order():
+            if now >= partition.trouble.until and not self.feed.is_ahead(partition.name) and self._advance(partition):
+                return
+        if self.probation.holds and not self.stuck:
+            self.stuck = f"it has decoded no row, and holds its position. {self.first_error}"
+            self.feed.report(UsageError(self.stuck))
+
+    def tend(self) -> None:
+        """What must also happen while nothing is read."""
+        self._list(self.feed.now())
+        self._commit()
+        lags = [self._guarded(each, each.reader.lag) for each in self.active.values() if each.reader is not None]
+        is_known = any(lag is not None for lag in lags) or self.have_ended
+        if is_known and len(lags) == len(self.active) and not self.listing.why:
+            waiting = sum([len(batch.rows) for each in self.active.values() for batch, _ in each.waiting])
+            self.feed.context.gauge("lag").set(sum(filter(None, lags)) + waiting)
+        self.feed.context.report_outage(self._outage() or None)
+
+    def close(self) -> None:
+        self._commit()
+        for partition in [*self.active.values(), *self.uncommitted.values()]:
+            _close(partition)
+        self.source.close()
+
+    def _outage(self) -> str:
+        if self.probation.holds and self.stuck:
+            return self.stuck
+        troubles = [partition.trouble.why for partition in self.active.values()]
+        return self.listing.why or (troubles[0] if troubles and all(troubles) else "")
+
+    def _list(self, now: float) -> None:
+        if now < self.listing.until:
+            return
+        try:
+            listed = self.source.partitions()
+            if listed is None:
+                return
+            names = list(map(str, listed))
+        except Exception as error:
+            self._report(self.listing, error)
+            return
+        self.listing.why, self.listing.until = "", inf if self.source.ends else now + self.source.follow_s
+        self.ended.intersection_update(names)
+        for name in names:
+            if name not in self.active and name not in self.ended and self.source.is_own(name):
+                self.active[name] = partition = Partition(name, self.positions.get(name))
+                self.unread.add(name)
+                if self.dating.is_dated:
+                    self.feed.expect(name)
+                self._guarded(partition, self._open, partition)
+        self.unread.discard(UNLISTED)
+
+    def _open(self, partition: Partition) -> Reader:
+        partition.reader = reader = self.source.open(partition.name, partition.read_to)
+        if partition.read_to is None and reader.position is not None:  # "the end" must mean the same after a restart
+            self.positions[partition.name] = partition.read_to = reader.position
+            self.feed.moved()
+        return reader
+
+    def _in_order(self) -> Iterable[Partition]:
+        if self.dating.is_dated:
+            return sorted(self.active.values(), key=attrgetter("time"))
+        return list(self.active.values())
+
+    def _advance(self, partition: Partition) -> bool:
+        """Read or send a batch of it. Returns whether anything happened."""
+        is_new = self.dating.is_dated and self.source.sequential and partition.time == -inf and len(self.active) > 1
+        if self.probation.holds or not partition.waiting:
+            limit = self.probation.limit(1 if is_new else self.feed.room(), not partition.waiting)
+            has_read = limit > 0 and bool(self._guarded(partition, self._fetch, partition, limit))
+            if has_read and (self.probation.holds or (is_new and partition.time > -inf)):
+                if partition.time > -inf:
+                    self.feed.expect(partition.name, partition.time)
+                self.feed.send(SourceBatch("", [None]))  # so the next call comes at once
+                return True
+        has_sent = bool(partition.waiting) and not self.probation.holds and self._send(partition)
+        if partition.reader is not None and partition.reader.ended and not partition.waiting:
+            self._end(partition)
+        elif has_sent and not self.source.sequential:
+            self.active[partition.name] = self.active.pop(partition.name)
+        return has_sent
+
+    def _fetch(self, partition: Partition, limit: int) -> bool:
+        reader = partition.reader or self._open(partition)
+        records = () if reader.ended else reader.read(limit) or ()
+        if records:
+            partition.waiting.append((self._decoded(partition, records), reader.position))
+        elif reader.position != partition.read_to:
+            partition.waiting.append((SourceBatch("", []), reader.position))
+        partition.read_to, partition.trouble.why = reader.position, ""
+        if partition.waiting or reader.has_unread:
+            self.unread.add(partition.name)
+        else:
+            self.unread.discard(partition.name)
+        return bool(records)
+
+    def _decoded(self, partition: Partition, records: Any) -> SourceBatch:
+        block = records if isinstance(records, Block) else self._block_of(partition, records)
+        rows = block.decode()
+        times = self.dating.times(block, rows)
+        # Not the highest, because one row from the future would put its partition behind all others.
+        partition.time = next((time for time in reversed(times or ()) if time is not None), partition.time)
+        raw = block.raw or block.records.__getitem__
+        if not self.probation.is_passed:
+            bad = [index for index, row in enumerate(rows) if isinstance(row, Exception)]
+            self.probation.note(rows, sum([len(str(raw(index))) for index in bad]))
+            self.first_error = self.first_error or "".join([f"{block.origin(at)}: {rows[at]}" for at in bad[:1]])
+            self._note_probation()
+        name = partition.name if self.dating.is_dated else ""
+        return SourceBatch(name, rows, times, block.ids, raw, block.origin, block.state)
+
+    def _block_of(self, partition: Partition, records: Any) -> Block:
+        where = f"partition {partition.name} at position {partition.read_to}"
+        return Block(records, self.source.context.decoder.decode, lambda index: f"{where} + {index}")
+
+    def _send(self, partition: Partition) -> bool:
+        batch, position = partition.waiting.popleft()
+        partition.sent.append((self.feed.send(batch), position))
+        self.uncommitted[partition.name] = partition
+        self.positions[partition.name] = position
+        if position is None:
+            del self.positions[partition.name]
+        return bool(batch.rows)
+
+    def _end(self, partition: Partition) -> None:
+        del self.active[partition.name]
+        self.ended.add(partition.name)
+        self.unread.discard(partition.name)
+        self.feed.forget(partition.name)
+        if not partition.sent:
+            _close(partition)
+
+    def _commit(self) -> None:
+        safe = self.feed.safe
+        if safe == self.committed:
+            return
+        self.committed = safe
+        for partition in list(self.uncommitted.values()):
+            reached = []
+            while partition.sent and partition.sent[0][0] <= safe:
+                reached = [partition.sent.popleft()[1]]
+            if reached and partition.reader is not None:
+                self._guarded(partition, partition.reader.commit, *reached)
+            if not partition.sent:
+                del self.uncommitted[partition.name]
+                if partition.name not in self.active:
+                    _close(partition)
+
+    def _guarded(self, partition: Partition, call: Callable[..., Any], *arguments: Any) -> Any:
+        """The result of a call. If it raises, None, and the partition is opened again later."""
+        try:
+            return call(*arguments)
+        except Exception as error:
+            self._report(partition.trouble, error)
+            if partition.name in self.active:
+                self.unread.add(partition.name)
+            _close(partition)
+            return None
+
+    def _report(self, trouble: Trouble, error: Exception) -> None:
+        trouble.note(error, self.feed.now())
+        self.feed.report(error)
+
+    def _note_name(self) -> str:
+        return f"task {self.context.task_index}"
+
+    def _note_probation(self) -> None:
+        self.feed.notes[self._note_name()] = (self.feed.deploy, self.probation.count)
+
+
+def _close(partition: Partition) -> None:
+    """A reader is only given its own positions to commit, because they may mean nothing on another connection."""
+    reader, partition.reader = partition.reader, None
+    partition.sent.clear()
+    if reader is not None:
+        with suppress(Exception):  # its connection may be broken
+            reader.close()

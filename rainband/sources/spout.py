@@ -1,0 +1,115 @@
+"""`SourceSpout` is the spout that reads a `Source`."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+from rainband import EventTime, Feed, ReliableSpout, TopologyContext, UsageError
+from rainband.formats import Format
+from rainband.formats.decoding import Decoder
+from rainband.formats.fields import Fields, Row
+from rainband.sources.contract import Source, SourceContext
+from rainband.sources.dating import Dating
+from rainband.sources.partitions import Partitions
+
+
+class SourceSpout(ReliableSpout):
+    """Emits the rows of `source`. It spreads the partitions over its tasks, finds new ones, keeps their positions and
+    clocks, reports lag and outages, and makes dead letters of records that cannot be decoded.
+
+    `outputs` names the fields. Or `of` is a dataclass, msgspec Struct, pydantic model or TypedDict that gives them,
+    converts and validates their values, and supplies defaults. `format` decodes records that are bytes.
+    """
+
+    # These have two underscores and defaults, because subclasses and stored pickles of KafkaSpout are older than they.
+    __source: Source | None = None
+    __model: type[Any] | None = None
+    __format: Format | None = None
+    __guessed = False
+
+    def __init__(
+        self,
+        source: Source | None = None,
+        *,
+        outputs: Sequence[str] = (),
+        of: type[Any] | None = None,
+        format: Format | None = None,
+        event_time: str | EventTime | None = None,
+    ) -> None:
+        who = type(self).__name__
+        if isinstance(outputs, str) and outputs:
+            raise UsageError(f"{who}: outputs is the text {outputs!r:.80}", f"Write [{outputs!r:.80}]")
+        if not isinstance(format, Format | None):
+            raise UsageError(f"{who}: format is {format!r:.80}", "Write Csv() or Json(), from rainband.formats")
+        self.__source, self.__model, self.__format = source, of, format
+        if outputs or of is not None:
+            self.outputs = Decoder(Fields(outputs, of), format).fields.names
+        if event_time is not None:
+            self.event_time = event_time
+        source = self.make_source()
+        if source.blocking:
+            self.blocking = True
+        if not source.replays:
+            self.keeps_position = False
+
+    def make_source(self) -> Source:
+        """The source of a task, not started yet. A subclass may make it here, instead of passing it."""
+        if not isinstance(self.__source, Source):
+            raise UsageError(f"{type(self).__name__} got {self.__source!r:.80}", "Pass an instance of a Source")
+        return self.__source
+
+    def guess_outputs(self, names: Sequence[str]) -> None:
+        """Take these fields, which the first records have. Where a later one lacks a field, its value is None."""
+        self.outputs, self.__guessed = tuple(names), True
+
+    def source_context(self, task: TopologyContext, without: Collection[str] = ()) -> SourceContext:
+        """What its source is started with. `without` are fields that the source fills itself."""
+        names = [name for name in self.default_fields() if name not in without]
+        fields = Fields(names, self.__model, optional=self.__guessed)
+        event_time = self.event_time if isinstance(self.event_time, EventTime) else None
+        return SourceContext(task, Decoder(fields, self.__format, event_time))
+
+    def engine_feed(self) -> Feed:
+        """Its connection to the engine, once it is open."""
+        return self.__partitions.feed
+
+    def open(self, context: TopologyContext) -> None:
+        source = self.make_source()
+        source.context = self.source_context(context)
+        self.__partitions = Partitions(source, context, Dating(self.event_time, context.fields()))
+        source.context.now = self.engine_feed().now
+        source.start(source.context)
+
+    def next_tuple(self) -> None:
+        self.__partitions.read()
+        if self.__partitions.have_ended:
+            self.finish()
+
+    def position(self) -> dict[str, Any]:
+        """The position of each partition."""
+        return self.__partitions.positions
+
+    def seek(self, position: Any) -> None:
+        if not isinstance(position, dict):
+            fix = "It is that of another kind of spout. Let this one start over with --drop-state"
+            raise UsageError(f"{type(self).__name__} cannot continue from the position {position!r:.80}", fix)
+        self.__partitions.resume(position)
+
+    def unread(self) -> Collection[str]:
+        return self.__partitions.unread
+
+    def rows_of_letter(self, values: Sequence[object], state: Any) -> list[Row]:
+        """Decode the record of a dead letter again. Raises if it is still bad."""
+        row = self.__partitions.source.decode_again(values[0], state[0])
+        if isinstance(row, Exception):
+            raise row
+        return [] if row is None else [row]
+
+    def close(self) -> None:
+        self.__partitions.close()
+
+    def default_fields(self) -> Sequence[str]:
+        """The fields of its default stream."""
+        names = self.outputs.get("default", ()) if isinstance(self.outputs, Mapping) else self.outputs
+        return names if isinstance(names, Sequence) else ()

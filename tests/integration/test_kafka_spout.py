@@ -1,0 +1,169 @@
+"""KafkaSpout against a real broker, and the formats of messages."""
+
+import json
+from contextlib import closing
+from uuid import uuid4
+
+import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+from google.protobuf.descriptor_pb2 import EnumValueDescriptorProto
+
+from kit.reading import keeping, kept
+from kit.registry import Registry
+from rainband import LocalCluster
+from rainband.formats import Avro, Json, Protobuf
+from rainband.formats.schemas import message_encoder
+from rainband.sources import KafkaSpout
+from rainband.testing import check_source
+
+FIELDS = [{"name": "name", "type": "string"}, {"name": "number", "type": "int"}]
+SCHEMA = {"type": "record", "name": "Item", "fields": FIELDS}
+JSON_SCHEMA = {"title": "Item", "properties": {"number": {"type": "integer", "maximum": 100}}}
+
+
+class Topic:
+    def __init__(self, broker, partitions=1, prefix=""):
+        self.name, self.servers = f"{prefix}{uuid4().hex}", broker.servers
+        self.settings = {"bootstrap.servers": broker.servers, "log_level": 0}
+        self.admin = AdminClient(self.settings)
+        broker.create_topic(self.name, partitions)
+
+    def send(self, values, **how):
+        producer = Producer(self.settings)
+        for value in values:
+            producer.produce(self.name, json.dumps({"n": value}) if isinstance(value, int) else value, **how)
+        assert producer.flush(30) == 0
+
+    def recreate(self):
+        self.admin.delete_topics([self.name])[self.name].result()
+        self.admin.create_topics([NewTopic(self.name, 1, 1)])[self.name].result()
+
+    def spout(self, outputs=("n",), **how):
+        return KafkaSpout(self.name, servers=self.servers, outputs=outputs, **how)
+
+
+@pytest.fixture
+def cluster():
+    with LocalCluster(check_values=False) as cluster:
+        yield cluster
+
+
+def numbers_after(running, count):
+    running.wait_until(lambda now: now.workers_running and len(kept(running)) >= count and not now.pending, 60)
+    return [row[0] for row in kept(running)]
+
+
+def test_it_conforms_with_a_pattern_of_topics(broker):
+    for topic in Topic(broker, 2, "many-"), Topic(broker, 2, "many-"):
+        topic.send(range(10), partition=0)
+        topic.send([10, b"{", None], partition=1)
+    check_source(KafkaSpout("^many-", servers=broker.servers, outputs=["n"]), [[n] for n in range(11)] * 2, bad=2)
+
+
+def test_metadata_and_tombstones(broker, cluster):
+    topic = Topic(broker)
+    topic.send([1, None], key=b"k", headers={"h": b"v"}, timestamp=1500)
+    names = ["key", "headers", "topic", "partition", "offset", "timestamp"]
+    running = cluster.submit(keeping(topic.spout(metadata=names, tombstones=True)))
+    numbers_after(running, 2)
+    assert kept(running) == [(n, b"k", [("h", b"v")], topic.name, 0, at, 1.5) for at, n in enumerate([1, None])]
+
+
+def test_it_takes_over_from_a_group_and_commits(broker, cluster):
+    topic = Topic(broker)
+    topic.send(range(5))
+    with closing(Consumer({**topic.settings, "group.id": "shop"})) as other:
+        other.committed([TopicPartition(topic.name, 0)], 60)  # waits for the coordinator
+        other.commit(offsets=[TopicPartition(topic.name, 0, 3)], asynchronous=False)
+        running = cluster.submit(keeping(topic.spout(group="shop", start="committed")))
+        assert numbers_after(running, 2) == [3, 4]
+        running.wait_until(lambda _: other.committed([TopicPartition(topic.name, 0)], 60)[0].offset == 5, 60)
+
+
+def test_deleted_messages_and_recreated_topics_are_reported(broker, cluster, tmp_path):
+    topic, saved = Topic(broker), tmp_path / "saved"
+    topology = keeping(topic.spout(settings={"auto.offset.reset": "latest"}))
+    topic.send([0])
+    running = cluster.submit(topology)
+    numbers_after(running, 1)
+    running.kill(wait_s=0, savepoint=saved)
+    topic.send([1, 2, 3])
+    for deletion in topic.admin.delete_records([TopicPartition(topic.name, 0, 3)]).values():
+        deletion.result()
+    running = cluster.submit(topology, start_from=saved)
+    assert numbers_after(running, 2) == [0, 3]
+    topic.recreate()
+    topic.send([4])
+    assert numbers_after(running, 3) == [0, 3, 4]
+    running.wait_until(lambda now: now.components["rows"].counters == {"gaps": 2, "rows_missed": 2}, 60)
+    running.kill(wait_s=0, savepoint=saved)
+    topic.recreate()
+    topic.send([5, 6])
+    running = cluster.submit(topology, start_from=saved)
+    assert numbers_after(running, 5) == [0, 3, 4, 5, 6]
+    running.wait_until(lambda _: any("created again" in error.error for error in running.errors()), 60)
+
+
+class Older(KafkaSpout):
+    """Has attributes with the names of newer arguments."""
+
+    outputs = ("n", "at", "offsets")
+    format = group = metadata = of = source = "its own"
+
+    def decode(self, message):
+        return [*super().decode(message)[:1], self.written_at, list(self.position().values())]
+
+
+def test_a_subclass_decodes_for_itself(broker, cluster):
+    topic = Topic(broker)
+    topic.send(['{"n": 1, "at": 0, "offsets": 0}', None], timestamp=2000)
+    running = cluster.submit(keeping(Older(topic.name, servers=broker.servers)))
+    numbers_after(running, 1)
+    assert (kept(running), running.statistics().dead_letters) == ([(1, 2.0, [0])], 0)
+
+
+def test_a_missing_topic_is_named(broker, cluster):
+    running = cluster.submit(keeping(KafkaSpout("ordres", servers=broker.servers, outputs=["n"])))
+    running.wait_until(lambda now: "topic 'ordres'" in str(now.health), 60)
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda url: Avro(SCHEMA),
+        lambda url: Avro(SCHEMA, registry=url),
+        lambda url: Protobuf(EnumValueDescriptorProto),
+        lambda url: Protobuf(EnumValueDescriptorProto, registry=url),
+        lambda url: Json(schema=JSON_SCHEMA, registry=url),
+    ],
+)
+def test_messages_with_schemas_in_both_directions(broker, cluster, make):
+    topic = Topic(broker)
+    with Registry() as registry:
+        encode = message_encoder(make(registry.url), topic.name)
+        with pytest.raises(ValueError):
+            encode({"name": "tea", "number": 2**40})
+        topic.send([b"\0\0\0\0\x63garbage", encode({"name": "tea", "number": 7})])
+        running = cluster.submit(keeping(topic.spout(["number", "name"], format=make(registry.url))))
+        running.wait_until(lambda now: (now.acked, now.dead_letters) == (1, 1), 60)
+        assert kept(running) == [(7, "tea")]
+
+
+def test_a_registry_that_is_down_makes_no_dead_letters(broker, cluster):
+    topic = Topic(broker)
+    with Registry() as registry:
+        for format in Avro(SCHEMA, registry=registry.url), Avro(registry=registry.url):
+            topic.send([message_encoder(format, topic.name)({"name": "tea", "number": 7})])
+        registry.is_down = True
+        running = cluster.submit(keeping(topic.spout(["number"], format=format)))
+        running.wait_until(lambda now: "schema registry" in str(now.health), 60)
+        registry.is_down = False
+        assert (numbers_after(running, 2), running.statistics().dead_letters) == ([7, 7], 0)
+
+
+@pytest.mark.parametrize("record", [{"price": 19.99}, {"price": 1.5, "other": 1}])
+def test_avro_neither_rounds_nor_drops(record):
+    encode = message_encoder(Avro(SCHEMA | {"fields": [{"name": "price", "type": "float"}]}), "")
+    with pytest.raises(ValueError, match="schema"):
+        encode(record)
