@@ -156,7 +156,9 @@ class Hosts:
         self.close()
 
     def close(self) -> None:
-        for name in self.names:
+        for number, name in enumerate(self.names, 1):
+            # A namespace takes its links with it only later, when the next test may need their names.
+            subprocess.run(["ip", "link", "del", f"{self.tag}v{number}"], capture_output=True, check=False)
             subprocess.run(["ip", "netns", "del", name], capture_output=True, check=False)
         subprocess.run(["ip", "link", "del", self.tag], capture_output=True, check=False)
 
