@@ -12,15 +12,18 @@ def missing_extra(who: str, package: str, extra: str) -> UsageError:
 
     The hint names the extra's packages. `rainband[extra]` may send an installer to PyPI, where rainband is not.
     """
-    packages = shlex.join(_requirements(extra) or [package])
+    packages = shlex.join(requirements_of(extra) or [package])
     return UsageError(f"{who} needs {package}, of the extra '{extra}'", f"Run: pip install {packages}")
 
 
-def _requirements(extra: str) -> list[str]:
+def requirements_of(extra: str | None) -> list[str]:
+    """What an extra requires, or with None what rainband itself does."""
     from importlib.metadata import PackageNotFoundError, requires  # slow to import
 
     try:
         declared = [line.partition(";") for line in requires("rainband") or ()]
     except PackageNotFoundError:  # a checkout that was not installed
         return []
+    if extra is None:
+        return [package for package, _, marker in declared if not marker]
     return [package.strip() for package, _, marker in declared if f'extra == "{extra}"' in marker]

@@ -16,6 +16,7 @@ from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, describe_error, evictions, group_errors, late_rows, rows_lost
 from rainband.cli.output import format_table, print_json, print_note, print_text
+from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
 from rainband.cli.submit import (
     load_target,
     parse_renames,
@@ -46,6 +47,7 @@ SAVE_S = 2.0  # less than the time that ExitDeadline grants
 @click.option("--processes", is_flag=True, help="Run real daemons and workers on loopback, not one process.")
 @click.option("--state", metavar="DIR", help="Keep state and positions here, and continue from them next time.")
 @state_options
+@requirements_options
 @options.secrets_option
 @options.settings_options
 @options.timeout_option(None, "Stop after this time (default: when drained).")
@@ -59,6 +61,8 @@ def local_command(
     state: str | None,
     drop_state: tuple[str, ...],
     rename_state: tuple[str, ...],
+    requirements: str | None,
+    wheels: str | None,
     secrets: str | None,
     config_file: str | None,
     settings: tuple[str, ...],
@@ -78,7 +82,9 @@ def local_command(
     clock = SystemClock()
     with contextlib.ExitStack() as stack:
         stack.enter_context(silence_user_code(as_json))
+        pinned = install_requirements(target, requirements, wheels, submitting=False)
         topology = load_target(target, arguments, topology_settings(config_file, settings, workers), None)
+        topology = with_requirements(topology, pinned)
         if not as_json:
             print_warnings(topology)
         log_to_stderr(verbose=False)  # after loading the file, which may configure logging itself

@@ -15,6 +15,7 @@ import click
 from rainband.cli import options
 from rainband.cli.failures import FirstErrors, describe_error
 from rainband.cli.output import one_line, print_error, print_json, print_note, print_text
+from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
 from rainband.clock import SystemClock
 from rainband.errors import NotReached, TopologyNotFound, UsageError
 from rainband.topology.streams import DEAD_LETTERS
@@ -107,6 +108,7 @@ def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--replace", is_flag=True, help="Replace the running topology; keep its state and positions.")
 @click.option("--from", "start_from", metavar="FILE", help="Continue from this savepoint.")
 @state_options
+@requirements_options
 @options.wait_option
 @options.workers_option
 @options.settings_options
@@ -122,6 +124,8 @@ def submit_command(
     start_from: str | None,
     drop_state: tuple[str, ...],
     rename_state: tuple[str, ...],
+    requirements: str | None,
+    wheels: str | None,
     wait_s: float | None,
     workers: int | None,
     config_file: str | None,
@@ -148,7 +152,9 @@ def submit_command(
 
     renamed = parse_renames(rename_state)
     with silence_user_code(as_json):
+        pinned = install_requirements(target, requirements, wheels, submitting=True)
         topology = load_target(target, arguments, topology_settings(config_file, settings, workers), name)
+        topology = with_requirements(topology, pinned)
     client = options.connect(seeds, config_file, settings)
     report, note = (print_nothing, print_nothing) if as_json else (print_text, print_note)
     if topology.project is not None:

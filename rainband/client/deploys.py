@@ -33,8 +33,9 @@ def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: C
             control.call(TakeSavepoint(request.name, token))  # keeps the spouts paused
 
     with contextlib.ExitStack() as stack:
-        if request.replace:
+        if request.replace or Plan.decode(request.plan).config.get("topology.requirements"):
             check_load(control, request.plan, None, wait)
+        if request.replace:
             # A return to earlier state must also work when the present state is beyond saving.
             with contextlib.suppress(Refused) if request.with_state else contextlib.nullcontext():
                 savepoint, token = stack.enter_context(take_over_state(control, request.name, request.wait_s, pause))

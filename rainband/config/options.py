@@ -89,6 +89,9 @@ def _options() -> Iterator[Option]:
     yield _seconds("topology.checkpoint.interval.secs", 1.0, "time between two checkpoints of state")
     yield _seconds("topology.event.hold.secs", None, "how long one tuple may hold back event time")
     yield Option("topology.state.url", "str", None, "where all hosts store state, e.g. s3://BUCKET/PATH")
+    yield Option("topology.requirements", "strs", (), "packages that supervisors install for it, as lines for pip")
+    drpc = "the DRPC servers whose requests it answers"
+    yield Option("topology.drpc.servers", "strs", ("127.0.0.1:3774",), drpc)
     pickled = "types, as module:Class, whose values may be sent as pickles"
     yield Option("topology.pickle.types", "strs", (), pickled)
     yield _whole("topology.max.value.bytes", 64 << 20, 1024, 1023 << 20, "largest encoded value in a tuple", "bytes")

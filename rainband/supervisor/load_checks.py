@@ -18,7 +18,7 @@ import msgspec
 from rainband.errors import RainbandError
 from rainband.host.directories import LOAD_CHECK, LOAD_RESULT, write_file
 from rainband.records.deploys import CheckLoad, LoadResult
-from rainband.supervisor import processes
+from rainband.supervisor import environments, processes
 from rainband.supervisor.localizer import Call, prepare_home
 
 MODULE = "rainband.worker.process.load_check"
@@ -86,8 +86,8 @@ class LoadChecker:
     def _load(self, home: Path, check: RunningCheck) -> LoadResult:
         savepoint, output = check.request.savepoint, home / "output.log"
         limit_s = self.timeout_s * (1 + len(savepoint.blobs if savepoint is not None else ()))
-        command = processes.python_command(MODULE, str(home))
-        process = processes.start_process(command, cwd=home, log=output, env=self.environment)
+        command, variables = environments.inside(home, processes.python_command(MODULE, str(home)), self.environment)
+        process = processes.start_process(command, cwd=home, log=output, env=variables)
         poller = select.poll()
         poller.register(process.fileno(), select.POLLIN)
         try:

@@ -24,6 +24,7 @@ from rainband.packaging.bundle import is_opened, open_again, open_bundle
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.requests import Download, GetTopology, Piece, Request, Response, StateCopied, Upload
 from rainband.records.statistics import TopologySummary
+from rainband.supervisor.environments import prepare_environment
 from rainband.topology.plan import Plan
 
 PIECE_BYTES = 512 * 1024
@@ -164,6 +165,7 @@ def localize(topologies: Path, topology_id: str, call: Call) -> None:
         opened_ns = (home / PLAN).stat().st_mtime_ns
         if not is_opened(home / BUNDLE, home, opened_ns):
             _put_back(home, known, opened_ns, call)
+        prepare_environment(home, known)  # Python may have been upgraded
         return
     answer = call(GetTopology(topology_id))
     if not isinstance(answer, TopologySummary) or not answer.plan:
@@ -178,6 +180,7 @@ def prepare_home(home: Path, encoded_plan: bytes, start: Checkpoint | None, call
     shutil.rmtree(home, ignore_errors=True)
     open_bundle(data, home)
     write_file(home / BUNDLE, data)
+    prepare_environment(home, plan)
     if start is not None:
         fetch_savepoint(home, start.blobs, call)
     write_file(home / PLAN, encoded_plan)

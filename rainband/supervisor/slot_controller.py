@@ -27,7 +27,7 @@ from rainband.metrics.causes import thinned
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import Answer, AskStacks, Question, StacksText
-from rainband.supervisor import ports, processes, slot
+from rainband.supervisor import environments, ports, processes, slot
 from rainband.supervisor.disk import SupervisorDisk, WorkerRecord
 from rainband.supervisor.localizer import localized
 from rainband.supervisor.oom_kills import KILLED_FOR_MEMORY, OomKills
@@ -233,7 +233,8 @@ class SlotController:
             supervisor.secrets,
         )  # fmt: skip
         try:
-            self.process = processes.start_process(command, cwd=home, log=log, env=self.supervisor.environment)
+            command, variables = environments.inside(home, command, supervisor.environment)
+            self.process = processes.start_process(command, cwd=home, log=log, env=variables)
         except OSError as error:
             return slot.WorkerStartFailed(f"{error.strerror or error} ({error.filename or command[0]})")
         # Read the kernel's counter now, to see later whether it has changed.
