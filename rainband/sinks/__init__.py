@@ -2,6 +2,8 @@
 
 from rainband.sinks.files import FileSink
 from rainband.sinks.kafka import KafkaSink
+from rainband.sinks.printing import PrintSink
+from rainband.sinks.refusals import encode_batch, find_refused
 from rainband.sinks.sql import SqlSink
 
-__all__ = ["FileSink", "KafkaSink", "SqlSink"]
+__all__ = ["FileSink", "KafkaSink", "PrintSink", "SqlSink", "encode_batch", "find_refused"]

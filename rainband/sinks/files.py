@@ -1,63 +1,128 @@
-"""`FileSink` writes each batch to a file of JSON lines."""
+"""`FileSink` writes tuples to files, on this host or behind an fsspec URL."""
 
 from __future__ import annotations
 
-import json
 import math
-import os
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import cached_property, lru_cache
 from pathlib import Path
-from typing import Any
+from urllib.parse import quote
 
-from rainband import Sink, Tuple
+from rainband import Batch, Sink, TopologyContext, Tuple, UsageError
+from rainband.formats import Format, Json, text_of
+from rainband.formats.encoding import FILE_FORMATS, FileEncoder, checked_format
+from rainband.formats.fields import Fields
+from rainband.formats.plain import columns_of, plain, runs_of
+from rainband.sinks.folders import folder_at
+from rainband.sinks.keys import field_names
+from rainband.sinks.refusals import encode_batch
+from rainband.sinks.staging import Piece, Stage, publish
+
+NO_VALUE = "__HIVE_DEFAULT_PARTITION__"
+NAME_BYTES_MAX = 255
 
 
 class FileSink(Sink):
-    """Writes each tuple as a line of JSON to a file in `folder`. Each batch has its own file.
+    """Writes each tuple once to a file in `folder`, a path or an fsspec URL. A file appears only when it is complete.
 
-    A file appears only when it is complete.
+    `format` is `Json()` by default, and `of` a model that states the types of Parquet columns. Each field in
+    `partition_by` makes a level of folders, such as `zone=Queens`. Each batch has its own files, unless batches are
+    collected for `roll_s` seconds or until they have `roll_bytes`.
     """
 
     blocking = True
 
-    def __init__(self, folder: str | Path) -> None:
+    # Private, so that they cannot collide with attributes of subclasses. Stored pickles may lack them.
+    __format: Format = Json()
+    __of: type | None = None
+    __partition_by: tuple[str, ...] = ()
+    __roll_bytes = math.inf
+    __task = ("", 0, 1)
+    __stage: Stage | None = None
+
+    def __init__(
+        self,
+        folder: str | Path,
+        *,
+        format: Format | None = None,
+        of: type | None = None,
+        partition_by: Sequence[str] = (),
+        roll_s: float | None = None,
+        roll_bytes: int | None = None,
+    ) -> None:
+        for name, limit in ("roll_s", roll_s), ("roll_bytes", roll_bytes):
+            if limit is not None and not (type(limit) in (int, float) and limit > 0):
+                raise UsageError(f"FileSink: {name} is {limit!r:.80}", "Write a number above 0")
         self.folder = str(folder)
+        self.__format = checked_format("FileSink", format, FILE_FORMATS)
+        self.__of = Fields(of=of).model
+        self.__partition_by = self.required_input_fields = field_names(partition_by)
+        self.__roll_bytes = roll_bytes or math.inf
+        if roll_s or roll_bytes:
+            self.publish_staged_s = roll_s or math.inf
+
+    def prepare(self, context: TopologyContext) -> None:
+        self.__task = f"{context.topology}/{context.component}", context.task_index, len(context.tasks())
 
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
-        folder = Path(self.folder)
-        folder.mkdir(parents=True, exist_ok=True)
-        path = folder / f"{batch}.jsonl"
-        part = folder / f".{batch}.part"
-        with open(part, "w", encoding="utf-8") as file:
-            for tup in tups:
-                file.write(encode_json(dict(zip(tup.fields, tup.values, strict=True))) + "\n")
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(part, path)
-        # The batch counts as written from now on, so its name must survive a power cut, too.
-        descriptor = os.open(folder, os.O_RDONLY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        self.__encoder.look_at(tups)
+        pieces, batch = encode_batch(tups, self.__pieces), Batch(batch)
+        with self.__staging() as stage:
+            stage.turn_to(batch.writer)
+            if stage.has_published(batch):
+                return
+            if self.publish_staged_s is None:
+                publish(folder_at(str(self.folder)), batch, pieces)
+                return
+            stage.add(batch, pieces)
+            if sum(stage.sizes.values()) >= self.__roll_bytes:
+                stage.roll()
+
+    def publish_staged(self) -> None:
+        with self.__staging() as stage:
+            stage.roll()
+
+    def cleanup(self) -> None:
+        if self.publish_staged_s is not None:
+            self.publish_staged()
+
+    @contextmanager
+    def __staging(self) -> Iterator[Stage]:
+        stage, self.__stage = self.__stage, None  # after an error, only the folder knows how far it came
+        if stage is None:
+            stage = Stage(folder_at(str(self.folder)), *self.__task)
+            stage.adopt()
+        yield stage
+        self.__stage = stage
+
+    @cached_property
+    def __encoder(self) -> FileEncoder:
+        return FileEncoder(self.__format, Fields(of=self.__of).types, self.__partition_by)
+
+    def __pieces(self, tups: Sequence[Tuple]) -> list[Piece]:
+        return [
+            Piece(partition, layout, data)
+            for partition, own in _partitions(tups, self.__partition_by).items()
+            for run in runs_of(own)
+            for layout, data in self.__encoder.pieces(columns_of(run))
+        ]
 
 
-def encode_json(value: object) -> str:
-    """Encode a value. Sets become lists, and everything else that JSON does not support becomes text."""
-    try:
-        return json.dumps(value, default=_supported, allow_nan=False)
-    except (TypeError, ValueError):  # a key such as a date, or a number such as NaN: `default` is not asked about them
-        return json.dumps(_with_text(value), default=_supported)
+def _partitions(tups: Sequence[Tuple], fields: Sequence[str]) -> dict[str, list[Tuple]]:
+    if not fields:
+        return {"": list(tups)}
+    found: dict[str, list[Tuple]] = {}
+    for tup in tups:
+        texts = [NO_VALUE if (value := plain(tup[field])) is None else text_of(value) for field in fields]
+        found.setdefault("".join(map(_folder_name, fields, texts)), []).append(tup)
+    return found
 
 
-def _supported(value: Any) -> Any:
-    return sorted(value, key=repr) if isinstance(value, (set, frozenset)) else str(value)
-
-
-def _with_text(value: Any) -> Any:
-    """Replace keys and numbers that JSON does not support."""
-    if isinstance(value, dict):
-        return {key if isinstance(key, (str, int, type(None))) else str(key): _with_text(value[key]) for key in value}
-    if isinstance(value, (list, tuple)):
-        return [_with_text(item) for item in value]
-    return str(value) if isinstance(value, float) and not math.isfinite(value) else value
+@lru_cache(maxsize=4096)
+def _folder_name(field: str, text: str) -> str:
+    """As Hive names it. Slashes are escaped, and it is never "..", so no value can leave the folder."""
+    name = f"{quote(field, safe='')}={quote(text, safe='')}"
+    if len(name) > NAME_BYTES_MAX:
+        raise ValueError(f"the value of '{field}' is too long for the name of a folder")
+    return name + "/"

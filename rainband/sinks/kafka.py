@@ -1,29 +1,44 @@
-"""`KafkaSink` writes tuples as messages to a Kafka topic, with one transaction for each batch.
-
-The transaction also commits the number of the batch, as the offset of a consumer group that is named like the task. So
-a retry, or the successor of a process that died, can find out whether a batch was written.
-"""
+"""`KafkaSink` turns tuples into messages for a Kafka topic. `kafka_transactions.py` writes them."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+from importlib.util import find_spec
+from itertools import chain
+from operator import itemgetter
 from typing import Any
 
-from rainband import FailTuple, Sink, TopologyContext, Tuple, UsageError
-from rainband.sinks.files import encode_json
+from rainband import Batch, Sink, TopologyContext, Tuple, UsageError
+from rainband.extras import missing_extra
+from rainband.formats import Format, MessageEncoder, text_of
+from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
+from rainband.formats.plain import types_of
+from rainband.sinks.keys import field_names, key_json, key_text
+from rainband.sinks.refusals import encode_batch
 
-TIMEOUT_S = 30.0
+# Java's producers spread messages without a key, and librdkafka's own "murmur2" does not.
+PARTITIONERS = {"murmur2": "murmur2_random"}
 
 
 class KafkaSink(Sink):
-    """Writes each tuple to `topic` as a JSON object. Override `encode` for other formats.
+    """Writes each tuple to `topic`, as a JSON object or in `format`. Override `encode` for a format of your own.
 
     A consumer with `isolation.level=read_committed` sees each row once. The values of the fields `key` become the key
-    of the message. `settings` are passed to librdkafka. `secret` names a secret with more settings, one `name=value`
-    per line.
+    of the message, and `partitioner="murmur2"` puts a key where Java's producers do. `headers` names fields that become
+    headers, or maps names to fixed values. With `timestamp=True`, a message has the event time of its tuple.
+    `transactional_prefix` begins the transactional ids. `settings` are passed to librdkafka. `secret` names a secret
+    with more settings, one `name=value` per line.
     """
 
     blocking = True
+
+    # Private, so that they cannot collide with attributes of subclasses. Stored pickles may lack them.
+    __format: Format | None = None
+    __header_fields: tuple[str, ...] = ()
+    __fixed_headers: Mapping[str, object] = {}
+    __timestamp = False
+    __prefix = ""
 
     def __init__(
         self,
@@ -33,81 +48,103 @@ class KafkaSink(Sink):
         key: Sequence[str] = (),
         settings: Mapping[str, object] | None = None,
         secret: str = "",
+        format: Format | None = None,
+        headers: Sequence[str] | Mapping[str, object] = (),
+        timestamp: bool = False,
+        transactional_prefix: str = "",
+        partitioner: str | None = None,
     ) -> None:
         self.topic = topic
         self.servers = servers
-        self.key = tuple([key] if isinstance(key, str) else key)
+        self.key = field_names(key)
         self.settings = dict(settings or {})
         self.secret = secret
+        if partitioner is not None:
+            if partitioner not in PARTITIONERS:
+                raise UsageError(f"KafkaSink: partitioner is {partitioner!r:.80}", 'Write "murmur2", or leave it out')
+            self.settings["partitioner"] = PARTITIONERS[partitioner]
+        if type(timestamp) is not bool:
+            raise UsageError(f"KafkaSink: timestamp is {timestamp!r:.80}", "Write True, and give the spout event_time")
+        if isinstance(headers, Mapping):
+            self.__fixed_headers = dict(headers)
+        else:
+            self.__header_fields = self.required_input_fields = field_names(headers)
+        self.__format = checked_format("KafkaSink", format, MESSAGE_FORMATS)
+        self.__timestamp = timestamp
+        self.__prefix = transactional_prefix
 
     def encode(self, tup: Tuple) -> bytes | None:
         """The value of the message for `tup`. With None, a compacted topic deletes the key."""
-        return encode_json(dict(zip(tup.fields, tup.values, strict=True))).encode()
+        value: bytes | None = self.__encoder.encode([tup])[0]
+        return value
 
     def prepare(self, context: TopologyContext) -> None:
-        try:
-            import confluent_kafka
-        except ImportError:
-            raise UsageError("KafkaSink needs confluent-kafka", "pip install 'rainband[kafka]'") from None
-        self._kafka: Any = confluent_kafka
+        if find_spec("confluent_kafka") is None:
+            raise missing_extra("KafkaSink", "confluent-kafka", "kafka")
+        from rainband.sinks.kafka_transactions import TopicWriter
+
         hidden = context.secret(self.secret) if self.secret else ""
-        self._client: dict[str, Any] = {
+        client = {
             "bootstrap.servers": self.servers,
             "reconnect.backoff.max.ms": 1000,
             "log_level": 0,  # errors that matter are raised
             **self.settings,
             **dict([line.strip().split("=", 1) for line in hidden.splitlines() if "=" in line]),
         }
-        self._writer = ""
-        self._written = 0
+        self.__writer = TopicWriter(self.topic, client, self.__prefix)
 
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
-        writer, _, number = batch.rpartition("-")
-        if writer != self._writer:
-            self._begin(writer)
-        if int(number) <= self._written:
-            return
+        self.__writer.write(tups, Batch(batch), lambda some: encode_batch(some, self.__messages))
+
+    def cleanup(self) -> None:
+        self.__writer.close()
+
+    @cached_property
+    def __encoder(self) -> MessageEncoder:
+        return MessageEncoder(self.__format, self.topic, (*self.key, *self.__header_fields))
+
+    def __messages(self, tups: Sequence[Tuple]) -> list[list[Any]]:
+        """The values and keys, then the timestamps and headers if any are wanted."""
+        is_overridden = getattr(self.encode, "__func__", None) is not KafkaSink.encode
+        values = list(map(self.__own_value, tups)) if is_overridden else self.__encoder.encode(tups)
+        parts = [values, _keys(tups, self.key)]
+        if self.__timestamp or self.__header_fields or self.__fixed_headers:
+            parts.append([_milliseconds(tup.time) if self.__timestamp else 0 for tup in tups])
+            parts.append(list(map(self.__headers, tups)))
+        return parts
+
+    def __own_value(self, tup: Tuple) -> bytes | None:
         try:
-            self._send(tups, int(number))
-        except BaseException:
-            self._writer = ""  # the batch may have been written nevertheless, so ask before the next attempt
+            return self.encode(tup)
+        except OSError:  # such as a schema registry that is away
             raise
-        self._written = int(number)
+        except Exception as error:
+            raise ValueError(f"encode raised {type(error).__name__}: {error}") from error
 
-    def _begin(self, writer: str) -> None:
-        """End the transaction that another process may have left open, and find out which batches are written."""
-        self._producer = self._kafka.Producer({**self._client, "transactional.id": writer})
-        self._producer.init_transactions(TIMEOUT_S)
-        self._group = self._kafka.Consumer({**self._client, "group.id": writer, "enable.auto.commit": False})
-        (found,) = self._group.committed([self._kafka.TopicPartition(self.topic, 0)], timeout=TIMEOUT_S)
-        if found.error is not None:
-            raise self._kafka.KafkaException(found.error)
-        self._written = int(found.offset)
-        self._writer = writer
+    def __headers(self, tup: Tuple) -> list[tuple[str, bytes | None]]:
+        pairs = chain(self.__fixed_headers.items(), *[_pairs(name, tup[name]) for name in self.__header_fields])
+        return [(name, each if isinstance(each, bytes | None) else text_of(each).encode()) for name, each in pairs]
 
-    def _send(self, tups: Sequence[Tuple], number: int) -> None:
-        producer = self._producer
-        producer.begin_transaction()
-        too_large = [tup for tup in tups if not self._produce(tup)]
-        if too_large:
-            producer.abort_transaction(TIMEOUT_S)
-            raise FailTuple("larger than the setting message.max.bytes", tups=too_large)
-        done = self._kafka.TopicPartition(self.topic, 0, number)
-        producer.send_offsets_to_transaction([done], self._group.consumer_group_metadata(), TIMEOUT_S)
-        producer.commit_transaction(TIMEOUT_S)
 
-    def _produce(self, tup: Tuple) -> bool:
-        """Give a message to the Kafka client. Returns False if the message is too large."""
-        key = [tup[name] for name in self.key]
-        named = None if not key else str(key[0]) if len(key) == 1 else encode_json(key)
-        value = self.encode(tup)
-        while True:
-            try:
-                self._producer.produce(self.topic, value, named)
-                return True
-            except BufferError:  # the client's queue is full: let it send
-                self._producer.poll(0.1)
-            except self._kafka.KafkaException as error:
-                if error.args[0].code() != self._kafka.KafkaError.MSG_SIZE_TOO_LARGE:
-                    raise
-                return False
+def _pairs(field: str, value: Any) -> Iterable[tuple[str, Any]]:
+    """A field named "headers" has many, as KafkaSpout emits it."""
+    if field != "headers":
+        return [(field, value)]
+    return value.items() if isinstance(value, Mapping) else value or ()
+
+
+def _milliseconds(seconds: float) -> int:
+    if seconds < 0:
+        raise ValueError("Kafka has no timestamps before 1970")
+    return max(1, round(seconds * 1e6) // 1000)  # to librdkafka, 0 means now
+
+
+def _keys(tups: Sequence[Tuple], fields: Sequence[str]) -> list[Any]:
+    if not fields:
+        return [None] * len(tups)
+    keys = list(map(itemgetter(*fields), tups))
+    if len(fields) > 1:
+        return list(map(key_json, keys))
+    if types_of(keys) <= {str, bytes}:
+        return keys
+    return [key if isinstance(key, bytes | None) else key_text(key) for key in keys]

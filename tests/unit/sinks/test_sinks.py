@@ -143,7 +143,7 @@ def test_rows_are_replaced_in_tables_of_the_user(tmp_path: Path, columns: str) -
         found = list(connection.execute("SELECT key, total FROM totals"))
         assert sorted(found) == sorted({key: total for key, _, total in truth()}.items())
         if "note" in columns:
-            assert set(connection.execute("SELECT note FROM totals")) == {("new",)}
+            assert set(connection.execute("SELECT note FROM totals")) == {("old",), ("new",)}
 
 
 def test_a_batch_that_raises_is_written_again_and_rows_can_be_refused() -> None:
@@ -223,7 +223,7 @@ def test_tables_without_fitting_columns_get_text_and_what_does_not_fit_is_a_dead
         ([UUID(int=5), None, time(1, 2)], [f"{UUID(int=5)}", None, "01:02:00"]),
         ([{1, 2}, {(3,): 4}, {5: {6}}], ["[1, 2]", '{"(3,)": 4}', '{"5": [6]}']),
         ([1, 2.5, True], [1.0, 2.5, 1.0]),
-        ([1, 2.5, "a", b"b"], ["1", "2.5", "a", "b'b'"]),
+        ([1, 2.5, "a", b"b"], ["1", "2.5", "a", "Yg=="]),
     ],
 )
 def test_a_value_that_the_driver_does_not_know_becomes_text_or_a_dead_letter(

@@ -1,0 +1,59 @@
+"""A MariaDB server of one's own, with the character set of Debian's package."""
+
+from __future__ import annotations
+
+import getpass
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+from servers import Unavailable, free_port
+
+SETUP = """CREATE DATABASE IF NOT EXISTS shop;
+CREATE USER IF NOT EXISTS rainband@'127.0.0.1';
+GRANT ALL ON *.* TO rainband@'127.0.0.1';
+"""
+
+
+class MariaDb:
+    """A server on loopback in a temporary directory, which `close` removes. After `kill` it can be started again."""
+
+    def __init__(self) -> None:
+        program = shutil.which("mariadbd") or shutil.which("mariadbd", path="/usr/sbin")
+        if program is None:
+            raise Unavailable("there is no MariaDB: install Debian's package mariadb-server")
+        self.program = program
+        self.port = free_port()
+        self.url = f"mysql+pymysql://rainband@127.0.0.1:{self.port}/shop"
+        self.directory = Path(tempfile.mkdtemp(prefix="mariadb-"))
+        self.process: subprocess.Popen[bytes] | None = None
+        self.options = ["--no-defaults", f"--datadir={self.directory}/data", "--innodb-log-file-size=16M"]
+        subprocess.run(["mariadb-install-db", *self.options, "--skip-test-db"], check=True, capture_output=True)
+        (self.directory / "setup").write_text(SETUP)
+
+    def start(self) -> None:
+        """Start it, and wait until it answers."""
+        argv = [self.program, *self.options, f"--user={getpass.getuser()}", f"--init-file={self.directory}/setup"]
+        argv += ["--bind-address=127.0.0.1", f"--port={self.port}", "--socket=socket", "--skip-name-resolve"]
+        argv += ["--character-set-server=utf8mb4", "--innodb-flush-log-at-trx-commit=2"]
+        with open(self.directory / "log", "ab") as log:
+            self.process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        while self.process.poll() is None:
+            with socket.socket() as probe:
+                if probe.connect_ex(("127.0.0.1", self.port)) == 0 and probe.recv(1):
+                    return
+            time.sleep(0.05)
+        raise Unavailable((self.directory / "log").read_text()[-400:])
+
+    def kill(self) -> None:
+        if self.process is not None:
+            self.process.kill()
+            self.process.wait()
+            self.process = None
+
+    def close(self) -> None:
+        self.kill()
+        shutil.rmtree(self.directory, ignore_errors=True)

@@ -1,0 +1,137 @@
+"""Encodes tuples in a format: as one message each, or as pieces that are joined into files.
+
+A row that cannot be encoded raises ValueError or TypeError.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from importlib.util import find_spec
+from itertools import chain
+from typing import IO, Any, NamedTuple
+
+from rainband import Tuple, UsageError
+from rainband.extras import missing_extra
+from rainband.formats.csv_writing import CsvWriter
+from rainband.formats.json_writing import json_lines, text_of
+from rainband.formats.kinds import Csv, Format, Json, Lines, Parquet, Raw
+from rainband.formats.plain import Columns, columns_of, plain, runs_of
+
+MESSAGE_FORMATS = (Json, Csv, Lines, Raw)
+FILE_FORMATS = (Json, Csv, Lines, Raw, Parquet)
+
+
+def checked_format(who: str, format: Format | None, kinds: tuple[type[Format], ...]) -> Format:
+    """`format`, by default JSON. Raises UsageError if it is none of `kinds`."""
+    if format is not None and not isinstance(format, kinds):
+        choices = ", ".join([f"{kind.__name__}()" for kind in kinds])
+        raise UsageError(f"{who} cannot write the format {format!r:.80}", f"Take one of rainband.formats: {choices}")
+    return format or Json()
+
+
+class MessageEncoder:
+    """Makes one message of each tuple. `topic` names the subject in a schema registry.
+
+    `Lines` and `Raw` write a single field. It is the only one, or the only one that is not among `beside`.
+    """
+
+    def __init__(self, format: Format | None = None, topic: str = "", beside: Sequence[str] = ()) -> None:
+        self.format = checked_format("a message", format, MESSAGE_FORMATS)
+        self.topic = topic
+        self.beside = beside
+
+    def encode(self, tups: Sequence[Tuple]) -> list[Any]:
+        """The bytes of each message. With `Lines` and `Raw`, None stays None."""
+        return list(chain.from_iterable([self._messages(columns_of(run)) for run in runs_of(tups)]))
+
+    def _messages(self, columns: Columns) -> Iterable[bytes | None]:
+        format = self.format
+        if isinstance(format, Json):
+            return json_lines(columns, format.times).splitlines()
+        if isinstance(format, Csv):
+            return map(str.encode, CsvWriter(format).records(columns))
+        values = _only_field(format, without(columns, self.beside))
+        return [None if value is None else _bytes_of(format, value) for value in values]
+
+
+def without(columns: Columns, names: Sequence[str]) -> Columns:
+    """The other columns, or all if there are no others."""
+    return {name: values for name, values in columns.items() if name not in names} or columns
+
+
+def _only_field(format: Format, columns: Columns) -> list[Any]:
+    if len(columns) != 1:
+        problem = f"{type(format).__name__}() writes one field, but the rows have {list(columns)}"
+        raise UsageError(problem, "Emit only one, or write Json() or Csv()")
+    return list(map(plain, *columns.values()))
+
+
+def _bytes_of(format: Format, value: object) -> bytes:
+    if isinstance(format, Raw) and isinstance(value, bytes):
+        return value
+    if value is None or (isinstance(format, Raw) and type(value) is not str):
+        raise TypeError(f"{type(format).__name__}() cannot write {value!r:.80}")
+    return text_of(value).encode()
+
+
+class Layout(NamedTuple):
+    """Pieces of the same layout can share a file. `head` is the header of a CSV file, or else tells schemas apart."""
+
+    suffix: str
+    head: bytes = b""
+    compression: str = ""
+
+
+class FileEncoder:
+    """Makes pieces of files. `annotations` state the types of fields. `in_path` are the fields that name the folder."""
+
+    def __init__(self, format: Format, annotations: Mapping[str, Any], in_path: Sequence[str]) -> None:
+        self.format = format
+        self.in_path = in_path
+        if isinstance(format, Parquet):
+            if find_spec("pyarrow") is None:
+                raise missing_extra("Parquet()", "pyarrow", "parquet")
+            from rainband.formats.parquet_writing import ParquetWriter
+
+            self.parquet = ParquetWriter(annotations, format.compression)
+
+    def look_at(self, tups: Sequence[Tuple]) -> None:
+        """Choose the types of columns from a whole batch, before any part of it is encoded."""
+        if isinstance(self.format, Parquet):
+            columns: Columns = {}
+            for run in runs_of(tups):
+                for name, values in without(columns_of(run), self.in_path).items():
+                    columns.setdefault(name, []).extend(values)
+            self.parquet.choose(columns)
+
+    def pieces(self, columns: Columns) -> list[tuple[Layout, bytes]]:
+        format, suffix = self.format, self.format.suffix
+        if isinstance(format, Json):
+            return [(Layout(suffix), json_lines(columns, format.times))]
+        if isinstance(format, Csv):
+            writer = CsvWriter(format)
+            head = writer.header(columns) + "\n" if format.header else ""
+            return [(Layout(suffix, head.encode()), "\n".join([*writer.records(columns), ""]).encode())]
+        columns = without(columns, self.in_path)  # pandas refuses a Parquet column that is also a folder
+        if isinstance(format, Parquet):
+            schema, data = self.parquet.file(columns)
+            return [(Layout(suffix, schema, format.compression), data)]
+        values = [_bytes_of(format, value) for value in _only_field(format, columns)]
+        if isinstance(format, Raw):
+            return [(Layout(suffix), value) for value in values]
+        lines = b"\n".join([*values, b""])
+        if lines.count(b"\n") > len(values) or b"\r" in lines:
+            raise ValueError("text with a line break would become several rows: write Json() or Csv()")
+        return [(Layout(suffix), lines)]
+
+
+def join_pieces(layout: Layout, pieces: Iterable[bytes], count: int, file: IO[bytes]) -> None:
+    """Write `count` pieces as one file."""
+    if layout.suffix == Csv.suffix:
+        file.write(layout.head)
+    if layout.suffix == Parquet.suffix and count > 1:
+        from rainband.formats.parquet_writing import merge_parquet
+
+        merge_parquet(pieces, file, layout.compression)
+    else:
+        file.writelines(pieces)

@@ -1,0 +1,142 @@
+"""Writes values as JSON and as text. Rows are converted by column, so that most need no Python code."""
+
+from __future__ import annotations
+
+import json
+import math
+from base64 import b64encode
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from functools import lru_cache
+from typing import Any
+from uuid import UUID
+
+import msgspec
+from msgspec import UNSET
+
+from rainband.formats.plain import EPOCH, Columns, NanoTime, are_naive_or_utc, plain, types_of
+
+AS_THEY_ARE = frozenset((type(None), bool, int, str))
+WRITTEN_BY_MSGSPEC = AS_THEY_ARE | {bytes, Decimal, UUID, date}  # just as `json_value` would
+MILLISECOND = timedelta(milliseconds=1)
+
+_encoder = msgspec.json.Encoder()
+
+
+def json_value(value: Any, times: str | None = None) -> Any:
+    """`value` in the types of JSON, with `times` as in `Json`. Raises ValueError or TypeError if that is not exact."""
+    value = plain(value)
+    kind = type(value)
+    if kind in AS_THEY_ARE:
+        return value
+    if kind is float:
+        return value if math.isfinite(value) else repr(value)
+    if kind is list:
+        return value if _are_numbers(value, types_of(value)) else [json_value(item, times) for item in value]
+    if kind is dict:
+        pairs = [(_name(key, times), json_value(item, times)) for key, item in value.items() if item is not UNSET]
+        if len(named := dict(pairs)) < len(pairs):
+            raise ValueError("two keys of a dict are the same text in JSON")
+        return named
+    if kind is bytes:
+        return b64encode(value).decode()
+    if kind in (datetime, NanoTime, timedelta):
+        return _milliseconds(value) if times == "ms" else _time_text(value, times == "iso")
+    return value.isoformat() if kind in (date, time) else str(value)  # Decimal and UUID
+
+
+def text_of(value: object) -> str:
+    """A value as text: what it is in JSON, without quotes around it. Raises as `json_value` does."""
+    converted = json_value(value)
+    return converted if type(converted) is str else json.dumps(converted)
+
+
+def _name(key: object, times: str | None) -> str:
+    if type(key) is str:
+        return key
+    if type(key) is tuple and types_of(key) <= {bool, int, float, str}:
+        return repr(key)  # the form in files that exist
+    return text_of(json_value(key, times))
+
+
+def _time_text(value: Any, is_iso: bool) -> str:
+    if type(value) is timedelta:
+        return str(msgspec.to_builtins(value) if is_iso else value)
+    if type(value) is datetime and (offset := value.utcoffset()) and offset % timedelta(minutes=1):
+        value = value.astimezone(UTC)  # RFC 3339 has no offsets with seconds
+    text: str = value.isoformat("T" if is_iso else " ")
+    return text.replace("+00:00", "Z") if is_iso else text
+
+
+def _milliseconds(value: Any) -> float:
+    if type(value) is NanoTime:
+        raise ValueError('nanoseconds would be lost in milliseconds: write Json(times="iso")')
+    if type(value) is datetime and value.utcoffset() is None:
+        raise ValueError(f"{value} has no time zone, so its milliseconds since 1970 are unknown")
+    span: timedelta = value - EPOCH if type(value) is datetime else value
+    number = span / MILLISECOND if span % MILLISECOND else span // MILLISECOND
+    if number * MILLISECOND != span:
+        raise ValueError(f'{value} would be rounded in milliseconds: write Json(times="iso")')
+    return number
+
+
+def _are_numbers(values: list[Any], kinds: set[type]) -> bool:
+    """Whether all are finite numbers or None. msgspec would write NaN as null."""
+    try:
+        return kinds <= {int, float} and math.isfinite(sum(filter(None, values)))
+    except OverflowError:
+        return False
+
+
+def _come_back_equal(values: list[Any]) -> bool:
+    """Several times faster than to look at each part of nested values."""
+    try:
+        return bool(msgspec.json.decode(_encoder.encode(values)) == values)
+    except (TypeError, ValueError, msgspec.MsgspecError):
+        return False
+
+
+def _column(name: str, values: list[Any], times: str | None) -> list[Any]:
+    kinds = types_of(values)
+    if kinds <= WRITTEN_BY_MSGSPEC or _are_numbers(values, kinds):
+        return values
+    if kinds <= {list, dict} and _come_back_equal(values):
+        return values
+    if kinds == {datetime} and times != "ms" and are_naive_or_utc(values):
+        if times == "iso":
+            return values
+        return msgspec.json.decode(_encoder.encode(values).replace(b"T", b" ").replace(b"Z", b"+00:00"), type=list)
+    try:
+        return [value if value is UNSET else json_value(value, times) for value in values]
+    except (TypeError, ValueError) as error:
+        raise ValueError(f"field '{name}': {error}") from None
+
+
+@lru_cache(maxsize=256)
+def object_maker(names: tuple[str, ...]) -> Any:
+    """Makes an object from the values of a row. A struct is made and encoded much faster than a dict."""
+    renamed = {f"field{at}": name for at, name in enumerate(names)}
+    try:
+        return msgspec.defstruct("Row", list(renamed), rename=renamed, gc=False)
+    except ValueError:  # a name with a quote or a backslash
+        return lambda *values: {name: value for name, value in zip(names, values, strict=True) if value is not UNSET}
+
+
+def json_objects(columns: Columns, times: str | None = None) -> list[Any]:
+    """One object for each row, for msgspec to encode."""
+    if not columns:
+        raise ValueError("a row without fields cannot be written")
+    return list(map(object_maker(tuple(columns)), *[_column(name, columns[name], times) for name in columns]))
+
+
+def json_lines(columns: Columns, times: str | None) -> bytes:
+    """One line for each row."""
+    objects = json_objects(columns, times)
+    try:
+        lines = _encoder.encode_lines(objects)
+    except UnicodeEncodeError:  # half a surrogate pair, which only an escape can say
+        return "".join([json.dumps(json_value(each, times)) + "\n" for each in objects]).encode()
+    if not lines.isascii():
+        for separator in "\x85\u2028\u2029":  # str.splitlines would end a line there
+            lines = lines.replace(separator.encode(), b"\\u%04x" % ord(separator))
+    return lines

@@ -1,0 +1,117 @@
+"""A folder on this host or behind an fsspec URL, in which a file appears only when it is complete and durable."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import posixpath
+from collections.abc import Iterator
+from itertools import takewhile
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+from typing import IO
+
+from rainband import UsageError
+from rainband.buckets import has_buckets, make_folders
+from rainband.extras import missing_extra
+
+
+class LocalFolder:
+    """All names are relative to `root`."""
+
+    def __init__(self, root: str) -> None:
+        self.root = Path(root)
+
+    @contextlib.contextmanager
+    def writing(self, name: str) -> Iterator[IO[bytes]]:
+        path = self.root / name
+        created = list(takewhile(lambda folder: not folder.exists(), path.parents))
+        path.parent.mkdir(parents=True, exist_ok=True)
+        part = Path(_hidden(str(path)))
+        try:
+            with part.open("wb") as file:
+                yield file
+                file.flush()
+                os.fsync(file.fileno())
+            part.replace(path)
+        finally:
+            part.unlink(missing_ok=True)
+        # The file counts as written from now on, so its name must survive a power cut, too.
+        for entry in (path, *created):
+            descriptor = os.open(entry.parent, os.O_RDONLY)
+            try:
+                os.fsync(descriptor)
+            finally:
+                os.close(descriptor)
+
+    def read(self, name: str) -> bytes:
+        return (self.root / name).read_bytes()
+
+    def names_in(self, folder: str) -> list[str]:
+        return os.listdir(self.root / folder) if (self.root / folder).is_dir() else []
+
+    def remove(self, names: list[str]) -> None:
+        for name in names:
+            (self.root / name).unlink(missing_ok=True)
+
+
+class RemoteFolder:
+    """Like LocalFolder. Raises UsageError if the library for the URL is missing."""
+
+    def __init__(self, url: str) -> None:
+        try:
+            from fsspec.core import url_to_fs
+        except ImportError:
+            raise missing_extra("FileSink with a URL", "fsspec", "bundles") from None
+        try:
+            self.files, root = url_to_fs(url)
+        except (ImportError, ValueError) as error:
+            raise UsageError(f"FileSink cannot use {url}: {error}", "See fsspec's documentation") from None
+        self.url = url
+        self.root: str = root.rstrip("/")
+
+    @contextlib.contextmanager
+    def writing(self, name: str) -> Iterator[IO[bytes]]:
+        path = f"{self.root}/{name}"
+        part = path if has_buckets(self.files) else _hidden(path)
+        # Not straight into a remote file, which fsspec completes even after an error.
+        with NamedTemporaryFile() as local:
+            yield local.file
+            local.flush()
+            make_folders(self.files, posixpath.dirname(path))
+            try:
+                self.files.put_file(local.name, part)
+            except FileNotFoundError as error:
+                raise UsageError(f"cannot write to {self.url}: {error}", "Correct the name, or create it") from None
+        if part != path:
+            self.files.mv(part, path)
+
+    def read(self, name: str) -> bytes:
+        data: bytes = self.files.cat_file(f"{self.root}/{name}")
+        return data
+
+    def names_in(self, folder: str) -> list[str]:
+        self.files.invalidate_cache()
+        try:
+            return list(map(posixpath.basename, self.files.ls(f"{self.root}/{folder}", detail=False)))
+        except FileNotFoundError:
+            return []
+
+    def remove(self, names: list[str]) -> None:
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                self.files.rm_file(f"{self.root}/{name}")
+
+
+Folder = LocalFolder | RemoteFolder
+
+
+def folder_at(place: str) -> Folder:
+    place = place.removeprefix("file://")
+    return RemoteFolder(place) if "://" in place else LocalFolder(place)
+
+
+def _hidden(path: str) -> str:
+    """Where to write a file first. A task's former process may still be writing the same one."""
+    folder, name = posixpath.split(path)
+    return posixpath.join(folder, f".{name}.{os.getpid()}.part")

@@ -1,0 +1,166 @@
+"""Writes each batch to a Kafka topic in one transaction.
+
+The transaction also commits the number of the batch, as the offset of a consumer group that is named like the task. So
+a retry, or the successor of a process that died, can find out whether a batch was written.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, ConfigResource
+
+from rainband import Batch, FailTuple, Tuple, UsageError
+from rainband.sinks.refusals import find_refused, reason_of_value
+
+TIMEOUT_S = 30.0
+CONNECT_S = 10.0
+TOPIC_LOOKS = 10  # a broker that creates topics on demand needs a moment
+DEFAULT_BYTES = 1_000_000  # librdkafka's batch.size and message.max.bytes
+ROW_ERRORS = (KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.INVALID_RECORD, KafkaError.INVALID_TIMESTAMP)
+
+Encode = Callable[[Sequence[Tuple]], list[list[Any]]]
+"""Gives the values and the keys of the messages, and perhaps their timestamps and headers."""
+
+
+class TopicWriter:
+    """`client` has the settings of librdkafka. It connects at the first batch, and again after each error."""
+
+    def __init__(self, topic: str, client: Mapping[str, Any], prefix: str) -> None:
+        self.topic = topic
+        self.client = client
+        self.prefix = prefix
+        self.batch_bytes = int(client.get("batch.size", DEFAULT_BYTES))
+        self.needs_keys = False
+        self.writer: str | None = None
+        self.written = 0
+        self.producer: Any = None
+        self.group: Any = None
+
+    def write(self, tups: Sequence[Tuple], batch: Batch, encode: Encode) -> None:
+        """Write all tuples or none. Raises FailTuple with those that are refused."""
+        try:
+            if batch.writer != self.writer:
+                self._connect(batch.writer)
+            if batch.number > self.written:
+                self._commit(tups, batch.number, encode)
+        except FailTuple:
+            raise
+        except BaseException:
+            self.writer = None  # the batch may have been written nevertheless, so ask before the next attempt
+            raise
+
+    def close(self) -> None:
+        if self.group is not None:
+            self.group.close()
+        self.writer = self.producer = self.group = None
+
+    def _connect(self, writer: str) -> None:
+        """End the transaction that another process may have left open, and find out which batches are written."""
+        self.close()
+        topic = self._topic_settings()
+        self.needs_keys = "compact" in topic.get("cleanup.policy", "")
+        limit = int(topic.get("max.message.bytes", DEFAULT_BYTES))  # the broker applies it to whole batches
+        own = {"transactional.id": self.prefix + writer, "batch.size": min(self.batch_bytes, limit)}
+        is_compressed = self.client.get("compression.type", self.client.get("compression.codec", "none")) != "none"
+        largest = min(max(limit, DEFAULT_BYTES if is_compressed else 1000), 10**9)
+        self.producer = Producer({"message.max.bytes": largest, **self.client, **own})
+        self.producer.init_transactions(TIMEOUT_S)
+        self.group = Consumer({**self.client, "group.id": writer, "enable.auto.commit": False})
+        (found,) = self.group.committed([TopicPartition(self.topic, 0)], timeout=TIMEOUT_S)
+        if found.error is not None:
+            raise KafkaException(found.error)
+        self.writer, self.written = writer, int(found.offset)
+
+    def _topic_settings(self) -> dict[str, str]:
+        """Empty without the right to read them. Says why if the topic cannot be reached, as a timeout would not."""
+        errors: list[Any] = []
+        admin = AdminClient({"allow.auto.create.topics": True, **self.client, "error_cb": errors.append})
+        admin.poll(0)  # which asks the user's oauth_cb for a token
+        for _ in range(TOPIC_LOOKS):
+            try:
+                problem = admin.list_topics(self.topic, timeout=CONNECT_S).topics[self.topic].error
+            except KafkaException as error:
+                admin.poll(0)
+                why = (errors or error.args)[0].str()
+                raise ConnectionError(f"cannot reach Kafka at {self.client['bootstrap.servers']}: {why}") from None
+            if problem is None:
+                break
+            admin.poll(0.3)
+        else:
+            raise UsageError(f"the topic '{self.topic}': {problem.str()}", "Create it, or check its name and rights")
+        (answer,) = admin.describe_configs([ConfigResource("topic", self.topic)], request_timeout=CONNECT_S).values()
+        return {} if answer.exception() else {name: entry.value for name, entry in answer.result().items()}
+
+    def _commit(self, tups: Sequence[Tuple], number: int, encode: Encode) -> None:
+        producer = self.producer
+        try:
+            self._send(tups, encode)
+            done = TopicPartition(self.topic, 0, number)
+            producer.send_offsets_to_transaction([done], self.group.consumer_group_metadata(), TIMEOUT_S)
+            producer.commit_transaction(TIMEOUT_S)
+        except KafkaException as error:
+            if _reason_of(error) is None:
+                raise
+            producer.abort_transaction(TIMEOUT_S)
+            if refused := find_refused(tups, partial(self._attempt, encode), _reason_of):
+                raise FailTuple("rejected by Kafka", tups=refused) from None
+            self.batch_bytes = max(1, self.batch_bytes // 4)  # each message fits, but not so many together
+            raise
+        self.written = number
+
+    def _attempt(self, encode: Encode, tups: Sequence[Tuple]) -> None:
+        """Find out whether the broker takes these messages, and take them back."""
+        try:
+            self._send(tups, encode)
+            if self.producer.flush(TIMEOUT_S):
+                raise TimeoutError(f"Kafka has not confirmed the messages in {TIMEOUT_S:g} s")
+            self._raise_failure()
+        finally:
+            self.producer.abort_transaction(TIMEOUT_S)
+
+    def _raise_failure(self) -> None:
+        """Raise the error that has spoilt the transaction, if there is one. Only calls about transactions do."""
+        unchanged = TopicPartition(self.topic, 0, max(0, self.written))
+        self.producer.send_offsets_to_transaction([unchanged], self.group.consumer_group_metadata(), TIMEOUT_S)
+
+    def _send(self, tups: Sequence[Tuple], encode: Encode) -> None:
+        """Begin a transaction with these messages. Raises FailTuple for those that the client itself refuses."""
+        values, keys, *more = encode(tups)
+        if self.needs_keys and None in keys:
+            keyless = [tup for tup, key in zip(tups, keys, strict=True) if key is None]
+            raise FailTuple("a compacted topic takes no message without a key", tups=keyless)
+        produce, topic = self.producer.produce, self.topic
+        self.producer.begin_transaction()
+        refused: dict[Tuple, str] = {}
+        for at, value in enumerate(values):
+            while True:
+                try:
+                    if more:
+                        produce(topic, value, keys[at], timestamp=more[0][at], headers=more[1][at])
+                    else:
+                        produce(topic, value, keys[at])
+                except BufferError:  # the client's queue is full: let it send
+                    self.producer.poll(0.1)
+                    continue
+                except Exception as error:
+                    if (reason := _reason_of(error)) is None:
+                        self._raise_failure()
+                        raise
+                    refused[tups[at]] = reason
+                break
+        if refused:
+            self.producer.abort_transaction(TIMEOUT_S)
+            raise FailTuple("rejected by the Kafka client", tups=refused)
+
+
+def _reason_of(error: Exception) -> str | None:
+    if not isinstance(error, KafkaException):
+        return reason_of_value(error)
+    code = error.args[0].code()
+    if code == KafkaError.MSG_SIZE_TOO_LARGE:
+        return "larger than the setting message.max.bytes, or than the topic's max.message.bytes"
+    return str(KafkaError(code).str()) if code in ROW_ERRORS else None

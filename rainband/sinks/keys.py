@@ -1,0 +1,43 @@
+"""Keys as text. Tables and topics hold keys in this spelling, so it must never change: a key would become another."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Sequence
+from typing import Any
+
+from rainband.formats import text_of
+
+CONTAINERS = (list, tuple, dict, set, frozenset)
+
+
+def field_names(given: Sequence[str]) -> tuple[str, ...]:
+    """An argument that names fields. A single name is not a sequence of letters."""
+    return tuple([given] if isinstance(given, str) else given)
+
+
+def key_text(value: object) -> str:
+    """A key of one value. Python shortens arrays and tables when it prints them, so those are JSON."""
+    return text_of(value) if getattr(value, "shape", None) else str(value)
+
+
+def key_json(value: object) -> str:
+    """A key of several values."""
+    try:
+        return json.dumps(value, default=_supported, allow_nan=False)
+    except (TypeError, ValueError):  # a key such as a date, or a number such as NaN: `default` is not asked about them
+        return json.dumps(_with_text(value), default=_supported)
+
+
+def _supported(value: Any) -> Any:
+    return sorted(value, key=repr) if isinstance(value, (set, frozenset)) else key_text(value)
+
+
+def _with_text(value: Any) -> Any:
+    """Replace keys and numbers that JSON does not support."""
+    if isinstance(value, dict):
+        return {key if isinstance(key, (str, int, type(None))) else str(key): _with_text(value[key]) for key in value}
+    if isinstance(value, (list, tuple)):
+        return [_with_text(item) for item in value]
+    return str(value) if isinstance(value, float) and not math.isfinite(value) else value

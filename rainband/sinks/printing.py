@@ -1,0 +1,44 @@
+"""`PrintSink` shows results while a topology is being written."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Sequence
+
+from rainband import Batch, Sink, Tuple
+from rainband.formats import Csv, Format, Json, Lines
+from rainband.formats.encoding import FileEncoder, Layout, checked_format
+from rainband.formats.plain import columns_of, runs_of
+from rainband.sinks.refusals import encode_batch
+
+CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+
+
+class PrintSink(Sink):
+    """Prints each tuple as a line of JSON, or in `format`. On a cluster, the lines go to the log of the worker."""
+
+    blocking = True
+    delivery_guarantee = "each row is printed once, or again if its worker dies"
+
+    def __init__(self, *, format: Format | None = None) -> None:
+        self._encoder = FileEncoder(checked_format("PrintSink", format, (Json, Csv, Lines)), {}, ())
+        self._header = b""
+        self._printed: dict[str, int] = {}
+
+    def write(self, tups: Sequence[Tuple], batch: str) -> None:
+        batch = Batch(batch)
+        if batch.number <= self._printed.get(batch.writer, -1):
+            return
+        for layout, data in encode_batch(tups, self._pieces):
+            text = (data if layout.head == self._header else layout.head + data).decode()
+            if sys.stdout.isatty():  # a terminal would obey them
+                text = CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+            encoding = sys.stdout.encoding or "utf-8"
+            sys.stdout.write(text.encode(encoding, "backslashreplace").decode(encoding))
+            sys.stdout.flush()
+            self._header = layout.head
+        self._printed[batch.writer] = batch.number
+
+    def _pieces(self, tups: Sequence[Tuple]) -> list[tuple[Layout, bytes]]:
+        return [piece for run in runs_of(tups) for piece in self._encoder.pieces(columns_of(run))]

@@ -1,0 +1,137 @@
+"""Publishes batches as files, at once or after it has collected several in the hidden folder `.staged`.
+
+A staged batch is the file `.WRITER-NUMBER`, and each writer has a ledger, `.WRITER.ledger`. A roll has four steps, and
+whoever finds it interrupted repeats it with the same batches, so with the same files:
+
+    note the batches in the ledger -> write the files -> note that they are published -> delete the batches
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from tempfile import SpooledTemporaryFile
+from typing import NamedTuple
+
+import msgspec
+
+from rainband import Batch
+from rainband.formats import Raw
+from rainband.formats.encoding import Layout, join_pieces
+from rainband.sinks.folders import Folder
+
+STAGED = ".staged"
+STAGED_BATCH = re.compile(r"\.(.+-\d+)")
+MEMORY_BYTES = 32 << 20
+
+
+class Piece(NamedTuple):
+    """Encoded rows for a file in the folder `partition`, which is empty or ends with a slash."""
+
+    partition: str
+    layout: Layout
+    data: bytes
+
+
+def publish(folder: Folder, name: str, pieces: Iterable[Piece]) -> None:
+    """Write one file for each partition and layout. The same pieces always give the same files."""
+    places: dict[str, dict[tuple[Layout, int], list[tuple[int, int]]]] = {}
+    with SpooledTemporaryFile(MEMORY_BYTES) as spool:
+
+        def read(spans: list[tuple[int, int]]) -> Iterator[bytes]:
+            for start, size in spans:
+                spool.seek(start)
+                yield spool.read(size)
+
+        for number, (partition, layout, data) in enumerate(pieces):
+            apart = number if layout.suffix == Raw.suffix else 0  # a raw value is a whole file
+            places.setdefault(partition, {}).setdefault((layout, apart), []).append((spool.tell(), spool.write(data)))
+        for partition, files in places.items():
+            for number, ((layout, _), spans) in enumerate(files.items()):
+                with folder.writing(f"{partition}{name}{f'_{number}' if number else ''}{layout.suffix}") as file:
+                    join_pieces(layout, read(spans), len(spans), file)
+
+
+class Ledger(msgspec.Struct):
+    """The task that has staged a writer's batches, the last one published, and those of an unfinished roll."""
+
+    sink: str
+    task_index: int
+    published: int = -1
+    rolling: list[int] = []
+
+
+class Stage:
+    """The staged batches of task `task_index` of `tasks`. After an error, use a new one, which reads what is there."""
+
+    def __init__(self, folder: Folder, sink: str, task_index: int, tasks: int) -> None:
+        self.folder = folder
+        self.sink = sink
+        self.task_index = task_index
+        self.tasks = tasks
+        self.writer: str | None = None
+        self.ledger = Ledger(sink, task_index)
+        self.sizes: dict[int, int] = {}  # of the staged batches of `writer`, by number
+
+    def adopt(self) -> None:
+        """Publish what earlier tasks of this sink have left, divided as the engine divides their unwritten batches."""
+        for writer in sorted({batch.writer for batch in self._staged()}):
+            ledger = self._ledger_of(writer)
+            if ledger.sink == self.sink and ledger.task_index % self.tasks == self.task_index:
+                self.turn_to(writer)
+
+    def turn_to(self, writer: str) -> None:
+        """Continue with the batches of `writer`, after publishing all that is staged for it and for the one before."""
+        if writer == self.writer:
+            return
+        self.roll()
+        self.writer = writer
+        self.sizes = {batch.number: 0 for batch in self._staged() if batch.writer == writer}
+        self.roll()
+
+    def has_published(self, batch: Batch) -> bool:
+        return batch.number <= self.ledger.published
+
+    def add(self, batch: Batch, pieces: list[Piece]) -> None:
+        if not self.sizes:
+            self._save_ledger()
+        with self.folder.writing(self._name(batch.number)) as file:
+            file.write(msgspec.msgpack.encode(pieces))
+        self.sizes[batch.number] = sum([len(piece.data) for piece in pieces])
+
+    def roll(self) -> None:
+        """Publish all staged batches. The ledger is read again, because a successor may have published them."""
+        if self.writer is None:
+            return
+        self.ledger = msgspec.structs.replace(self._ledger_of(self.writer), sink=self.sink, task_index=self.task_index)
+        if self.ledger.rolling:
+            self._finish_roll()
+        self.ledger.rolling = sorted([number for number in self.sizes if number > self.ledger.published])
+        if self.ledger.rolling:
+            self._save_ledger()
+            self._finish_roll()
+        self.folder.remove(list(map(self._name, self.sizes)))
+        self.sizes = {}
+
+    def _finish_roll(self) -> None:
+        numbers = self.ledger.rolling
+        batches = (msgspec.msgpack.decode(self.folder.read(self._name(each)), type=list[Piece]) for each in numbers)
+        publish(self.folder, f"{self.writer}-{numbers[-1]}", (piece for pieces in batches for piece in pieces))
+        self.ledger.published, self.ledger.rolling = numbers[-1], []
+        self._save_ledger()
+
+    def _name(self, number: int) -> str:
+        return f"{STAGED}/.{self.writer}-{number}"
+
+    def _staged(self) -> list[Batch]:
+        return [Batch(found[1]) for found in map(STAGED_BATCH.fullmatch, self.folder.names_in(STAGED)) if found]
+
+    def _ledger_of(self, writer: str) -> Ledger:
+        try:
+            return msgspec.json.decode(self.folder.read(f"{STAGED}/.{writer}.ledger"), type=Ledger)
+        except FileNotFoundError:
+            return Ledger(self.sink, self.task_index)
+
+    def _save_ledger(self) -> None:
+        with self.folder.writing(f"{STAGED}/.{self.writer}.ledger") as file:
+            file.write(msgspec.json.encode(self.ledger))

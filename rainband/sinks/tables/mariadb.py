@@ -1,0 +1,133 @@
+"""A table in MariaDB or MySQL, whose default types drop cents, fractions of seconds and the case of keys."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
+from datetime import timedelta
+from typing import Any, ClassVar
+
+import sqlalchemy as sql
+from sqlalchemy import Connection
+from sqlalchemy.dialects import mysql
+
+from rainband.formats.plain import EPOCH, Columns
+from rainband.sinks.tables import columns as kinds
+from rainband.sinks.tables.columns import Column, Kind
+from rainband.sinks.tables.database import OWN, Table
+
+KEY_BYTES_MAX = 3072
+# Errors about a row that drivers do not class as such: a bad time, no default, a bad geometry, no partition, SIGNAL in
+# a trigger, out of range, bad JSON, and CHECK in MySQL and in MariaDB.
+ROW_ERRORS = {1292, 1364, 1416, 1526, 1644, 1690, 3140, 3819, 4025}
+
+
+class MariaFloat(kinds.FloatColumn):
+    single = "FLOAT"
+
+
+class MariaTinyInteger(kinds.IntegerColumn):
+    """What BOOLEAN stands for."""
+
+    kind = Kind.BOOLEAN
+
+
+class MariaTime(kinds.TimeColumn):
+    """Also holds durations."""
+
+    def convert(self, value: Any) -> object:
+        if type(value) is not timedelta:
+            return super().convert(value)
+        kinds.check_seconds(EPOCH + value, self.sql_type)
+        return value
+
+
+class MariaSet(Column):
+    def convert(self, value: Any) -> object:
+        return ",".join(value) if type(value) is list else super().convert(value)
+
+
+class MariaTable(Table):
+    TYPES: ClassVar = Table.TYPES | {
+        Kind.DECIMAL: sql.Numeric(65, 30), Kind.BYTES: mysql.LONGBLOB(), Kind.TIMESTAMP: mysql.DATETIME(fsp=6),
+    }  # fmt: skip
+    COLUMNS: ClassVar = Table.COLUMNS | {
+        sql.Float: MariaFloat, mysql.TINYINT: MariaTinyInteger, mysql.BIT: kinds.IntegerColumn, sql.Time: MariaTime,
+        mysql.SET: MariaSet,
+    }  # fmt: skip
+
+    def sql_type(self, name: str, kind: Kind, has_zones: bool) -> Any:
+        if kind is Kind.BYTES and name in self.key:
+            return mysql.VARBINARY(KEY_BYTES_MAX // len(self.key))
+        if kind not in (Kind.TEXT, Kind.JSON):
+            return self.TYPES[kind]
+        if name not in self.key:
+            return mysql.LONGTEXT(charset="utf8mb4")
+        # Other collations ignore case, accents or spaces at the end.
+        exact = "utf8mb4_nopad_bin" if getattr(self.dialect, "is_mariadb", False) else "utf8mb4_0900_bin"
+        return mysql.VARCHAR(KEY_BYTES_MAX // 4 // len(self.key), charset="utf8mb4", collation=exact)
+
+    def reflected_columns(self, connection: Connection) -> list[Any]:
+        # SQLAlchemy doubles each % in the names that it reads here.
+        return [each | {"name": each["name"].replace("%%", "%")} for each in super().reflected_columns(connection)]
+
+    def reflect(self, connection: Connection) -> None:
+        super().reflect(connection)
+        self.is_own = OWN in (sql.inspect(connection).get_table_comment(self.name, self.schema)["text"] or "")
+        indexes: dict[str, set[str]] = {}
+        for part in connection.exec_driver_sql(f"SHOW INDEX FROM {self.quoted} WHERE NOT Non_unique"):
+            # An index on the beginning of a column also finds other keys, so it must not equal the key.
+            indexes.setdefault(part.Key_name, set()).add("" if part.Sub_part else part.Column_name)
+        self.unique = list(indexes.values())
+        self.numbered = {each["name"] for each in self.reflected_columns(connection) if each.get("autoincrement")}
+        self.packet_bytes: int = connection.exec_driver_sql("SELECT @@max_allowed_packet").scalar_one()
+
+    def would_round(self, connection: Connection, old: Column, new: Column) -> bool:
+        if (old.kind, new.kind) == (Kind.FLOAT, Kind.DECIMAL):  # 17 digits must fit into DECIMAL(65, 30)
+            return self.has_row(connection, old.name, "{0} <> 0 AND abs({0}) NOT BETWEEN 1e-13 AND 1e34")
+        return super().would_round(connection, old, new)
+
+    @contextmanager
+    def locked(self, connection: Connection) -> Iterator[None]:
+        connection.exec_driver_sql("SET lock_wait_timeout = 10")
+        connection.exec_driver_sql(f"LOCK TABLES {self.quoted} WRITE")
+        try:
+            yield
+        finally:
+            if not connection.invalidated:
+                connection.exec_driver_sql("UNLOCK TABLES")
+
+    def widen(self, connection: Connection, old: Column, new: Column) -> None:
+        connection.exec_driver_sql(f"ALTER TABLE {self.quoted} MODIFY {self.declaration(new)}")
+
+    def begin(self, connection: Connection, *, by_halves: bool) -> None:
+        # Without these, the server cuts what is too long, and takes the key 0 for "the next number".
+        connection.exec_driver_sql("SET sql_mode = CONCAT(@@sql_mode, ',STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO')")
+
+    def is_about_row(self, error: sql.exc.DBAPIError) -> bool:
+        return super().is_about_row(error) or bool(error.orig and ROW_ERRORS.intersection(error.orig.args[:1]))
+
+    def store(self, connection: Connection, columns: Columns) -> None:
+        for name, values in columns.items():
+            column = self.columns[name]
+            if isinstance(column.sql_type, sql.TIMESTAMP):  # it is read in the zone of the session
+                connection.exec_driver_sql("SET time_zone = '+00:00'")
+            if column.kind in (Kind.TEXT, Kind.BYTES, Kind.JSON):
+                self._check_size(name, max(filter(None, values), key=len, default=""))
+        super().store(connection, columns)
+
+    def _check_size(self, name: str, value: str | bytes) -> None:
+        """The server answers a statement that is too large by closing the connection, which looks like an outage."""
+        escaped = len(value.encode()) + sum(map(value.count, "\0\n\r\\'\"")) if type(value) is str else 2 * len(value)
+        if escaped > 0.95 * self.packet_bytes:
+            raise ValueError(f"the value of '{name}' is too large for the server's max_allowed_packet")
+
+    def can_upsert(self, names: Collection[str]) -> bool:
+        """ON DUPLICATE KEY would also replace the row of another key that has the same value in any unique column."""
+        if "%" in "".join(names):  # drivers do not unescape it behind the rows
+            return False
+        automatic = self.numbered - set(names)
+        return super().can_upsert(names) and all(index >= set(self.key) or index & automatic for index in self.unique)
+
+    def on_conflict(self, names: Sequence[str]) -> str:
+        return "ON DUPLICATE KEY UPDATE " + ", ".join([f"{name} = VALUES({name})" for name in map(self.quote, names)])

@@ -1,0 +1,175 @@
+"""A table in PostgreSQL. Rows are sent as one JSON parameter, which the server parses as it would parse COPY.
+
+Unlike COPY, that works for upserts, views and row security, and with every driver.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from datetime import timedelta
+from decimal import Decimal
+from typing import Any, ClassVar
+
+import msgspec
+import sqlalchemy as sql
+from sqlalchemy import Connection
+from sqlalchemy.dialects import postgresql
+
+from rainband.formats import text_of
+from rainband.formats.json_writing import object_maker
+from rainband.formats.plain import Columns, plain
+from rainband.sinks.tables import columns as kinds
+from rainband.sinks.tables.columns import Column, Kind, decimal_of
+from rainband.sinks.tables.database import OWN, Table
+
+ROWS_AT_ONCE = 5000
+# A key twice in one statement, data, constraints, the check option of a view, too large, RAISE in a trigger.
+ROW_STATES = ("21", "22", "23", "44", "54000", "P0001")
+SEQUENCE_EXHAUSTED = "2200H"
+
+TYPE_NAMES = "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = %s::regclass"
+UNIQUE_INDEXES = """
+    SELECT array(SELECT attname::text FROM pg_attribute
+                 WHERE attrelid = indrelid AND attnum = ANY((indkey::int2[])[0:indnkeyatts - 1]))
+    FROM pg_index WHERE indrelid = %s::regclass
+    AND indisunique AND indisvalid AND indimmediate AND indpred IS NULL AND indexprs IS NULL"""
+
+
+class PostgresFloat(kinds.FloatColumn):
+    single = "REAL"
+
+    def convert(self, value: Any) -> object:
+        return super().convert(value) if (number := decimal_of(value)).is_finite() else number
+
+
+class PostgresDecimal(kinds.DecimalColumn):
+    native = Decimal
+
+    def takes(self, values: list[Any]) -> bool:
+        return self.sql_type.precision is None
+
+    def convert(self, value: Any) -> object:
+        return super().convert(value) if (number := decimal_of(value)).is_finite() else number
+
+
+class PostgresMoney(Column):
+    native = None
+
+    def convert(self, value: Any) -> object:
+        if type(value) is not str:
+            kinds.check_places(decimal_of(value), 2)
+        return super().convert(value)
+
+
+class PostgresBytes(kinds.BytesColumn):
+    native = None
+
+    def convert(self, value: Any) -> Any:
+        return "\\x" + super().convert(value).hex()
+
+
+class PostgresJson(kinds.JsonColumn):
+    def convert(self, value: Any) -> Any:
+        return msgspec.Raw(super().convert(value))
+
+
+class PostgresInterval(Column):
+    def convert(self, value: Any) -> object:
+        if type(value) is not timedelta:
+            return super().convert(value)
+        seconds = f"+{value.seconds}.{value.microseconds:06}"
+        kinds.check_places(Decimal(seconds), self.sql_type.precision)
+        return f"{value.days} days {seconds} seconds"
+
+
+class PostgresHstore(Column):
+    def convert(self, value: Any) -> object:
+        return ",".join([f"{self._quoted(key)}=>{self._quoted(item)}" for key, item in dict(value).items()])
+
+    def _quoted(self, value: object) -> str:
+        return "NULL" if value is None else '"' + text_of(value).replace("\\", "\\\\").replace('"', '\\"') + '"'
+
+
+class PostgresArray(Column):
+    native = None
+
+    def __init__(self, sql_type: Any, item: Column) -> None:
+        super().__init__(item.name, sql_type, item.is_key)
+        self.item = item
+
+    def convert(self, value: Any) -> object:
+        if type(value) is not list:
+            raise TypeError("it is not a list")
+        return [(self.convert if type(each) is list else self.item.stored_value)(each) for each in map(plain, value)]
+
+
+class PostgresTable(Table):
+    TYPES: ClassVar = Table.TYPES | {Kind.DECIMAL: sql.Numeric()}
+    COLUMNS: ClassVar = Table.COLUMNS | {
+        sql.Float: PostgresFloat, sql.Numeric: PostgresDecimal, sql.LargeBinary: PostgresBytes, sql.JSON: PostgresJson,
+        postgresql.INTERVAL: PostgresInterval, postgresql.HSTORE: PostgresHstore, postgresql.MONEY: PostgresMoney,
+    }  # fmt: skip
+
+    def sql_type(self, name: str, kind: Kind, has_zones: bool) -> Any:
+        return sql.DateTime(timezone=has_zones) if kind is Kind.TIMESTAMP else self.TYPES[kind]
+
+    def column(self, name: str, sql_type: Any) -> Column:
+        if isinstance(sql_type, postgresql.DOMAIN):
+            return self.column(name, sql_type.data_type)
+        if isinstance(sql_type, sql.ARRAY):
+            return PostgresArray(sql_type, self.column(name, sql_type.item_type))
+        return super().column(name, sql_type)
+
+    def reflect(self, connection: Connection) -> None:
+        super().reflect(connection)
+        self.is_own = OWN in (sql.inspect(connection).get_table_comment(self.name, self.schema)["text"] or "")
+        table = (self.quoted.replace("%%", "%"),)
+        self.type_names: dict[str, str] = {row[0]: row[1] for row in connection.exec_driver_sql(TYPE_NAMES, table)}
+        self.unique = list(map(set, connection.exec_driver_sql(UNIQUE_INDEXES, table).scalars()))
+
+    @contextmanager
+    def locked(self, connection: Connection) -> Iterator[None]:
+        # While this waits for a long query, all other readers wait behind it.
+        connection.exec_driver_sql("SET LOCAL lock_timeout = '10s'")
+        connection.exec_driver_sql(f"LOCK TABLE {self.quoted}")
+        yield
+
+    def widen(self, connection: Connection, old: Column, new: Column) -> None:
+        name, wider = self.quote(old.name), new.sql_type.compile(self.dialect)
+        # By way of text, because a cast from float to numeric keeps only 15 digits.
+        step = "int::text" if old.kind is Kind.BOOLEAN and new.kind is not Kind.TEXT else "text"
+        connection.exec_driver_sql(f"ALTER TABLE {self.quoted} ALTER {name} TYPE {wider} USING {name}::{step}::{wider}")
+
+    def begin(self, connection: Connection, *, by_halves: bool) -> None:
+        if by_halves:  # or a deferred constraint would fail only at the end
+            connection.exec_driver_sql("SET CONSTRAINTS ALL IMMEDIATE")
+
+    def is_about_row(self, error: sql.exc.DBAPIError) -> bool:
+        state: str | None = getattr(error.orig, "sqlstate", None) or getattr(error.orig, "pgcode", None)
+        return state.startswith(ROW_STATES) and state != SEQUENCE_EXHAUSTED if state else super().is_about_row(error)
+
+    def insert(self, connection: Connection, columns: Columns, on_conflict: str = "") -> None:
+        self._run(connection, f"INSERT INTO {self.quoted} ({self.listed(columns)}) SELECT * FROM", columns, on_conflict)
+
+    def update(self, connection: Connection, row: Mapping[str, object]) -> bool:
+        columns = {name: [value] for name, value in row.items()}
+        new = ", ".join([f"{name} = given.{name}" for name in map(self.quote, self.updated(row))])
+        start = f"UPDATE {self.quoted} AS stored SET {new} FROM"
+        return self._run(connection, start, columns, self._where(columns)) > 0
+
+    def delete(self, connection: Connection, keys: Columns) -> None:
+        self._run(connection, f"DELETE FROM {self.quoted} AS stored USING", keys, self._where(keys))
+
+    def _where(self, columns: Columns) -> str:
+        # Only = can use an index.
+        equals = {self.quote(name): "IS NOT DISTINCT FROM" if None in columns[name] else "=" for name in self.key}
+        return "WHERE " + " AND ".join([f"stored.{name} {equals[name]} given.{name}" for name in equals])
+
+    def _run(self, connection: Connection, before: str, columns: Columns, after: str) -> int:
+        """Run a statement in whose middle the rows are the table `given`. Returns how many rows it has changed."""
+        declared = ", ".join([f"{self.quote(name)} {self.type_names[name]}" for name in columns])
+        statement = f"{before} json_to_recordset(%s::json) AS given({declared}) {after}"
+        rows = list(map(object_maker(tuple(columns)), *columns.values()))
+        parts = (msgspec.json.encode(rows[at : at + ROWS_AT_ONCE]).decode() for at in range(0, len(rows), ROWS_AT_ONCE))
+        return sum([connection.exec_driver_sql(statement, (part,)).rowcount for part in parts])

@@ -1,0 +1,87 @@
+"""Creates the table of a sink, and widens the columns whose types it had to guess."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import sqlalchemy as sql
+from sqlalchemy import Connection, Engine
+
+from rainband.formats.plain import plain_type
+from rainband.sinks.tables.changes import Change
+from rainband.sinks.tables.columns import Column, Kind
+from rainband.sinks.tables.database import Table
+from rainband.sinks.tables.guesses import Guess, kind_of
+
+
+def create_missing(engine: Engine, table: sql.Table) -> None:
+    try:
+        table.create(engine, checkfirst=True)
+    except sql.exc.DBAPIError:  # another task may have created it since we looked
+        table.create(engine, checkfirst=True)
+
+
+class TableShaper:
+    """Keeps `table` fit for the values that come. `annotations` are the types that the user has stated."""
+
+    def __init__(self, table: Table, annotations: Mapping[str, Any]) -> None:
+        self.table = table
+        self.annotated = list(annotations)
+        types = {name: plain_type(annotation) for name, annotation in annotations.items()}
+        self.stated = {name: kind_of(kind, name in table.key) for name, kind in types.items() if kind is not None}
+        self.filled: set[str] = set()  # columns that are known to have a value
+
+    def create(self, engine: Engine, changes: Sequence[Change]) -> None:
+        guesses = self._guesses(changes, self.annotated)
+        types = {name: self._new_column(name, guess).sql_type for name, guess in guesses.items()}
+        create_missing(engine, self.table.definition(types))
+
+    def alterations(self, connection: Connection, changes: Sequence[Change]) -> list[Column]:
+        """The columns to add or to widen."""
+        self.table.read(connection)
+        if not self.table.is_own:
+            return []
+        guesses = self._guesses([change for change in changes if not change.deletes])
+        return [column for name in guesses if (column := self._altered(connection, name, guesses[name]))]
+
+    def alter(self, engine: Engine, changes: Sequence[Change]) -> None:
+        """In its own transaction, because MariaDB commits at each ALTER. It decides again, once no other task can."""
+        table = self.table
+        with engine.connect() as connection, table.locked(connection):
+            for column in self.alterations(connection, changes):
+                if column.name in table.columns:
+                    table.widen(connection, table.columns[column.name], column)
+                else:
+                    table.add(connection, column)
+            connection.commit()
+        table.version = None
+
+    def _guesses(self, changes: Sequence[Change], more: Sequence[str] = ()) -> dict[str, Guess]:
+        names = dict.fromkeys([*more, *[name for change in changes for name in change.columns]])
+        return {name: Guess(name, changes, name in self.table.key) for name in names}
+
+    def _column(self, name: str, kind: Kind, guess: Guess) -> Column:
+        return self.table.column(name, self.table.sql_type(name, kind, guess.has_zones))
+
+    def _new_column(self, name: str, guess: Guess) -> Column:
+        if name in self.stated:
+            return self._column(name, self.stated[name], guess)
+        return next(filter(guess.fits, [self._column(name, kind, guess) for kind in guess.choices()]))
+
+    def _altered(self, connection: Connection, name: str, guess: Guess) -> Column | None:
+        old = self.table.columns.get(name)
+        if old is None:
+            return self._new_column(name, guess)
+        if name in self.stated or old.kind is None or not guess.types:
+            return None
+        if name not in self.filled:
+            if not self.table.has_row(connection, name, "{0} IS NOT NULL"):  # it was guessed from None
+                new = self._new_column(name, guess)
+                return None if new.kind is old.kind else new
+            self.filled.add(name)
+        for kind in guess.choices(old.kind):
+            new = self._column(name, kind, guess)
+            if guess.fits(new) and not self.table.would_round(connection, old, new):
+                return None if new.kind is old.kind else new
+        return None

@@ -1,0 +1,167 @@
+"""Writes each batch to a table in one transaction, which also stores the number of the batch.
+
+The table `rainband_batches` has one row per task. If it has the number already, the batch was written before the
+process died or before the answer of the database was lost. Then it is not written again.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+import sqlalchemy as sql
+from sqlalchemy import Connection, Engine
+
+from rainband import Batch, FailTuple, Tuple, UsageError
+from rainband.extras import missing_extra
+from rainband.sinks.refusals import find_refused, reason_of_value
+from rainband.sinks.tables.changes import Change, changes_of
+from rainband.sinks.tables.database import Table
+from rainband.sinks.tables.shaping import TableShaper, create_missing
+
+BATCHES = "rainband_batches"
+ALTERATIONS_MAX = 5  # for one batch. Other tasks may alter the table in between
+EXTRAS = {"psycopg": "postgres", "pymysql": "mariadb"}
+
+
+def engine_of(text: str) -> Engine:
+    """An engine that has not connected yet. Raises UsageError, which quotes nothing of the URL."""
+    try:
+        url = sql.make_url(text.strip())
+    except (sql.exc.ArgumentError, ValueError):
+        url = None
+    if url is None or "@" in (url.host or ""):
+        fix = "Write it like postgresql://user@host:5432/shop or sqlite:///shop.db, and an @ in a password as %40"
+        raise UsageError("SqlSink cannot read the URL of its database", fix)
+    if url.drivername == "postgres":  # as hosting providers write it
+        url = url.set(drivername="postgresql")
+    if url.drivername in ("mysql", "mariadb") and find_spec("MySQLdb") is None:
+        url = url.set(drivername=f"{url.drivername}+pymysql")
+    if url.get_backend_name() == "sqlite" and url.database:
+        Path(url.database).parent.mkdir(parents=True, exist_ok=True)
+    driver = url.get_driver_name()
+    # A prepared statement fails once another task has widened a column.
+    options = {"prepare_threshold": None} if driver == "psycopg" else {}
+    try:
+        return sql.create_engine(url, pool_pre_ping=True, connect_args=options)
+    except ImportError:
+        if driver not in EXTRAS:
+            raise
+        raise missing_extra("SqlSink", driver, EXTRAS[driver]) from None
+
+
+def find_table(engine: Engine, name: str, schema: str | None, key: Sequence[str]) -> Table:
+    """The table, which need not exist. Only the dialect in use is imported."""
+    if schema is None and "." in name and not (inspector := sql.inspect(engine)).has_table(name):
+        before, _, after = name.partition(".")
+        if engine.dialect.name != "sqlite" or before in inspector.get_schema_names():
+            schema, name = before, after
+    if engine.dialect.name == "sqlite":
+        from rainband.sinks.tables.sqlite import SqliteTable
+
+        return SqliteTable(engine, name, schema, key)
+    if engine.dialect.name == "postgresql":
+        from rainband.sinks.tables.postgres import PostgresTable
+
+        return PostgresTable(engine, name, schema, key)
+    if engine.dialect.name in ("mysql", "mariadb"):
+        from rainband.sinks.tables.mariadb import MariaTable
+
+        return MariaTable(engine, name, schema, key)
+    return Table(engine, name, schema, key)
+
+
+class TableWriter:
+    """Writes batches to `table`, which it creates from the first one if it does not exist."""
+
+    def __init__(
+        self, engine: Engine, table: Table, annotations: Mapping[str, Any], delete_if: Mapping[str, object]
+    ) -> None:
+        self.engine = engine
+        self.table = table
+        self.shaper = TableShaper(table, {name: annotations[name] for name in annotations if name not in delete_if})
+        self.changes_of = partial(changes_of, key=table.key, delete_if=delete_if)
+        writer, number = sql.Column("writer", sql.String(255), primary_key=True), sql.Column("number", sql.BigInteger)
+        self.batches = sql.Table(BATCHES, sql.MetaData(), writer, number, schema=table.schema)
+        self.fields: set[str] = set()  # of all rows so far
+
+    def write(self, tups: Sequence[Tuple], batch: Batch) -> None:
+        """Write all tuples or none. Raises FailTuple with those that are refused."""
+        changes = self.changes_of(tups)
+        if not self.table.columns:
+            create_missing(self.engine, self.batches)
+            self.shaper.create(self.engine, changes)
+        self.fields.update(*[change.columns for change in changes])
+        try:
+            with self._transaction(batch, changes, by_halves=False) as connection:
+                if connection is not None:
+                    self._apply(connection, changes)
+            return
+        except Exception as error:
+            if self._reason_of(error) is None:
+                raise
+        self.table.columns = {}  # read them again: a user may have made room for these values
+        # Older rows of a key count if its newest is refused, so the columns must fit them, too.
+        with self._transaction(batch, self.changes_of(tups, key=()), by_halves=True) as connection:
+            if connection is None:
+                return
+            if refused := find_refused(tups, partial(self._attempt, connection), self._reason_of):
+                raise FailTuple("rejected by the database", tups=refused)
+
+    @contextmanager
+    def _transaction(self, batch: Batch, changes: Sequence[Change], *, by_halves: bool) -> Iterator[Connection | None]:
+        """A transaction in which the columns are wide enough for `changes`, or None if the batch was written before."""
+        for _ in range(ALTERATIONS_MAX):
+            with self.engine.connect() as connection:
+                self.table.read(connection)  # first, because MariaDB cannot read a table that is newer than a snapshot
+                if not self._is_new(connection, batch):
+                    yield None
+                    return
+                if not self.shaper.alterations(connection, changes):
+                    self.table.begin(connection, by_halves=by_halves)
+                    yield connection
+                    connection.commit()
+                    return
+            self.shaper.alter(self.engine, changes)
+        raise UsageError(f"the columns of '{self.table.name}' keep changing", "State their types with of=")
+
+    def _is_new(self, connection: Connection, batch: Batch) -> bool:
+        """Store the number of the batch. Returns False if it was written before. Waits for a concurrent writer."""
+        batches = self.batches
+        own = batches.c.writer == batch.writer
+        # An UPDATE that finds no row would lock a gap in MariaDB, and two new tasks would wait for each other.
+        if connection.execute(batches.select().where(own)).first() is None:
+            connection.execute(batches.insert(), {"writer": batch.writer, "number": batch.number})
+            return True
+        later = batches.update().where(own, batches.c.number < batch.number)
+        return connection.execute(later, {"number": batch.number}).rowcount > 0
+
+    def _attempt(self, connection: Connection, tups: Sequence[Tuple]) -> None:
+        with connection.begin_nested():
+            self._apply(connection, self.changes_of(tups))
+
+    def _apply(self, connection: Connection, changes: Sequence[Change]) -> None:
+        table = self.table
+        for change in changes:
+            if unknown := sorted(change.columns.keys() - table.columns.keys()):
+                fix = "Add it, or emit no such field"
+                raise UsageError(f"the table '{table.name}' has no column '{unknown[0]}'", fix)
+            types = change.types
+            columns = {name: table.columns[name].stored(values, types[name]) for name, values in change.columns.items()}
+            (table.delete if change.deletes else table.store)(connection, columns)
+
+    def _reason_of(self, error: Exception) -> str | None:
+        """Why a row is refused, or None if the error is not about its values."""
+        if not isinstance(error, sql.exc.DBAPIError):
+            return reason_of_value(getattr(error, "orig", error))
+        reason = str(error.orig).partition("\nCONTEXT:")[0]
+        # Without a key, no row at all can be written while a column needs a value that no input has.
+        lacking = () if self.table.key else self.table.required - self.fields
+        if any(re.search(rf"(failed: .*\.|column \"|Field '){re.escape(name)}\b", reason) for name in lacking):
+            return None
+        return reason if self.table.is_about_row(error) else None

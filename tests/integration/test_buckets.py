@@ -1,0 +1,51 @@
+"""Files in an object store, with moto for S3."""
+
+import json
+
+import fsspec
+import pytest
+from moto.server import ThreadedMotoServer
+
+from kit.sinks import write_values
+from rainband import UsageError
+from rainband.cluster.remote_bundles import RemoteBundles
+from rainband.cluster.state_files import RemoteStateFiles
+from rainband.errors import StoreError
+from rainband.sinks import FileSink
+from rainband.testing import check_sink
+
+
+@pytest.fixture(scope="module")
+def s3():
+    server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
+    server.start()
+    options = {"endpoint_url": "http://{}:{}".format(*server.get_host_and_port()), "key": "key", "secret": "secret"}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+        patch.setitem(fsspec.config.conf, "s3", options)
+        files = fsspec.filesystem("s3", use_listings_cache=False)
+        files.mkdir("results")
+        yield files
+    server.stop()
+
+
+@pytest.mark.parametrize(("protocol", "roll_s"), [("s3", None), ("s3", 60), ("memory", 60)])
+def test_file_sink_conforms(s3, protocol, roll_s):
+    files, url = s3 if protocol == "s3" else fsspec.filesystem(protocol), f"{protocol}://results/{roll_s}"
+
+    def read():
+        paths = files.glob(f"{url}/*/*.jsonl")
+        return [json.loads(line).values() for path in paths for line in files.cat_file(path).splitlines()]
+
+    check_sink(FileSink(url, partition_by=["text"], roll_s=roll_s), read)
+
+
+def test_a_mistyped_bucket_is_an_error(s3):
+    with pytest.raises(UsageError, match=r"s3://typo/trips.*bucket does not exist"):
+        write_values(FileSink("s3://typo/trips"), [[1]])
+    with pytest.raises(StoreError, match="bucket does not exist"):
+        RemoteBundles("s3://typo/bundles").put("0" * 64, b"")
+    state = RemoteStateFiles("s3://typo/state", "shop-1")
+    with pytest.raises(FileNotFoundError, match="bucket does not exist"):
+        state._put(f"{state.root}1", b"")
+    assert not s3.exists("typo")

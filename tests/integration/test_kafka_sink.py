@@ -1,0 +1,108 @@
+"""KafkaSink against a real broker."""
+
+import json
+from random import Random
+from uuid import uuid4
+
+import numpy as np
+import pytest
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+from hypothesis import given, settings
+
+from kit.sinks import BATCHES, Colour, reads_back, write_values, writing
+from rainband import ReliableSpout, TopologyBuilder, complete_topology
+from rainband.formats import Raw
+from rainband.sinks import KafkaSink
+from rainband.testing import check_sink
+
+
+class Topic:
+    def __init__(self, broker, config=None, partitions=1):
+        self.name, self.servers, self.partitions = uuid4().hex, broker.servers, partitions
+        self.client = {"bootstrap.servers": broker.servers, "log_level": 0}
+        admin = AdminClient(self.client)
+        admin.create_topics([NewTopic(self.name, partitions, 1, config=config or {})])[self.name].result()
+
+    def sink(self, kind=KafkaSink, **options):
+        return kind(self.name, servers=self.servers, **options)
+
+    def read(self):
+        """All committed messages. A commit shows a moment later, so read up to a message that comes behind it."""
+        producer = Producer(self.client)
+        mark = uuid4().bytes
+        for number in range(self.partitions):
+            producer.produce(self.name, mark, b"end", number)
+        assert producer.flush(30) == 0
+        consumer = Consumer({**self.client, "group.id": "reader", "enable.auto.commit": False, "fetch.wait.max.ms": 10})
+        consumer.assign([TopicPartition(self.name, number, OFFSET_BEGINNING) for number in range(self.partitions)])
+        found = []
+        while sum(message.value() == mark for message in found) < self.partitions:
+            found.append(consumer.poll(30))
+        consumer.close()
+        return [message for message in found if message.key() != b"end"]
+
+    def rows(self):
+        return [tuple(json.loads(message.value()).values()) for message in self.read()]
+
+
+def test_it_conforms(broker):
+    topic = Topic(broker)
+    check_sink(topic.sink(transactional_prefix="team."), topic.rows, refused="x" * 2_000_000)
+
+
+@settings(max_examples=3, deadline=None, derandomize=True)
+@given(batches=BATCHES)
+def test_any_value_reads_back(broker, batches):
+    topic = Topic(broker)
+    kept = write_values(topic.sink(), batches)
+    assert all(reads_back(found, sent) for (_, found), sent in zip(topic.rows(), kept.values(), strict=True))
+
+
+def test_keys_keep_their_bytes(broker):
+    topic = Topic(broker)
+    write_values(topic.sink(key="value"), [[b"\xff", None, "ä", np.int64(5), Colour.RED, (1, "a")]])
+    keys = [b"\xff", None, "ä".encode(), b"5", b"Colour.RED", b"(1, 'a')"]
+    assert [message.key() for message in topic.read()] == keys
+
+
+class Events(ReliableSpout):
+    outputs = ("k", "at", "headers", "data")
+    event_time = "at"
+
+    def next_tuple(self):
+        pass
+
+
+def test_headers_event_time_and_the_partitioner_of_java(broker):
+    topic = Topic(broker, {"retention.ms": "-1"}, partitions=7)
+    sink = topic.sink(key="k", format=Raw(), headers=["at", "headers"], timestamp=True, partitioner="murmur2")
+    builder = TopologyBuilder("events")
+    builder.set_spout("events", Events())
+    builder.set_bolt("sink", sink).global_grouping("events")
+    complete_topology(builder.create_topology(), sources={"events": [["abc", 1700000000.123, {"a": b"\0"}, b"\xff"]]})
+    (message,) = topic.read()
+    assert (message.value(), message.timestamp()[1]) == (b"\xff", 1700000000123)
+    assert message.headers() == [("at", b"1700000000.123"), ("a", b"\0")]
+    assert message.partition() == 479470107 % 7  # the murmur2 of "abc"
+
+
+@pytest.mark.parametrize("compression", ["none", "gzip"])
+def test_only_what_the_topic_refuses_is_a_dead_letter(broker, compression):
+    topic = Topic(broker, {"max.message.bytes": "5000", "cleanup.policy": "compact"})
+    rows = [[n, Random(n).randbytes(9000 if n == 7 else 900)] for n in range(12)]
+    with writing(topic.sink(key="n", settings={"compression.type": compression})) as write:
+        assert list(write("n data", rows)) == [7]
+        assert "without a key" in write("n", [[None]])[None]
+    assert [n for n, _ in topic.rows()] == [n for n in range(12) if n != 7]
+
+
+class Shouting(KafkaSink):
+    def encode(self, tup):
+        return tup["value"].upper().encode()
+
+
+def test_a_row_for_which_encode_raises_is_a_dead_letter(broker):
+    topic = Topic(broker)
+    assert write_values(topic.sink(Shouting), [["a", 1, "b"]]) == {0: "a", 2: "b"}
+    assert [message.value() for message in topic.read()] == [b"A", b"B"]

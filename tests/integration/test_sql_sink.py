@@ -1,0 +1,249 @@
+"""SqlSink stores exactly what it was given, on SQLite, PostgreSQL and MariaDB."""
+
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from math import inf, nan
+from uuid import UUID, uuid4
+
+import numpy as np
+import pytest
+import sqlalchemy
+from hypothesis import HealthCheck, given, settings
+from msgspec import UNSET
+from servers.mariadb import MariaDb
+
+from kit.needs import started
+from kit.sinks import BATCHES, Colour, prepared, reads_back, write_values, writing
+from rainband import UsageError
+from rainband.sinks import SqlSink
+from rainband.testing import check_sink
+
+NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
+
+
+class Database:
+    """{t} in a statement is the table of the test."""
+
+    def __init__(self, url):
+        self.url = url
+        self.table = f"t{uuid4().hex[:8]}"
+        self.engine = sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool)
+
+    def run(self, *statements):
+        with self.engine.begin() as connection:
+            for statement in statements:
+                result = connection.exec_driver_sql(statement.format(t=self.table))
+            return list(map(tuple, result)) if result.returns_rows else None
+
+    def rows(self):
+        return self.run("SELECT * FROM {t} ORDER BY 1")
+
+    def sink(self, **options):
+        return SqlSink(self.table, url=self.url, **options)
+
+    def write(self, fields, rows, **options):
+        with writing(self.sink(**options)) as write:
+            return write(fields, rows)
+
+
+@pytest.fixture(scope="module")
+def mariadb():
+    server = started(MariaDb)
+    server.start()
+    yield server
+    server.close()
+
+
+@pytest.fixture(params=["sqlite", "postgres", "mariadb"])
+def db(request, tmp_path):
+    if request.param == "sqlite":
+        return Database(f"sqlite:///{tmp_path}/shop.db")
+    url = request.getfixturevalue(request.param).url
+    return Database(url + "?options=-c%20timezone%3DUTC" * (request.param == "postgres"))
+
+
+def on(*names):
+    return pytest.mark.parametrize("db", names, indirect=True)
+
+
+@pytest.mark.parametrize("key", [(), ["id"]])
+def test_it_conforms(db, key):
+    check_sink(db.sink(key=key), db.rows, refused="\ud83d")
+
+
+@settings(max_examples=25, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
+@given(batches=BATCHES)
+def test_any_value_reads_back_or_is_refused(db, batches):
+    db.run("DROP TABLE IF EXISTS {t}")
+    kept = write_values(db.sink(), batches)
+    found = dict(db.rows())
+    assert found.keys() == kept.keys()
+    assert all(reads_back(found[number], kept[number]) for number in kept), found
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        [None, True, 10, 19.99, 0.1 + 0.2, Decimal("1234567890.123456789012"), "007"],
+        [2**62 + 1, 0.5, 2**70],
+        [None, NOON + timedelta(microseconds=1)],
+        [None, b"\0" * 70_000],
+        [{"a": [1]}, "🍵" * 70_000],
+    ],
+)
+def test_its_own_table_is_widened_for_every_value(db, values):
+    write_values(db.sink(), [[value] for value in values])
+    assert all(reads_back(found, sent) for (_, found), sent in zip(db.rows(), values, strict=True))
+
+
+def test_numbers_stay_numbers_while_tasks_widen_at_the_same_time(db):
+    db.write("n", [[None]])
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(lambda n: db.write("n", [[n]]), [9, np.float64(10.5), 3, True]))
+    assert db.run("SELECT max(n), sum(n) FROM {t}") == [(10.5, 23.5)]
+
+
+def test_a_task_notices_that_another_has_changed_a_column(db):
+    with writing(db.sink()) as one, writing(db.sink()) as other:
+        one("id code", [[1, None]])
+        db.run("CREATE INDEX {t}_id ON {t} (id)")
+        other("id code note", [[2, 5, "new"]])
+        one("id code", [[3, "007"]])
+    assert db.rows() == [(1, None, None), (2, "5", "new"), (3, "007", None)]
+    assert len(sqlalchemy.inspect(db.engine).get_indexes(db.table)) == 1
+
+
+def test_a_table_that_the_user_made_again_is_not_altered(db):
+    db.write("id", [[1]])
+    db.run("DROP TABLE {t}", "CREATE TABLE {t} (id bigint)")
+    assert "not a number" in db.write("id", [[1], ["a"]])["a"]
+    with pytest.raises(UsageError, match="has no column 'more'"):
+        db.write("id more", [[1, 2]])
+
+
+@dataclass
+class Sale:
+    id: int
+    start: datetime
+    price: Decimal | None
+
+
+def test_a_model_states_the_types(db):
+    rows = [[1, NOON.timestamp(), 19.99], [2, "soon", 1]]
+    assert list(db.write("id start price", rows, of=Sale)) == [2]
+    assert all(map(reads_back, db.rows()[0], [1, NOON, Decimal("19.99")]))
+
+
+def test_keys_keep_their_spelling_and_stay_apart(db):
+    keys = ["a", "A", "a ", "ä", (1, "b"), [2], Colour.RED, NOON]
+    for n in 1, 2:
+        db.write("k zero n", [[key, 0, n] for key in keys], key=["k", "zero"])
+    texts = ["a", "A", "a ", "ä", '[1, "b"]', "[2]", "Colour.RED", "2026-03-01 12:00:00+00:00"]
+    assert sorted(db.rows()) == sorted((text, 0, 2) for text in texts)
+
+
+@pytest.mark.parametrize("index", ["PRIMARY KEY", "UNIQUE", ""])
+@pytest.mark.parametrize("note", ["", "NOT NULL"])
+def test_rows_are_updated_in_place(db, index, note):
+    db.run(f"CREATE TABLE {{t}} (id int {index}, n int, note text {note})", "INSERT INTO {t} VALUES (1, 0, 'old')")
+    assert list(db.write("id n", [[1, 1], [2, 2], [1, 3]], key=["id"])) == ([2] if note else [])
+    assert db.rows() == [(1, 3, "old"), (2, 2, None)][: 1 if note else 2]
+
+
+def test_a_null_key_is_one_row_and_another_unique_column_replaces_none(db):
+    db.run("CREATE TABLE {t} (n int UNIQUE, id int UNIQUE)")
+    for n in 1, 2:
+        db.write("id n", [[None, n]], key=["id"])
+    assert list(db.write("id n", [[7, 2]], key=["id"])) == [7]
+    assert db.rows() == [(2, None)]
+
+
+def test_a_key_keeps_its_newest_row_that_is_not_refused(db):
+    db.run("CREATE TABLE {t} (n int CHECK (n < 30), id int PRIMARY KEY)")
+    assert list(db.write("n id", [[n, 1] for n in range(40)], key=["id"])) == list(range(30, 40))
+    assert db.rows() == [(29, 1)]
+
+
+def test_a_table_can_be_mirrored(db):
+    with writing(db.sink(key=["id"], delete_if={"op": "d"})) as write:
+        write("op id n text", [["d", 9, None, None]])
+        write("op id n text", [["i", n, 0, "long"] for n in (1, 2, 3)])
+        write("op id n text", [["d", 1, None, None], ["d", 2, None, None], ["i", 2, 5, "new"], ["u", 2, 6, UNSET]])
+    assert db.rows() == [(2, 6, "new"), (3, 0, "long")]
+
+
+def test_a_column_that_no_input_can_fill_is_not_the_fault_of_a_row(db):
+    db.run("CREATE TABLE {t} (id int, tenant int NOT NULL)")
+    with pytest.raises(sqlalchemy.exc.DBAPIError, match="tenant"):
+        db.write("id", [[1]])
+
+
+def test_names_are_quoted(db):
+    name = f'{db.table} "%s`;'
+    with writing(SqlSink(name, url=db.url, key=["order"])) as write:
+        for value in 1, 1.5:
+            assert write('order 100%"`:x?{0}', [[1, value]]) == {}
+    with db.engine.connect() as connection:
+        assert connection.execute(sqlalchemy.select("*").select_from(sqlalchemy.table(name))).all() == [(1, 1.5)]
+
+
+@on("postgres", "mariadb")
+def test_a_schema_is_chosen_unless_a_table_has_the_dotted_name(db):
+    dotted = db.engine.dialect.identifier_preparer.quote(f"{db.table}.old")
+    db.run("CREATE SCHEMA {t}", f"CREATE TABLE {dotted} (id int, value int)")
+    for name, schema in (f"{db.table}.new", None), ("new", db.table), (f"{db.table}.old", None):
+        write_values(SqlSink(name, url=db.url, schema=schema), [[5]])
+    assert db.run(f"SELECT (SELECT count(*) FROM {{t}}.new), count(*) FROM {dotted}") == [(2, 1)]
+
+
+BOTH = [
+    ("int", 3.0, 3, 19.99),
+    ("smallint", True, 1, 70_000),
+    ("numeric(6, 2)", 19.99, Decimal("19.99"), 19.999),
+    ("float4", 19.99, 19.99, 16_777_217),
+    ("double precision", Decimal("0.1"), 0.1, 2**53 + 1),
+    ("varchar(3)", "abc", "abc", "abc "),
+    ("timestamp(0)", "2026-03-01T14:00+02:00", NOON.replace(tzinfo=None), NOON.replace(microsecond=5)),
+    ("date", "2026-03-01", date(2026, 3, 1), NOON),
+]
+POSTGRES = [
+    ("text[]", ("a,b", None), ["a,b", None], "tea"),
+    ("int[]", np.eye(2), [[1, 0], [0, 1]], [1.5]),
+    ("jsonb", "text", "text", {"a": "\0"}),
+    ("float8", inf, inf, {}),
+    ("uuid", UUID(int=1), UUID(int=1), "x"),
+    ("interval", timedelta(-1, 5, 7), timedelta(-1, 5, 7), "x"),
+    ("time", time(1, 2), time(1, 2), time(1, tzinfo=UTC)),
+    ("int REFERENCES {t} DEFERRABLE INITIALLY DEFERRED", 1, 1, 99),
+]
+MARIADB = [("double", 1, 1, nan), ("enum('red')", Colour.RED, "red", "x"), ("longblob", b"a", b"a", bytes(17 << 20))]
+
+
+@pytest.mark.parametrize(("db", "cases"), [("postgres", BOTH + POSTGRES), ("mariadb", BOTH + MARIADB)], indirect=["db"])
+def test_what_a_column_of_the_user_would_change_is_refused(db, cases):
+    for column, good, stored, bad in cases:
+        db.run("DROP TABLE IF EXISTS {t}", f"CREATE TABLE {{t}} (id int PRIMARY KEY, v {column})")
+        assert list(db.write("id v", [[1, good], [2, bad]])) == [2], column
+        assert db.rows() == [(1, stored)], column
+
+
+@on("postgres")
+def test_a_missing_right_is_no_dead_letter_and_insert_is_enough(db):
+    db.write("id", [[1]])
+    db.run("DROP TABLE {t}", "CREATE TABLE {t} (id int)", "CREATE USER {t}", "GRANT ALL ON rainband_batches TO {t}")
+    with writing(SqlSink(db.table, url=db.url.replace("rainband@", f"{db.table}@"))) as write:
+        with pytest.raises(sqlalchemy.exc.DBAPIError, match="permission denied"):
+            write("id", [[1]])
+        db.run("GRANT INSERT ON {t} TO {t}")
+        write("id", [[2]])
+    assert db.rows() == [(2,)]
+
+
+@pytest.mark.parametrize("password", ["a@b:Sesame", "a@Sesame"])
+def test_a_url_that_cannot_be_read_is_not_shown(password):
+    with pytest.raises(UsageError, match="%40") as raised:
+        prepared(SqlSink("t", url=f"postgresql://me:{password}@127.0.0.1:1/shop"))
+    assert "Sesame" not in str(raised.value)
+    assert raised.value.__context__ is None

@@ -1,0 +1,232 @@
+"""FileSink and PrintSink: formats, partitions, and rolling through failures."""
+
+import contextlib
+import csv
+import json
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from itertools import count
+
+import numpy as np
+import pandas as pd
+import polars as pl
+import pydantic
+import pytest
+from hypothesis import given, settings
+from pyarrow import parquet
+
+from kit.sinks import BATCHES, Colour, Item, prepared, reads_back, tuples, write_values, writing
+from rainband import InvalidTopology, LocalCluster, ReliableSpout, Sink, TopologyBuilder, UsageError, run_bolt
+from rainband.formats import Csv, Json, Lines, MessageEncoder, Parquet, Raw
+from rainband.sinks import FileSink, PrintSink
+from rainband.sinks.folders import LocalFolder
+from rainband.testing import check_sink
+
+NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
+FORMATS = [Json(), Csv(escape_formulas=False), Parquet()]
+
+
+def files(folder):
+    return sorted(path for path in folder.rglob("[!.]*") if path.is_file())
+
+
+def rows_in(folder):
+    rows = []
+    for path in files(folder):
+        if path.suffix == ".parquet":
+            rows += [tuple(row.values()) for row in parquet.ParquetFile(path).read().to_pylist()]
+        elif path.suffix == ".csv":  # Polars tells empty text from None
+            rows += [(int(number), text) for number, text in pl.read_csv(path, infer_schema_length=0).rows()]
+        else:
+            rows += [tuple(json.loads(line).values()) for line in path.read_text().splitlines()]
+    return rows
+
+
+@pytest.mark.parametrize("format", FORMATS)
+@pytest.mark.parametrize("rolling", [{}, {"roll_s": 60}, {"roll_bytes": 1}])
+def test_it_conforms(tmp_path, format, rolling):
+    check_sink(FileSink(tmp_path, format=format, **rolling), lambda: rows_in(tmp_path), refused=np.complex64(1))
+
+
+def test_the_check_finds_a_sink_that_remembers_batches_only_in_memory(tmp_path):
+    class Forgetful(Sink):
+        last = 0
+
+        def write(self, tups, batch):
+            if batch.number > self.last:
+                FileSink(tmp_path).write(tups, f"{id(self)}{batch}")
+                self.last = batch.number
+
+    with pytest.raises(AssertionError, match=r"a new process repeated.*too many.*\(0, 'tea'\)"):
+        check_sink(Forgetful(), lambda: rows_in(tmp_path))
+
+
+@pytest.mark.parametrize("format", FORMATS)
+@settings(max_examples=40, deadline=None, derandomize=True)
+@given(batches=BATCHES)
+def test_any_value_reads_back_or_is_refused(tmp_path_factory, format, batches):
+    folder = tmp_path_factory.mktemp("values")
+    kept = write_values(FileSink(folder, format=format, roll_s=60), batches)
+    found = rows_in(folder)
+    assert sorted(number for number, _ in found) == list(kept)
+    assert all(reads_back(value, kept[number]) for number, value in found), found
+
+
+class Account(pydantic.BaseModel):
+    since: datetime
+    password: str = pydantic.Field("secret", exclude=True)
+
+
+@pytest.mark.parametrize(
+    ("value", "times", "written"),
+    [
+        (np.arange(2000), None, list(range(2000))),
+        ([np.int64(3), np.False_, Colour.RED, b"\xff", pd.NaT, np.nan], None, [3, False, "red", "/w==", None, "nan"]),
+        (Item("tea", Decimal("1.10")), None, {"name": "tea", "price": "1.10"}),
+        (Account(since=NOON), "iso", {"since": "2026-03-01T12:00:00Z"}),
+        (pd.DataFrame({"k": ["a"], "n": [1], "x": [0.5]}).set_index("k"), None, [{"k": "a", "n": 1, "x": 0.5}]),
+        (pl.DataFrame({"n": [1]}), None, [{"n": 1}]),
+        (pl.Series([1]).cast(pl.Datetime("ns")), None, ["1970-01-01 00:00:00.000000001"]),
+        (NOON, None, "2026-03-01 12:00:00+00:00"),
+        (NOON, "iso", "2026-03-01T12:00:00Z"),
+        ([NOON, NOON + timedelta(microseconds=500)], "ms", [1772366400000, 1772366400000.5]),
+        (pd.Timestamp(NOON) + pd.Timedelta(1), "iso", "2026-03-01T12:00:00.000000001Z"),
+    ],
+)
+def test_the_form_of_values_in_json(value, times, written):
+    (message,) = MessageEncoder(Json(times=times)).encode(tuples("it", [[value]]))
+    assert json.loads(message) == {"it": written}
+
+
+def test_formulas_are_escaped_and_numbers_are_not(tmp_path):
+    write_values(FileSink(tmp_path, format=Csv()), [["=1+1", " @a", "-2+3", "-5", -5, Decimal("-1.5")]])
+    cells = [row["value"] for row in csv.DictReader(files(tmp_path)[0].read_text().splitlines())]
+    assert cells == ["'=1+1", "' @a", "'-2+3", "-5", "-5", "-1.5"]
+
+
+def test_lines_and_raw_write_one_field(tmp_path):
+    with writing(FileSink(tmp_path / "lines", format=Lines())) as write:
+        assert list(write("line", [["a"], ["b\nc"], ["d"]])) == ["b\nc"]
+        with pytest.raises(UsageError, match="writes one field"):
+            write("a b", [[1, 2]])
+    with writing(FileSink(tmp_path / "raw", format=Raw(), roll_s=9)) as write:
+        assert list(write("data", [[b"\0"], [5], [b"\n"]])) == [5]
+    assert [path.read_bytes() for path in files(tmp_path)] == [b"a\nd\n", b"\0", b"\n"]
+
+
+@dataclass
+class Trip:
+    zone: str
+    fare: float | None
+    start: datetime
+
+
+def test_partitions_stay_inside_and_read_as_one_table(tmp_path):
+    zones = ["../../up", "/etc", "..", "a b%2F"]
+    with writing(FileSink(tmp_path / "lake", format=Parquet(), of=Trip, partition_by=["zone"], roll_s=9)) as write:
+        for fare in None, 3, 2.5:
+            assert write("zone fare start", [[zone, fare, NOON.timestamp()] for zone in zones]) == {}
+        assert len(write("zone fare start", [["x" * 300, 1, NOON], ["a", "free", NOON]])) == 2
+    assert [path.parent.parent for path in files(tmp_path)] == [tmp_path / "lake"] * 4
+    found = {tuple(row.values()) for row in parquet.read_table(tmp_path / "lake").to_pylist()}
+    assert found == {(fare, NOON, zone) for fare in (None, 3, 2.5) for zone in zones}
+
+
+def test_a_death_at_any_step_of_rolling_loses_and_doubles_nothing(tmp_path, monkeypatch):
+    def dying(real):
+        def step(*arguments):
+            if next(steps) == fatal:
+                raise SystemExit
+            return real(*arguments)
+
+        return step
+
+    for name in "writing", "remove":
+        monkeypatch.setattr(LocalFolder, name, dying(getattr(LocalFolder, name)))
+    for fatal in count():
+        steps, folder = count(), tmp_path / str(fatal)
+        for task in (1, 2), (0, 1):  # the successor has fewer tasks
+            sink = prepared(FileSink(folder, partition_by=["k"], roll_bytes=40), *task)
+            with contextlib.suppress(SystemExit):
+                for n in range(3):
+                    sink.write(tuples("n k", [[n, "a"], [n, "b"]]), f"w-{n}")
+                sink.cleanup()
+                break
+        assert sorted(rows_in(folder)) == [(n, k) for n in range(3) for k in "ab"]
+        if task == (1, 2):
+            break
+    assert fatal > 10
+
+
+class Numbers(ReliableSpout):
+    outputs = ("n",)
+    n = 0
+
+    def __init__(self, ends):
+        self.ends = ends
+
+    def next_tuple(self):
+        if self.n < 1500:
+            self.n += 1
+            self.emit([self.n], message_id=self.n)
+        elif self.ends:
+            self.finish()
+
+    def position(self):
+        return self.n
+
+    def seek(self, position):
+        self.n = position
+
+
+def topology(sink, ends=False):
+    builder = TopologyBuilder("lake", config={"topology.checkpoint.interval.secs": 0.2})
+    builder.set_spout("numbers", Numbers(ends))
+    builder.set_bolt("sink", sink).shuffle_grouping("numbers")
+    return builder.create_topology()
+
+
+@pytest.mark.parametrize("event", ["time", "end", "kill", "replace", "death"])
+def test_staged_batches_become_one_file(tmp_path, event):
+    made = topology(FileSink(tmp_path, roll_s=5 if event == "time" else 3600), ends=event == "end")
+    with LocalCluster(virtual_clock=True, raise_errors=True) as cluster:
+        running = cluster.submit(made)
+        if event == "end":
+            running.wait_drained(20)
+        else:
+            cluster.advance(4)
+            assert files(tmp_path) == []
+            acts = {"kill": running.kill, "replace": lambda: cluster.submit(made, replace=True)}
+            {**acts, "death": cluster.kill_worker, "time": lambda: None}[event]()
+            cluster.advance(3)
+        assert len(files(tmp_path)) == 1
+        assert rows_in(tmp_path) == [(n,) for n in range(1, 1501)]
+
+
+def test_mistakes_are_found_before_the_start():
+    with pytest.raises(InvalidTopology, match=r"it needs 'zone', but 'numbers' emits \['n'\]"):
+        topology(FileSink("lake", partition_by="zone"))
+    with pytest.raises(UsageError, match=r"Csv\(\)"):
+        FileSink("lake", format="csv")
+    with pytest.raises(UsageError, match="roll_s"):
+        FileSink("lake", roll_s=0)
+
+
+def test_attributes_of_an_older_subclass_are_not_options(tmp_path):
+    class Older(FileSink):
+        def __init__(self):
+            self.folder, self.format, self.partition_by = str(tmp_path), "%Y", "day"
+
+    run_bolt(Older(), [[1]], fields=["n"])
+    assert rows_in(tmp_path) == [(1,)]
+
+
+def test_print_sink_conforms(capsys):
+    lines = []
+
+    def read():
+        lines.extend(capsys.readouterr().out.splitlines())
+        return [json.loads(line).values() for line in lines]
+
+    check_sink(PrintSink(), read, exactly_once=False, refused=np.complex64(1))
