@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import inspect
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from typing import Any
 from uuid import uuid4
-
-import cloudpickle
 
 from rainband.errors import FailTuple
 from rainband.topology.batches import Batch
@@ -40,7 +39,7 @@ class _Task:
         builder.set_spout("rows", _Rows())
         builder.set_bolt("sink", sink).global_grouping("rows")
         plan = builder.create_topology().plan
-        self.sink = cloudpickle.loads(cloudpickle.dumps(sink))
+        self.sink = copy.deepcopy(sink)
         self.loop = loop
         self.call("prepare", TopologyContext(plan, plan.tasks["sink"].start, secrets=secrets))
         self.publish()
