@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, date, datetime, time, timedelta
@@ -15,7 +14,7 @@ import pyarrow as arrow
 from pyarrow import parquet
 
 from rainband import UsageError
-from rainband.formats.json_writing import json_value, text_of
+from rainband.formats.json_writing import text_of
 from rainband.formats.plain import EPOCH, Columns, NanoTime, moment_of, plain, plain_type, types_of
 
 CODECS = ("zstd", "snappy", "gzip", "brotli", "lz4", "none")
@@ -109,7 +108,7 @@ class ParquetWriter:
 
 def _converted(value: Any, choice: Any, stated: type | None) -> Any:
     if choice is JSON_TEXT:
-        return json.dumps(json_value(value))
+        return text_of(value)
     if isinstance(choice, arrow.TimestampType):
         return _ticks(value if stated is None or type(value) is NanoTime else moment_of(value), choice)
     if stated is Decimal and type(value) is float:

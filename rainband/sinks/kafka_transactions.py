@@ -116,8 +116,6 @@ class TopicWriter:
         """Find out whether the broker takes these messages, and take them back."""
         try:
             self._send(tups, encode)
-            if self.producer.flush(TIMEOUT_S):
-                raise TimeoutError(f"Kafka has not confirmed the messages in {TIMEOUT_S:g} s")
             self._raise_failure()
         finally:
             self.producer.abort_transaction(TIMEOUT_S)
@@ -155,6 +153,14 @@ class TopicWriter:
         if refused:
             self.producer.abort_transaction(TIMEOUT_S)
             raise FailTuple("rejected by the Kafka client", tups=refused)
+        self._flush()
+
+    def _flush(self) -> None:
+        for _ in range(int(TIMEOUT_S)):
+            if not self.producer.flush(1):
+                return
+            self._raise_failure()  # messages behind a refused one would wait for ever
+        raise TimeoutError(f"Kafka has not confirmed the messages in {TIMEOUT_S:g} s")
 
 
 def _reason_of(error: Exception) -> str | None:
