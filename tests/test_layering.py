@@ -43,7 +43,7 @@ LIBRARIES = {"formats", "windows", "joins", "sinks", "sources"}
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary
 
 # Each folder of the worker may import those before it; "" are the files beside the folders.
-WORKER_FOLDERS = ("letters", "flow", "trees", "tasks", "offloop", "reporting", "", "process")
+WORKER_FOLDERS = ("letters", "flow", "trees", "tasks", "offloop", "reporting", "storage", "", "process")
 
 HOMES = {
     "sqlalchemy": {"sinks"},

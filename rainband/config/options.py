@@ -92,6 +92,8 @@ def _options() -> Iterator[Option]:
     yield Option("topology.requirements", "strs", (), "packages that supervisors install for it, as lines for pip")
     drpc = "the DRPC servers whose requests it answers"
     yield Option("topology.drpc.servers", "strs", ("127.0.0.1:3774",), drpc)
+    budget = "memory for state in each worker; the rest lives on its disk; none: all in memory"
+    yield _whole("topology.state.memory.mb", None, 1, 1 << 24, budget, "MB")
     pickled = "types, as module:Class, whose values may be sent as pickles"
     yield Option("topology.pickle.types", "strs", (), pickled)
     yield _whole("topology.max.value.bytes", 64 << 20, 1024, 1023 << 20, "largest encoded value in a tuple", "bytes")

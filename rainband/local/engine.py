@@ -108,7 +108,7 @@ class Engine:
         self.loop = LoopThread()
         self._starts = count(1)
         self.submitted_topologies: dict[str, SubmittedTopology] = {}
-        self.storage = storage or MemoryStorage()
+        self.storage = storage or MemoryStorage(run_options.virtual)
         self.storage.cluster_id = f"{self.random.getrandbits(128):032x}"
         self._blobs = self.storage.blobs
         self.nimbus = NimbusCore(
@@ -314,6 +314,7 @@ class Engine:
                 state_files=submitted.state_files,
                 every_try_counts=self.every_try_counts,
                 read_blob=self._read_blob,
+                state_directory=self.storage.directories.get(assignment.topology_id),
             ),
             survivors,
         )

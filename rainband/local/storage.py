@@ -13,6 +13,7 @@ import hashlib
 import os
 import secrets
 import shutil
+import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -38,10 +39,15 @@ PLAN, CHECKPOINT, POSITIONS, RUN = "plan", "checkpoint", "positions", "run"
 
 
 class MemoryStorage(MemoryStore):
-    """The store of Nimbus, with everything else that a cluster keeps. It ends with the process."""
+    """The store of Nimbus, with everything else that a cluster keeps. It ends with the process.
 
-    def __init__(self) -> None:
+    State beyond memory goes to a temporary directory. So do its checkpoints, unless time is `virtual` and cannot wait.
+    """
+
+    def __init__(self, virtual: bool = False) -> None:
         super().__init__()
+        self.virtual = virtual
+        self.directories: dict[str, Path] = {}  # by topology id
         self.blobs: Blobs = MemoryBlobs()
 
     def earlier_state(self, plan: Plan, control: Control) -> Checkpoint | None:
@@ -50,11 +56,18 @@ class MemoryStorage(MemoryStore):
 
     def begin(self, topology_id: str, plan: Plan) -> StateFiles:
         """The place for the checkpoints of a topology that was just accepted."""
-        return MemoryStateFiles()
+        if plan.config.get("topology.state.memory.mb") is None:
+            return MemoryStateFiles()
+        directory = self.directories[topology_id] = Path(tempfile.mkdtemp(prefix="rainband-state-"))
+        return MemoryStateFiles() if self.virtual else marked_files(directory)
 
     def positions(self, name: str) -> MemoryPositions | PositionStore:
         """The place for the positions of a topology on one host."""
         return MemoryPositions()
+
+    def close(self) -> None:
+        for directory in self.directories.values():
+            shutil.rmtree(directory, ignore_errors=True)
 
 
 class DirectoryStorage(MemoryStorage):
@@ -90,16 +103,16 @@ class DirectoryStorage(MemoryStorage):
         return None
 
     def begin(self, topology_id: str, plan: Plan) -> StateFiles:
-        home, mark = self.directory / plan.name, f"-{secrets.token_hex(4)}"
+        home = self.directory / plan.name
+        run = self.directories[topology_id] = home / f"{RUN}-{secrets.token_hex(4)}"
         try:
             home.mkdir(0o700, exist_ok=True)
+            run.mkdir(0o700)
             write_file(home / PLAN, plan.encode())
         except OSError as error:
             raise state_not_writable(home, error) from None
-        self._runs[f"checkpoint/{topology_id}"] = plan, home / f"{RUN}{mark}"
-        files = HostStateFiles(home / f"{RUN}{mark}")
-        files.mark = mark
-        return files
+        self._runs[f"checkpoint/{topology_id}"] = plan, run
+        return marked_files(run)
 
     def positions(self, name: str) -> PositionStore:
         self._positions.append(PositionStore(self.directory / name / POSITIONS))
@@ -117,6 +130,13 @@ class DirectoryStorage(MemoryStorage):
             positions.close()
         shutil.rmtree(self.directory / ".blobs", ignore_errors=True)
         os.close(self._lock)
+
+
+def marked_files(directory: Path) -> StateFiles:
+    """Two runs in the same second have the same topology id, but sinks must tell their batches apart."""
+    files = HostStateFiles(directory)
+    files.mark = f"-{secrets.token_hex(4)}"
+    return files
 
 
 def has_run(directory: Path, plan: Plan) -> bool:

@@ -229,6 +229,7 @@ class LocalSupervisor:
         """Lose the whole host with all its workers. Nimbus gets no report and must notice the missing heartbeats."""
         self.alive = False
         for _, worker in self.workers():
+            worker.close_disk()
             worker.offloop.close()
             worker.network.close()
         self.local_slots.clear()
@@ -260,6 +261,7 @@ class LocalSupervisor:
         """Take a worker that has ended out of its slot."""
         self._take_raised(worker)
         worker.network.close()
+        worker.close_disk()
         local_slot.worker = None
 
     def _send_death_notices(self, now: float) -> None:

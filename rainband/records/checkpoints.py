@@ -13,6 +13,20 @@ FORMAT: Final = 2
 HASH_VERSION, because keys then belong to other tasks."""
 
 
+class DiskPart(Record, frozen=True):
+    """How the files of a part relate to the `database` of its worker, which had checkpoint `base` at that time.
+
+    The files from index `changes_from` on have all that it lacked, those from `rest_from` on what no database has.
+    `chain_bytes` is the size of all before these.
+    """
+
+    database: str
+    base: int
+    changes_from: int
+    rest_from: int
+    chain_bytes: int
+
+
 class CheckpointPart(Record, frozen=True):
     """The state of one worker's tasks. Each of the `files` contains what has changed since the one before it.
 
@@ -33,6 +47,7 @@ class CheckpointPart(Record, frozen=True):
     positions: dict[int, bool] = {}
     format: int = 1
     tallies: dict[str, Tally] = {}
+    disk: DiskPart | None = None
 
 
 class CheckpointSummary(Record, frozen=True):

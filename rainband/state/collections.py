@@ -30,7 +30,7 @@ class ListTable(Table):
         key = self.touch()
         view = self.views.get(key)
         if view is None:
-            row = self.rows.by_key.get(key)
+            row = self.rows.find(key)
             items = row.value if row is not None and self.is_alive(row) else []
             assert isinstance(items, list)
             view = self.views[key] = ListView(self, items)
@@ -175,6 +175,29 @@ class MapTable(Table):
         if times:
             self.times[row.key] = times
             self.changes.extend([(time, (row.key, key)) for key, time in times.items()])
+
+    def adopt(self, row: Row, saved: Saved) -> None:
+        assert isinstance(saved[1], tuple)
+        entries, times = saved[1]
+        row.value = entries
+        if self.ttl_s != FOREVER:
+            self.times[row.key] = times or dict.fromkeys(entries, FOREVER)
+
+    def evicted(self, row: Row) -> None:
+        self.times.pop(row.key, None)
+
+    def due_at(self, saved: Saved) -> object:
+        assert isinstance(saved[1], tuple)
+        return None if self.ttl_s == FOREVER else min(saved[1][1].values(), default=FOREVER)
+
+    def expire_row(self, row: Row) -> None:
+        times = self.times.get(row.key, {})
+        for name, time in list(times.items()):
+            if time == FOREVER:
+                self.rows.will_change(row)
+                times[name] = self.expiry_clock
+            elif self.expiry_clock - time >= 2.0 * self.ttl_s:
+                self.expired((row.key, name))
 
     def store(self, key: object, view: MapView) -> None:
         row = self.row_for(key)

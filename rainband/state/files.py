@@ -20,9 +20,10 @@ import msgspec
 
 from rainband.errors import StoreError
 from rainband.messaging.columns import has_only_types
+from rainband.state.disk.stored import decode_row
 from rainband.state.pickles import dumps
 from rainband.state.rows import rows_of
-from rainband.state.salvage import Salvaged
+from rainband.state.salvage import Salvage
 
 HEAD: Final = Struct("<II")  # length, CRC-32
 END: Final = HEAD.pack(0, 0x656E64)  # without it, a file that was truncated between two records would look complete
@@ -88,7 +89,15 @@ def packed(record: SavedColumns) -> SavedColumns | tuple[int, str, bytes]:
 
 def encode_record(record: SavedRows | SavedColumns) -> bytes:
     """The bytes of a record. Raises whatever pickle raises for a value that cannot be pickled."""
-    data = dumps(packed(record) if len(record) == 5 else record)
+    return framed(dumps(packed(record) if len(record) == 5 else record))
+
+
+def encode_stored(task: int, table: str, rows: list[bytes]) -> bytes:
+    """The bytes of a record whose rows are already encoded one by one, as in a database."""
+    return framed(dumps((task, table, None, msgspec.msgpack.encode(rows))))
+
+
+def framed(data: bytes) -> bytes:
     return HEAD.pack(len(data), zlib.crc32(data)) + data
 
 
@@ -138,14 +147,16 @@ def take_record(name: str, unread: bytearray) -> bytes | None:
 def decode_record(body: bytes) -> SavedRows:
     """The rows are SalvagedRows if one of their values cannot be loaded."""
     try:
-        return unpacked(pickle.loads(body))
+        return unpacked(pickle.loads(body), pickle.loads)
     except Exception:
-        salvaged = Salvaged(body)
-    task, table, rows = unpacked(salvaged.load())
-    return task, table, SalvagedRows(rows, salvaged.error_in)
+        salvage = Salvage()
+    task, table, rows = unpacked(salvage.loads(body), salvage.loads)
+    return task, table, SalvagedRows(rows, salvage.error_in)
 
 
-def unpacked(record: Any) -> SavedRows:
+def unpacked(record: Any, loads: Callable[[bytes], Any]) -> SavedRows:
+    if record[2] is None:
+        return record[0], record[1], [decode_row(row, loads) for row in msgspec.msgpack.decode(record[3])]
     if isinstance(record[2], bytes):
         record = (record[0], record[1], *msgspec.msgpack.decode(record[2]))
     return record[0], record[1], record[2] if len(record) == 3 else rows_of(record[2:])

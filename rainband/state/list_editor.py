@@ -26,7 +26,6 @@ class ListEditor(CallPart):
     def __init__(self, table: Table) -> None:
         CallPart.__init__(self, table.call)
         self.table = table
-        self.table = table
         self.edits: list[Edit] = []
 
     def read(self) -> list[Any]:

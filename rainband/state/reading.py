@@ -26,7 +26,7 @@ def state_of(tables: Mapping[str, Table], key: Sequence[object], bare: bool, key
         elif window is None:
             row_of = row
         else:
-            row_of = next((other for other in table.rows.keys() if is_window(other, row, window)), ABSENT)
+            row_of = next((other for other in table.rows.pairs(row) if is_window(other, row, window)), ABSENT)
         value = table.shown(row_of)
         if value is not ABSENT:
             found[name] = value

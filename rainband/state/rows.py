@@ -10,7 +10,7 @@ the moment of the cut, and no call ever waits for it.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import Any, Final
 
 from mypy_extensions import i64, mypyc_attr
 
@@ -67,6 +67,7 @@ class Rows:
     def __init__(self, is_dated: bool = False, content: Callable[[Row], object] | None = None) -> None:
         self.by_key: dict[object, Row] = {}
         self.size = 0
+        self.is_cache = False  # most rows are on disk: see disk/cached_rows.py
         self.is_dated = is_dated
         self.content = content
         self.copied_mark: i64 = 0
@@ -78,14 +79,25 @@ class Rows:
         self.rows_written = 0
         self.bytes_written = 0
 
+    def find(self, key: object) -> Row | None:
+        """The row with this key, if there is one. Its value may be ABSENT."""
+        row = self.by_key.get(key)
+        if self.is_cache and (row is None or row.value is ABSENT):
+            return self.missed(key, row)
+        return row
+
+    def missed(self, key: object, row: Row | None) -> Row | None:
+        """`find` for a cache that has no value."""
+        raise NotImplementedError
+
     def get(self, key: object) -> object:
         """The value of a row, or ABSENT."""
-        row = self.by_key.get(key)
+        row = self.find(key)
         return ABSENT if row is None else row.value
 
     def row(self, key: object) -> Row:
         """The row with this key. Its value is ABSENT if it does not exist yet."""
-        row = self.by_key.get(key)
+        row = self.find(key)
         return self.add(key) if row is None else row
 
     def add(self, key: object) -> Row:
@@ -95,10 +107,15 @@ class Rows:
         return row
 
     def keys(self) -> Iterator[object]:
-        """The keys of all rows that exist."""
+        """The keys of all rows that exist in memory."""
         for key, row in self.by_key.items():
             if row.value is not ABSENT:
                 yield key
+
+    def pairs(self, first: object = ABSENT) -> list[Any]:
+        """The keys that are pairs, such as (key, record). With `first`, only those that begin with it."""
+        found: list[Any] = [key for key in self.keys() if isinstance(key, tuple) and len(key) == 2]
+        return found if first is ABSENT else [key for key in found if key[0] == first]
 
     def put(self, row: Row, value: object) -> None:
         """Replace the value of a row. ABSENT deletes it."""
@@ -174,7 +191,7 @@ class Rows:
             self.copy(rows)
             for row in rows:
                 row.mark = mark
-                if row.value is ABSENT:
+                if row.value is ABSENT and not self.is_cache:  # the database has the old value until the confirmation
                     del self.by_key[row.key]
         taken, self.copies = self.copies, ([], [], [])
         return taken

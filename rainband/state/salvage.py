@@ -32,21 +32,25 @@ class Gap:
         raise TypeError
 
 
-class Salvaged(pickle._Unpickler):
-    """`load()` returns the value with its gaps. `error_in` then tells which of its parts can be used."""
-
-    def __init__(self, data: bytes) -> None:
-        super().__init__(io.BytesIO(data))
-        self.spoilt: dict[int, tuple[object, Exception]] = {}  # by id, with the object, so that no other gets its id
-        known = pickle._Unpickler.dispatch
-        tolerant = {code[0]: leaving_gaps(known[code[0]], count) for code, count in OPERANDS.items()}
-        vars(self)["dispatch"] = known | tolerant
-
+class Loader(pickle._Unpickler):
     def find_class(self, module: str, name: str) -> Any:
         try:
             return super().find_class(module, name)
         except (ImportError, AttributeError):
             raise ClassChanged(f"{module}.{name} cannot be imported") from None
+
+
+class Salvage:
+    """`loads` returns a value with its gaps. `error_in` then tells which of its parts can be used."""
+
+    def __init__(self) -> None:
+        self.spoilt: dict[int, tuple[object, Exception]] = {}  # by id, with the object, so that no other gets its id
+
+    def loads(self, data: bytes) -> Any:
+        loader, known = Loader(io.BytesIO(data)), Loader.dispatch
+        tolerant = {code[0]: leaving_gaps(known[code[0]], count, self) for code, count in OPERANDS.items()}
+        vars(loader)["dispatch"] = known | tolerant
+        return loader.load()
 
     def error_in(self, value: object) -> Exception | None:
         """Why a part of the value could not be loaded. None if it is whole."""
@@ -64,7 +68,7 @@ class Salvaged(pickle._Unpickler):
         return found[0] if found else None
 
 
-def leaving_gaps(instruction: Callable[[Any], None], count: int) -> Callable[[Any], None]:
+def leaving_gaps(instruction: Callable[[Any], None], count: int, salvage: Salvage) -> Callable[[Any], None]:
     """Wrap an instruction that replaces `count` values on the stack by one."""
 
     def run(loader: Any) -> None:
@@ -73,13 +77,13 @@ def leaving_gaps(instruction: Callable[[Any], None], count: int) -> Callable[[An
         try:
             instruction(loader)
         except Exception as error:
-            cause, spoilt = loader.error_in(operands) or error, [Gap()]
+            cause, spoilt = salvage.error_in(operands) or error, [Gap()]
             loader.stack[below:] = spoilt
             # Other values may already refer to an instance that did not get its attributes.
             if operands[0] is fill:
                 spoilt.append(operands[1][0])
-            elif instruction is pickle._Unpickler.dispatch[pickle.BUILD[0]]:
+            elif instruction is Loader.dispatch[pickle.BUILD[0]]:
                 spoilt.append(operands[0])
-            loader.spoilt.update({id(value): (value, cause) for value in spoilt})
+            salvage.spoilt.update({id(value): (value, cause) for value in spoilt})
 
     return run

@@ -157,6 +157,19 @@ class SavedPart(CallPart):
         """Restore a row from a checkpoint."""
         raise NotImplementedError
 
+    # For state on disk
+
+    def adopt(self, row: Row, saved: Saved) -> None:
+        """Fill a row that was read from the database. It does not count as changed."""
+        raise NotImplementedError
+
+    def evicted(self, row: Row) -> None:
+        """The row has left memory."""
+
+    def due_at(self, saved: Saved) -> object:
+        """The time by which the database finds a row, or None."""
+        raise NotImplementedError
+
 
 class Table(SavedPart):
     """The common part of all states: rows by key, their expiry, and the rules for access.
@@ -175,6 +188,7 @@ class Table(SavedPart):
         self.undated: list[object] = []  # from a savepoint of a version without `ttl_s`; their time begins now
         self.merge: Merge | None = None
         self.clock = -FOREVER
+        self.expiry_clock = -FOREVER
 
     def touch(self) -> object:
         """The row that the current call works on. The table joins the call. Raises StateRefused if there is none."""
@@ -233,6 +247,8 @@ class Table(SavedPart):
 
     def changed(self, time: float, place: object) -> None:
         """Remember when to look whether the row `place` has expired."""
+        if self.rows.is_cache:
+            return  # the database knows
         self.changes.append((time, place))
         if len(self.changes) > self.compact_above:
             # A counter may change a million times within its time to live.
@@ -246,7 +262,7 @@ class Table(SavedPart):
 
     def expire(self, clock: float) -> None:
         """Delete what no call can see any more, not even one that is `ttl_s` behind the clock."""
-        self.clock = clock
+        self.clock = self.expiry_clock = clock
         self.call.latest = max(self.call.latest, clock)
         if self.undated:
             for place in self.undated:
@@ -273,7 +289,7 @@ class Table(SavedPart):
 
     def shown(self, key: object) -> object:
         """The value of a row for readers outside of calls. ABSENT if it is the default."""
-        row = self.rows.by_key.get(key)
+        row = self.rows.find(key)
         if row is None or row.value is ABSENT or (self.ttl_s != FOREVER and self.clock - row.changed_at >= self.ttl_s):
             return ABSENT
         # The bolt may change its value in place while a reader looks at this one.
@@ -291,6 +307,22 @@ class Table(SavedPart):
             self.undated.append(row.key)
         else:
             self.changes.append((changed_at, row.key))
+
+    def adopt(self, row: Row, saved: Saved) -> None:
+        row.value = saved[1]
+        if isinstance(changed_at := self.due_at(saved), float):
+            row.changed_at = changed_at
+
+    def due_at(self, saved: Saved) -> object:
+        return None if self.ttl_s == FOREVER else saved[2] if len(saved) > 2 else FOREVER
+
+    def expire_row(self, row: Row) -> None:
+        """Do what `expire` does, for a row that the database has found."""
+        if row.changed_at == FOREVER:
+            self.rows.will_change(row)
+            row.changed_at = self.expiry_clock
+        elif row.value is not ABSENT and self.expiry_clock - row.changed_at >= 2.0 * self.ttl_s:
+            self.expired(row.key)
 
     def merged(self, value: object, other: object) -> object:
         """Merge two values in the way that the declaration defines."""
@@ -351,7 +383,7 @@ class ValueTable(Table):
 
     def load(self) -> object:
         key = self.touch()
-        row = self.row = self.rows.by_key.get(key)
+        row = self.row = self.rows.find(key)
         # The call has been at this record before, and returns to it with what it wrote.
         value = self.aside.pop(row, ABSENT) if self.aside and row is not None else ABSENT
         if value is not ABSENT:

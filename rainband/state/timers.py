@@ -51,18 +51,82 @@ class Alarm:
         return False
 
 
+class TimerQueue:
+    """The order in which the rows of `Timers` fire."""
+
+    def changed(self, row: Row) -> None:
+        """A timer was set, moved or cancelled."""
+        raise NotImplementedError
+
+    def next_at(self) -> float:
+        raise NotImplementedError
+
+    def take(self) -> Row:
+        """Remove the timer that `next_at` has just found."""
+        raise NotImplementedError
+
+    def last_before(self, clock: float) -> float:
+        """The time of the last timer before `clock`. There must be one."""
+        raise NotImplementedError
+
+
+class Alarms(TimerQueue):
+    """Timers in memory. Moved and cancelled ones stay in their alarm until they are due, or make up most entries."""
+
+    def __init__(self, rows: Rows) -> None:
+        self.rows = rows
+        self.alarms: dict[float, Alarm] = {}
+        self.heap: list[float] = []  # the times of the alarms
+        self.entries = 0  # in all alarms
+
+    def changed(self, row: Row) -> None:
+        if not isinstance(row.value, tuple):
+            return
+        at = row.value[0]
+        alarm = self.alarms.get(at)
+        if alarm is None:
+            alarm = self.alarms[at] = Alarm()
+            heapq.heappush(self.heap, at)
+        alarm.timers.append((row, row.value))
+        self.entries += 1
+        if self.entries > COMPACT_ABOVE + 2 * self.rows.size:
+            self.compact()
+
+    def compact(self) -> None:
+        """Forget the timers that were taken, moved or cancelled."""
+        for alarm in self.alarms.values():
+            alarm.timers = [(row, value) for row, value in alarm.timers[alarm.taken :] if row.value is value]
+            alarm.taken = 0
+        self.alarms = {at: alarm for at, alarm in self.alarms.items() if alarm.timers}
+        self.heap = sorted(self.alarms)
+        self.entries = sum([len(alarm.timers) for alarm in self.alarms.values()])
+
+    def next_at(self) -> float:
+        while self.heap:
+            if self.alarms[self.heap[0]].is_set():
+                return self.heap[0]
+            self.entries -= len(self.alarms.pop(heapq.heappop(self.heap)).timers)
+        return FOREVER
+
+    def take(self) -> Row:
+        alarm = self.alarms[self.heap[0]]
+        alarm.taken += 1
+        return alarm.timers[alarm.taken - 1][0]
+
+    def last_before(self, clock: float) -> float:
+        last: float = max([at for at in items_below(self.heap, clock) if self.alarms[at].is_set()])
+        return last
+
+
 class Timers(SavedPart):
     """Each key has at most one timer per name. Setting it again moves it.
 
-    Each row has the time of a timer and its number. Moved and cancelled timers stay in their alarm until they are due,
-    or until they make up most entries. If two timers have the same time, the one that was set first fires first.
+    Each row has the time of a timer and its number. Of two timers with the same time, the one set first fires first.
     """
 
     def __init__(self, call: Call) -> None:
         SavedPart.__init__(self, call, Rows(content=time_copied))
-        self.alarms: dict[float, Alarm] = {}
-        self.heap: list[float] = []  # the times of the alarms
-        self.entries = 0  # in all alarms
+        self.queue: TimerQueue = Alarms(self.rows)
         self.number = 0
         self.written: dict[object, float | None] = {}
 
@@ -115,43 +179,25 @@ class Timers(SavedPart):
     def put(self, place: object, at: float | None) -> None:
         """Set or move the timer of a pair (key, name). None cancels it."""
         row = self.rows.row(place)
-        if at is None:
-            self.rows.put(row, ABSENT)
-            return
         self.number += 1
-        self.rows.put(row, (at, self.number))
-        alarm = self.alarms.get(at)
-        if alarm is None:
-            alarm = self.alarms[at] = Alarm()
-            heapq.heappush(self.heap, at)
-        alarm.timers.append((row, row.value))
-        self.entries += 1
-        if self.entries > COMPACT_ABOVE + 2 * self.rows.size:
-            self.compact()
+        self.rows.put(row, ABSENT if at is None else (at, self.number))
+        self.queue.changed(row)
 
-    def compact(self) -> None:
-        """Forget the timers that were taken, moved or cancelled."""
-        for alarm in self.alarms.values():
-            alarm.timers = [(row, value) for row, value in alarm.timers[alarm.taken :] if row.value is value]
-            alarm.taken = 0
-        self.alarms = {at: alarm for at, alarm in self.alarms.items() if alarm.timers}
-        self.heap = sorted(self.alarms)
-        self.entries = sum([len(alarm.timers) for alarm in self.alarms.values()])
+    def adopt(self, row: Row, saved: Saved) -> None:
+        number = saved[2]
+        assert isinstance(number, float)
+        row.value, row.changed_at = (saved[1], int(number)), number
+
+    def due_at(self, saved: Saved) -> object:
+        return saved[1]
 
     def next_at(self) -> float:
         """When the next timer is due, or infinity if there is none."""
-        while self.heap:
-            if self.alarms[self.heap[0]].is_set():
-                return self.heap[0]
-            self.entries -= len(self.alarms.pop(heapq.heappop(self.heap)).timers)
-        return FOREVER
+        return self.queue.next_at()
 
     def last_before(self, clock: float) -> float | None:
         """The time of the last timer that this clock has passed, if there is one."""
-        if self.next_at() >= clock:
-            return None
-        last: float = max([at for at in items_below(self.heap, clock) if self.alarms[at].is_set()])
-        return last
+        return None if self.next_at() >= clock else self.queue.last_before(clock)
 
     def take_due(self, clock: float) -> tuple[float, int, object, object] | None:
         """Return the next timer that the clock has passed, as (time, number, key, name).
@@ -160,9 +206,8 @@ class Timers(SavedPart):
         """
         if self.next_at() >= clock:
             return None
-        alarm = self.alarms[self.heap[0]]
-        row, value = alarm.timers[alarm.taken]
-        alarm.taken += 1
+        row = self.queue.take()
+        value = row.value
         assert isinstance(value, tuple)
         assert isinstance(row.key, tuple)
         return value[0], value[1], row.key[0], row.key[1]

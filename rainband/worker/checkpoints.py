@@ -20,8 +20,8 @@ from rainband.records.checkpoints import FORMAT, CheckpointPart
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.records.tallies import Tally, tallies_of
 from rainband.state.files import StateFiles
-from rainband.worker.file_chain import FileChain, Step
 from rainband.worker.flow.flush import Flusher
+from rainband.worker.storage.file_chain import FileChain, Step
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.saving import Cut
@@ -65,6 +65,9 @@ class WorkerCheckpoints:
         self.tallies: dict[str, Tally] = {}
         self.chain = FileChain(f"{files.root}{slot.supervisor}-{slot.port}-", assignment.generation, checkpoint)
         self.steps: Iterator[Step] = iter(())
+        self.on_confirmed: Callable[[], None] = lambda: None
+        self.waits_for_disk = False  # the database of the state does not have the last checkpoint yet
+        self.other_work = 0  # changes of state that no task has counted
         self.is_damaged = False
         self.work_at_cut = self.work_covered = -1
         self.is_cut = False
@@ -147,24 +150,29 @@ class WorkerCheckpoints:
         if self.was_delayed:
             if not self.is_delayed():
                 self.cut(self.number + 1, now)
-        else:
+        elif not self.waits_for_disk:
             self._continue_writing(now)
+
+    def hurry(self) -> None:
+        """Start the next checkpoint without waiting for its interval, unless one is under way or has failed."""
+        if self.confirmed == self.number:
+            self.next_at, self.work_covered = 0.0, -1
 
     def work_done(self) -> int:
         """How many rows spouts have emitted and bolts have executed. Any worker with new work may start a checkpoint.
         If several do at once, their checkpoints have the same number and are one.
         """
-        return sum([local_task.work_done() for local_task in self.tasks.values()])
+        return self.other_work + sum([local_task.work_done() for local_task in self.tasks.values()])
 
     @property
     def is_busy(self) -> bool:
         """Whether there are rows to copy now."""
-        return self.is_cut and not self.unmarked and not self.was_delayed and not self.writing
+        return self.is_cut and not self.unmarked and not self.was_delayed and not self.is_writing
 
     @property
     def is_writing(self) -> bool:
         """Whether a disk or object store has not finished with the file yet."""
-        return self.is_cut and self.writing != ""
+        return self.waits_for_disk or (self.is_cut and self.writing != "")
 
     def is_delayed(self) -> bool:
         return any(each.bolt is not None and each.bolt.delays_checkpoints for each in self.tasks.values())
@@ -223,6 +231,7 @@ class WorkerCheckpoints:
             self.saved.positions,
             FORMAT,
             self.tallies,
+            disk=self.chain.disk,
         )
 
     def confirm(self, number: int, now: float) -> None:
@@ -236,3 +245,4 @@ class WorkerCheckpoints:
         if number == self.number:
             self.work_covered = self.work_at_cut
             self.files.keep_only(self.chain.prefix, self.chain.confirm())
+            self.on_confirmed()

@@ -10,9 +10,36 @@ from rainband.state.claims import Claims
 from rainband.state.files import INPUTS, DamagedFile, SavedRows
 from rainband.state.losses import Losses
 from rainband.topology.plan import Plan
+from rainband.worker.checkpoints import WorkerCheckpoints
 from rainband.worker.clocks import WorkerClocks
+from rainband.worker.disk_state import DiskState
+from rainband.worker.savepoints import records_of
+from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.saving import Input, Restoring
 from rainband.worker.wiring import Wiring
+
+
+def saved_state(
+    checkpoints: WorkerCheckpoints, plan: Plan, surroundings: Surroundings, disk: DiskState | None
+) -> Iterator[SavedRows]:
+    """The records of the checkpoint of the assignment, but for those that go to `disk`. Raises StoreError."""
+    start, losses = checkpoints.assignment.checkpoint, Losses()
+
+    def read(name: str) -> bytes:
+        surroundings.still_restoring()
+        return surroundings.read_blob(name) if start is not None and start.plan else checkpoints.files.read(name)
+
+    def records(checkpoint: Checkpoint | None) -> Iterable[SavedRows]:
+        return () if checkpoint is None else records_of(checkpoint, read, plan, checkpoints.tasks, losses)
+
+    try:
+        yield from records(start) if disk is None else disk.restore(records)
+    except DamagedFile as error:
+        checkpoints.is_damaged = True
+        raise explained(error, start) from None
+    for task, lost in left_out(losses, start, plan):
+        if task in checkpoints.tasks:
+            checkpoints.report(task, lost, None)
 
 
 def restore_tasks(records: Iterable[SavedRows], restoring: Restoring, wiring: Wiring, clocks: WorkerClocks) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from rainband.clock import Clock
 from rainband.errors import StoreError
@@ -29,7 +30,7 @@ class Surroundings:
     `alone`: nothing else runs in this process, so the worker may tune the garbage collector. Without `state_files`, a
     topology with state has no checkpoints. With `every_try_counts`, rows are given up even while their bolt fails every
     row. `read_blob(digest)` returns a file of the savepoint from which the topology starts. `still_restoring` is called
-    before each file is read.
+    before each file is read. State beyond memory goes into `state_directory`.
     """
 
     incarnation: int
@@ -50,3 +51,4 @@ class Surroundings:
     every_try_counts: bool = False
     read_blob: Callable[[str], bytes] = _no_blob
     still_restoring: Callable[[], object] = lambda: None
+    state_directory: Path | None = None

@@ -15,7 +15,7 @@ from typing import Any
 from rainband.acker.ledger import Ledger
 from rainband.acker.tree import Tree
 from rainband.config.settings import Config
-from rainband.errors import Refused, ValueRefused, WireError, describe_error
+from rainband.errors import Refused, StoreError, ValueRefused, WireError, describe_error
 from rainband.messaging import frames
 from rainband.messaging.frames import ACKS, BACKLOG, CONTROL, CREDIT, DATA, LOAD, PEER_DIED
 from rainband.messaging.links import FencedByPeer, Links, PeerLost, PeerReplaced
@@ -23,12 +23,11 @@ from rainband.messaging.topology_numbers import topology_number
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot, TopologyStatus
-from rainband.state.files import DamagedFile
-from rainband.state.losses import Losses
 from rainband.topology.plan import Plan
 from rainband.topology.tuples import Tuple, make_tuple
 from rainband.worker.checkpoints import MARKER, WorkerCheckpoints
 from rainband.worker.clocks import WorkerClocks
+from rainband.worker.disk_state import DiskState
 from rainband.worker.fencing import fencing_token
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.flow.inbound import Inbound
@@ -43,8 +42,7 @@ from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.reporting.errors import ErrorReports
 from rainband.worker.reporting.heartbeat import make_heartbeat
 from rainband.worker.reporting.user_errors import UserErrors
-from rainband.worker.restoring import explained, left_out, restore_tasks
-from rainband.worker.savepoints import records_of
+from rainband.worker.restoring import restore_tasks, saved_state
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.loads import ShuffleLoads
 from rainband.worker.tasks.local_task import LocalTask
@@ -90,8 +88,7 @@ class Worker:
         self.network = network = surroundings.network
         self.clock = clock = surroundings.clock
         self.positions = surroundings.positions
-        self.read_blob = surroundings.read_blob
-        self.still_restoring = surroundings.still_restoring
+        self.surroundings = surroundings
         self.alone = surroundings.alone
         self.pid = surroundings.pid
         self.start_number = surroundings.start
@@ -136,6 +133,7 @@ class Worker:
         self.passes = 0
         self.ticks: list[LocalTask] = []
         self.checkpoints: WorkerCheckpoints | None = None
+        self.disk: DiskState | None = None
         self.told_part: CheckpointPart | None = None
         if files is not None:
             self.checkpoints = WorkerCheckpoints(
@@ -411,24 +409,30 @@ class Worker:
     def restore(self, checkpoints: WorkerCheckpoints) -> None:
         """Start the tasks from the checkpoint of the assignment. Raises StoreError."""
         assert self.clocks is not None
-        checkpoint = self.assignment.checkpoint
-
-        def read(name: str) -> bytes:
-            self.still_restoring()
-            return self.read_blob(name) if checkpoint is not None and checkpoint.plan else checkpoints.files.read(name)
-
-        tasks, losses = self.wiring.tasks.keys(), Losses()
-        records = () if checkpoint is None else records_of(checkpoint, read, self.plan, tasks, losses)
+        if self.alone and gc.get_freeze_count():  # the state of the generation before must not stay beside the new one
+            gc.unfreeze()
+            gc.collect()
+        budget_mb, directory = self.config["topology.state.memory.mb"], self.surroundings.state_directory
+        if budget_mb is not None and directory is not None:
+            path = directory / f"rows-{self.slot.port}.sqlite"
+            self.disk = DiskState(checkpoints, path, budget_mb << 20, inline=self.surroundings.virtual)
         now, wall = self.run_queue.now, self.clock.wall()
         restoring = Restoring(checkpoints.number, now, wall, self.inbound.source, self.lifecycle.continue_from)
+        records = saved_state(checkpoints, self.plan, self.surroundings, self.disk)
+        restore_tasks(records, restoring, self.wiring, self.clocks)
+
+    def close_disk(self) -> None:
+        if self.disk is not None:
+            self.disk.close()
+
+    def step_disk(self, disk: DiskState, now: float) -> bool:
+        """Returns whether there is more to do. A call that could not read its state must not reach a checkpoint."""
         try:
-            restore_tasks(records, restoring, self.wiring, self.clocks)
-        except DamagedFile as error:
-            checkpoints.is_damaged = True
-            raise explained(error, checkpoint) from None
-        for task, lost in left_out(losses, checkpoint, self.plan):
-            if task in tasks:
-                self.user_errors.report(task, lost, None)
+            return disk.step(now)
+        except StoreError as error:
+            self.user_errors.report(min(self.wiring.tasks), error, None)
+            self.state = WorkerState.CRASHED
+            return True
 
     def retire(self, now: float) -> dict[int, LocalTask]:
         """End this generation here: close the tasks that the next one creates again. Returns those that continue."""
@@ -501,7 +505,9 @@ class Worker:
         # This comes after reading the acks above. Otherwise trees could time out although their acks have arrived.
         if now >= self.timer_at or now >= self.links.next_at:
             self.run_timers(now)
-        if self.checkpoints is not None:
+        if self.disk is not None and self.step_disk(self.disk, now):
+            more = True
+        if self.checkpoints is not None and self.state is WorkerState.RUNNING:
             # A checkpoint may start here, because no call on the loop is half done between two passes.
             self.checkpoints.step(now)
             more = more or self.checkpoints.is_busy

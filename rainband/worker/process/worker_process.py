@@ -262,6 +262,7 @@ class WorkerProcess:
                 start=self.start_number,
                 state_files=self._state_files(assignment) if plan.has_state else None,
                 read_blob=self._read_blob,
+                state_directory=self.home,
                 still_restoring=lambda: self.supervisor_link.send(StillRestoring()),
             ),
             survivors,
@@ -394,6 +395,7 @@ class WorkerProcess:
             survivors = self.worker.retire(now)
             # The next generation counts from zero, so report the last counts of this one.
             self._beat(now)
+            self.worker.close_disk()
             self._begin(assignment, survivors)
         else:
             self.worker.apply_assignment(assignment, now)

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from rainband.state.files import INPUTS, encode_record
+from rainband.state.files import INPUTS, WHOLE, SavedRows, encode_record
 from rainband.state.rows import Rows
 from rainband.topology.tuples import Source, Tuple, make_tuple
 
@@ -36,13 +36,17 @@ class Cut:
         self.now = now
         self.wall = wall
         self.records: list[bytes] = []
+        self.changes: list[SavedRows] = []  # of parts that are neither tables nor complete in each file
         self.inputs: dict[int, list[Input]] = {}  # the tuples that were in flight, by receiving task
         self.positions: dict[int, bool] = {}  # see CheckpointPart.positions
         self.tables: list[tuple[int, str, Rows]] = []
         self.unmarked: set[str] = set()  # the workers from which more tuples in flight may arrive
 
     def save(self, task: int, part: str, rows: list[Any]) -> None:
-        self.records.append(encode_record((task, part, rows)))
+        if part in WHOLE:
+            self.records.append(encode_record((task, part, rows)))
+        elif rows:
+            self.changes.append((task, part, rows))
 
     def save_unexecuted(self, task: int, tups: list[Tuple]) -> None:
         """Save tuples that `task` gets as input again after a restart."""
@@ -62,10 +66,11 @@ class Cut:
                 rows.note_written(len(columns[0]), len(record))
                 yield record
                 yield None
+        yield from map(encode_record, self.changes)
         yield from self.other_records()
 
     def other_records(self) -> Iterator[bytes | None]:
-        """All but the tables."""
+        """The parts that are complete in each file."""
         while self.unmarked:
             yield None
         for task, inputs in self.inputs.items():

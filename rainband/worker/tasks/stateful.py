@@ -221,7 +221,7 @@ class StatefulTask(TransactionTask):
             self.run_queue.mark_ready(self)
         if self.interval_s is not None:
             # The early results of open windows may have been lost. Each of these windows has a timer with its name.
-            self.scope.changed.update(self.timers.rows.keys())  # type: ignore[arg-type]
+            self.scope.changed.update(self.timers.rows.pairs())
 
     def reach(self) -> None:
         """Report the event clock downstream, because everything that it has reached was executed."""

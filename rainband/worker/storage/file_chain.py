@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterable, Iterator
 
-from rainband.records.checkpoints import Checkpoint, series
+from rainband.records.checkpoints import Checkpoint, DiskPart, series
 from rainband.state.files import END, MORE
 from rainband.worker.tasks.saving import Cut
 
@@ -28,6 +28,7 @@ class FileChain:
         self.last_series: list[str] = []  # becomes `spare` once a checkpoint of the new series is complete
         parts = start.parts if start is not None else ()
         self.spare = [name for part in parts for name in part.files]  # read if a newer file is damaged
+        self.disk: DiskPart | None = None
         self.size = self.bytes_whole = self.bytes_since = 0
 
     @property

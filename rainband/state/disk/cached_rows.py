@@ -1,0 +1,142 @@
+"""The rows of a table of which only some are in memory."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any, Final
+
+from mypy_extensions import i64
+
+from rainband.state.disk.sizes import memory_of
+from rainband.state.disk.stored import StoredRow, StoredTable, decode_row, stored_key, text_of
+from rainband.state.rows import ABSENT, Row, Rows, Saved
+from rainband.state.tables import SavedPart
+
+ROW_BYTES: Final = 160  # a Row, and its entries in the dict and the lists
+AVERAGED_SAMPLES: Final = 128
+STRIDE: Final = 104_729  # a prime, so that samples come from everywhere
+
+
+class CachedRows(Rows):
+    """A row is *clean* if its mark is at most `stored_mark`: the database has it as it is, so it may be evicted.
+
+    A clean row without a value remembers that the database has none. `clean` has the rows of each mark, oldest first,
+    so those that have not changed for the longest time go first. Rows that have got another mark since do not count.
+    """
+
+    def __init__(self, part: SavedPart, stored: StoredTable, is_dated: bool) -> None:
+        Rows.__init__(self, is_dated, part.rows.content)
+        self.is_cache = True
+        self.part = part
+        self.stored = stored
+        self.has_all = True  # as long as the state fits, nothing is read from disk
+        self.stored_mark: i64 = 0
+        self.storing: list[Row] = []  # confirmed, and on their way to the database
+        self.storing_mark: i64 = 0
+        self.newest: deque[Row] = deque()
+        self.clean: dict[int, deque[Row]] = {0: self.newest}
+        self.row_bytes = float(ROW_BYTES)
+        self.samples = 0
+
+    def missed(self, key: object, row: Row | None) -> Row | None:
+        if row is not None:
+            return row if row.mark > self.stored_mark else None
+        if self.has_all or self.size == 0:
+            return None
+        data = self.stored.get(stored_key(key))
+        if data is not None:
+            return self.adopt(self.decode(data))
+        self.add_clean(key)
+        return None
+
+    def decode(self, data: bytes) -> Saved:
+        try:
+            return decode_row(data)
+        except Exception as error:  # a start from the checkpoint knows what to do with such a value
+            raise self.stored.damaged(error) from error
+
+    def adopt(self, saved: Saved) -> Row:
+        """The row that was read from the database, or the newer one in memory."""
+        row = self.by_key.get(saved[0])
+        if row is None:
+            row = self.add_clean(saved[0])
+            self.part.adopt(row, saved)
+        return row
+
+    def add_clean(self, key: object) -> Row:
+        row = self.by_key[key] = Row(key, self.stored_mark)
+        self.newest.append(row)
+        return row
+
+    def add(self, key: object) -> Row:
+        row = self.by_key.get(key)
+        if row is None:
+            return Rows.add(self, key)
+        row.key = key  # it may be a PairKey
+        self.will_change(row)
+        return row
+
+    def pairs(self, first: object = ABSENT) -> list[Any]:
+        found = Rows.pairs(self, first)
+        for data in self.stored.with_prefix("(" if first is ABSENT else f"({text_of(first)},"):
+            key = self.decode(data)[0]
+            if key not in self.by_key:
+                found.append(key)
+        return found
+
+    # To the database
+
+    def as_stored(self, rows: list[Saved], encoded: list[bytes]) -> list[StoredRow]:
+        found: list[StoredRow] = []
+        for row, data in zip(rows, encoded, strict=True):
+            if len(row) == 1:
+                found.append((stored_key(row[0]), None, None, 0))
+            else:
+                found.append((stored_key(row[0]), data, self.part.due_at(row), row[2] if len(row) > 2 else 0))
+        return found
+
+    def confirm(self) -> None:
+        self.storing, self.storing_mark = self.to_copy, self.copied_mark
+        Rows.confirm(self)
+
+    def note_stored(self) -> None:
+        """The database has the confirmed checkpoint now."""
+        self.stored_mark = self.storing_mark
+        if sum([len(rows) for rows in self.clean.values()]) > 2 * len(self.by_key):
+            self.clean = {mark: deque([row for row in rows if row.mark == mark]) for mark, rows in self.clean.items()}
+        self.clean = {mark: rows for mark, rows in self.clean.items() if rows}
+        self.newest = self.clean[self.stored_mark] = deque(self.storing)
+        self.storing = []
+
+    # Memory
+
+    @property
+    def unstored(self) -> int:
+        """At most so many rows cannot be evicted."""
+        return min(len(self.by_key), len(self.changed) + len(self.to_copy) + len(self.storing))
+
+    def measure(self) -> None:
+        """Improve the estimate of `row_bytes` by two of the recent rows."""
+        if self.changed:
+            self.sample(self.changed[self.samples * STRIDE % len(self.changed)])
+        if self.newest:
+            self.sample(self.newest[self.samples * STRIDE % len(self.newest)])
+
+    def sample(self, row: Row) -> None:
+        self.samples += 1
+        size = ROW_BYTES + memory_of(row.key) + memory_of(row.value)
+        self.row_bytes += (size - self.row_bytes) / min(AVERAGED_SAMPLES, self.samples)
+
+    def evict(self, count: int) -> None:
+        """Forget up to `count` clean rows. Never during a call, which may hold on to one."""
+        for mark, rows in self.clean.items():
+            while rows and count > 0:
+                row = rows.popleft()
+                if row.mark == mark:
+                    count -= 1
+                    del self.by_key[row.key]
+                    if row.value is not ABSENT:
+                        self.has_all = False
+                        self.part.evicted(row)
+            if count <= 0:
+                return

@@ -1,0 +1,49 @@
+"""Keeps the cached rows of a worker within their share of memory.
+
+Changed rows can be evicted only after a checkpoint. So many of them bring the next one forward, and too many hold the
+bolts back. That is also what pauses a topology while its disk is full.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rainband.state.disk.cached_rows import CachedRows
+from rainband.worker.tasks.stateful import StatefulTask
+
+URGENT_SHARE = 0.3
+UNSTORED_SHARE = 0.7
+EVICTED_SHARE = 0.01
+
+
+class MemoryBudget:
+    def __init__(self, limit_bytes: float, caches: Sequence[CachedRows], bolts: Sequence[StatefulTask]) -> None:
+        self.limit_bytes = limit_bytes
+        self.caches = caches
+        self.bolts = bolts
+        self.holds_back = False
+
+    @property
+    def wants_checkpoint(self) -> bool:
+        return sum([len(rows.changed) * rows.row_bytes for rows in self.caches]) > URGENT_SHARE * self.limit_bytes
+
+    def enforce(self) -> None:
+        """Call it between calls of user code."""
+        caches = [rows for rows in self.caches if rows.by_key]
+        for rows in caches:
+            rows.measure()
+        used = sum([len(rows.by_key) * rows.row_bytes for rows in caches])
+        unstored = sum([rows.unstored * rows.row_bytes for rows in caches])
+        if used > max(self.limit_bytes, unstored):
+            share = (used - (1 - EVICTED_SHARE) * self.limit_bytes) / (used - unstored)
+            for rows in caches:
+                rows.evict(1 + int(share * (len(rows.by_key) - rows.unstored)))
+        self.hold_back(unstored > UNSTORED_SHARE * self.limit_bytes)
+
+    def hold_back(self, holds: bool) -> None:
+        if holds != self.holds_back:
+            self.holds_back = holds
+            for bolt in self.bolts:
+                bolt.gate.blocked += 1 if holds else -1
+                if bolt.gate.blocked == 0:
+                    bolt.run_queue.resume(bolt.gate)

@@ -1,0 +1,201 @@
+"""State on disk gives the same results as state in memory, whatever is evicted, killed or deployed."""
+
+import sqlite3
+from collections import namedtuple
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta, timezone
+from decimal import Decimal
+from fractions import Fraction
+from itertools import product
+from random import Random
+
+import pytest
+
+from rainband import (
+    ListState,
+    LocalCluster,
+    MapState,
+    ReliableSpout,
+    Sessions,
+    Sink,
+    State,
+    StatefulBolt,
+    TopologyBuilder,
+    WindowedBolt,
+)
+from rainband.cluster.state_database import DatabaseTable
+from rainband.state.disk.stored import stored_key
+
+ON_DISK = {"topology.state.memory.mb": 1}
+written = {}
+
+
+@dataclass(frozen=True)
+class Cell:
+    x: object
+
+
+def test_stored_keys_are_equal_exactly_if_the_keys_are():
+    noon = datetime(2024, 1, 1, 12, tzinfo=UTC)
+    flat = [0, -0.0, 1, True, 1.0, Decimal("1.00"), 1 + 0j, 0.5, Fraction(1, 2), Decimal("0.1"), 0.1, 2**61 - 1, 2**80]
+    flat += [2.0**80, float("inf"), "1", "#0x1", "\ud83d", "a','b", b"1", None, "", (), ("a", "b"), noon, noon.date()]
+    flat += [noon.astimezone(timezone(timedelta(hours=1))), namedtuple("Pair", "x y")("a", "b")]
+    keys = [made for key in flat for made in (key, (key,), frozenset([key]), Cell(key))]
+    for (one, stored), (other, other_stored) in product([(key, stored_key(key)) for key in keys], repeat=2):
+        assert (stored == other_stored) == (one == other), (one, other)
+
+
+class Events(ReliableSpout):
+    outputs = ("key", "at")
+    event_time = "at"
+    idle_s = 1e6
+
+    def __init__(self, rows, keys, ends):
+        self.rows, self.keys, self.ends, self.next = rows, keys, ends, 0
+
+    def next_tuple(self):
+        for at in range(self.next, min(self.rows, self.next + 10)):
+            key = Random(at).randrange(self.keys)
+            self.emit([(key, 1.0) if key % 3 else key, at], message_id=at)
+            self.next += 1
+        if self.ends and self.next == self.rows:
+            self.finish()
+
+    def position(self):
+        return self.next
+
+    def seek(self, position):
+        self.next = position
+
+
+class Everything(StatefulBolt):
+    outputs = ("result",)
+    lateness_s, in_order = 0, True
+    count = State(0)
+    recent = State(0, ttl_s=40)
+    last = ListState(3)
+    by_digit = MapState(ttl_s=50)
+
+    def execute(self, tup):
+        self.count += 1
+        self.recent += 1
+        self.last.append(tup["at"])
+        self.by_digit[tup["at"] % 10] = tup["at"]
+        self.set_timer(tup.time // 25 * 25 + 75)
+        self.emit([repr((self.key, self.count, self.recent, list(self.last), sorted(self.by_digit.items())))])
+
+    def on_timer(self, at, name):
+        self.emit([repr((self.key, at, list(self.last)))])
+        del self.last
+
+
+class Visits(WindowedBolt):
+    outputs = ("result",)
+    window, lateness_s = Sessions(gap_s=80), 0
+
+    def execute_window(self, window):
+        self.emit([repr((self.key, [tup["at"] for tup in window.tuples]))])
+
+
+class Written(Sink):
+    def write(self, tups, batch):
+        written[batch] = [tup["result"] for tup in tups]
+
+
+def job(bolt, rows, config, *, keys=100, tasks=2, ends=True):
+    builder = TopologyBuilder("job", config={"topology.checkpoint.interval.secs": 0.05, **config})
+    builder.set_spout("events", Events(rows, keys, ends))
+    builder.set_bolt("bolt", bolt, parallelism=tasks).fields_grouping("events", ["key"])
+    builder.set_bolt("out", Written()).global_grouping("bolt")
+    return builder.create_topology()
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    """Some dozen rows fill the memory, and some more a file."""
+    monkeypatch.setattr("rainband.worker.disk_state.ROWS_SHARE", 0.03)
+    monkeypatch.setattr("rainband.worker.storage.disk_chain.SLICE_BYTES", 2000)
+    monkeypatch.setattr("rainband.worker.storage.disk_chain.FILE_BYTES", 20_000)
+    monkeypatch.setattr("rainband.worker.storage.disk_chain.SWEEP_PACE", 0)
+    monkeypatch.setattr("rainband.worker.storage.disk_tables.RECORD_BYTES", 2000)
+    monkeypatch.setattr("rainband.worker.storage.file_chain.PIECE_BYTES", 3000)
+    written.clear()
+    with LocalCluster(virtual_clock=True, slots=1, check_values=False) as made:
+        yield made
+
+
+def results(running):
+    running.wait_drained(300)
+    running.kill()
+    found = sorted([result for batch in written.values() for result in batch])
+    written.clear()
+    return found
+
+
+def disks(cluster):
+    return cluster.do(lambda engine: [worker.disk for host in engine.hosts for _, worker in host.workers()])
+
+
+@pytest.mark.parametrize("seed", range(1))
+@pytest.mark.parametrize("bolt", [Everything, Visits])
+def test_results_are_those_of_state_in_memory(cluster, bolt, seed):
+    random, expected = Random(seed), results(cluster.submit(job(bolt(), 1200, {})))
+    for rows, config in (500, ON_DISK), (600, {}), (1200, ON_DISK):
+        config = {**config, "topology.workers": random.randint(1, 2)}
+        topology = job(bolt(), rows, config, tasks=random.randint(1, 3), ends=rows == 1200)
+        running = cluster.submit(topology, replace=True)
+        for loses_database in False, True:
+            running.wait_running(300)
+            cluster.advance(random.random() / 10)
+            for disk in filter(None, disks(cluster)[:loses_database]):
+                disk.database.discard()
+            cluster.kill_worker()
+        running.wait_running(300)
+    assert results(running) == expected
+
+
+class Count(StatefulBolt):
+    outputs = ("result",)
+    count = State(0)
+    recent = State(0, ttl_s=10)
+
+    def execute(self, tup):
+        self.count += 1
+        self.recent += 1
+        self.emit([self.count])
+
+
+def test_memory_stays_small_and_a_restart_reuses_the_database(cluster):
+    running = cluster.submit(job(Count(), 600, ON_DISK, keys=10**9, tasks=1, ends=False))
+    cluster.advance(3)
+    (before,) = disks(cluster)
+    sizes = {name: (table.rows.size, len(table.rows.by_key)) for (_, name), table in before.tables.cached.items()}
+    assert (sizes["count"][0], sizes["recent"][0]) == (600, 20)
+    assert sizes["count"][1] < 150
+    cluster.kill_worker()
+    cluster.advance(3)
+    assert disks(cluster)[0].database.contents.id == before.database.contents.id
+    assert running.statistics().components["bolt"].state.keys == 600
+
+
+def test_a_full_disk_pauses_the_topology(cluster, monkeypatch):
+    def write(self, rows):
+        raise sqlite3.OperationalError("database or disk is full")
+
+    expected = results(cluster.submit(job(Count(), 600, {}, keys=300)))
+    with monkeypatch.context() as full:
+        full.setattr(DatabaseTable, "write", write)
+        running = cluster.submit(job(Count(), 600, ON_DISK, keys=300))
+        cluster.advance(3)
+        assert running.statistics().components["bolt"].executed < 400
+        assert "disk is full" in running.errors()[0].error
+    assert results(running) == expected
+
+
+def test_a_damaged_database_is_built_again(cluster):
+    expected = results(cluster.submit(job(Count(), 900, {}, keys=300)))
+    running = cluster.submit(job(Count(), 900, ON_DISK, keys=300, tasks=1))
+    running.wait_until(lambda statistics: statistics.acked > 200, 60)
+    disks(cluster)[0].database.writer.execute("UPDATE rows_1 SET data = x'80'")
+    running.wait_until(lambda statistics: statistics.restarts, 60)
+    assert results(running) == expected
