@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 
 import msgspec
@@ -13,7 +13,7 @@ import msgspec
 from rainband.metrics.diagnosis import FAILS, FAILS_MIN, FULL, HELD_BACK, how_to_add_slots, listed, percent
 from rainband.metrics.trends import LATELY_S, STUCK_S, Lately, Trend
 from rainband.records.health import Finding, Health, Verdict
-from rainband.records.heartbeats import WorkerState
+from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import Cause, ComponentStatistics, Diagnosis, Statistics
 
@@ -23,6 +23,7 @@ MANY_ROWS = 10  # fewer rows may all be bad by chance
 SOME_FAIL = 0.05  # of the tuples
 BACKLOG_S = 3.0  # a backlog that takes less time to process is not worth a word
 SILENT_S = 10.0
+ROOM_TO_GROW = 0.5  # of the memory in use
 
 failing = partial(Finding, Verdict.FAILING)
 degraded = partial(Finding, Verdict.DEGRADED)
@@ -37,6 +38,8 @@ def with_health(now: Statistics, lately: Lately, has_state: bool = False, overdu
             findings.append(obstacle)
         findings += given_up(now.name, component, trend)
     findings += of_progress(now, overdue_s)
+    if has_state:
+        findings += of_memory(now.workers)
     if not findings:
         return now
     # Trees fail at the spout because of what is wrong below it, so that comes first.
@@ -79,6 +82,15 @@ def of_workers(now: Statistics, lately: Lately, has_state: bool) -> Iterator[Fin
     if lately.lost:
         cure = "Give the spout position() and seek(), so that it reads them again."
         yield degraded("lost_rows", f"A worker died and lost {rows(lately.lost)}.", cure)
+
+
+def of_memory(workers: Sequence[WorkerHeartbeat]) -> Iterator[Finding]:
+    """Hosts on which the state has little room left to grow."""
+    for host, left in sorted({worker.host: worker.memory_left_bytes for worker in workers}.items()):
+        used = sum([worker.rss_bytes for worker in workers if worker.host == host])
+        if left is not None and left < ROOM_TO_GROW * used:
+            text = f"Memory runs short on {host}: the workers use {used / 1e6:,.0f} MB, {left / 1e6:,.0f} MB are left."
+            yield degraded("low_memory", text, "Set or lower topology.state.memory.mb, to keep state on disk.")
 
 
 def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend) -> Finding | None:

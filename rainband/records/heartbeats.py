@@ -199,6 +199,7 @@ class WorkerHeartbeat(Record, frozen=True):
     starved_s: float = 0.0
     exhausted: bool = False
     generation: int = 0
+    memory_left_bytes: int | None = None  # on its host, as its supervisor has found
 
 
 class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):

@@ -44,6 +44,7 @@ from rainband.supervisor.disk import SupervisorDisk, WorkerRecord
 from rainband.supervisor.load_checks import LoadChecker
 from rainband.supervisor.localizer import Localizer
 from rainband.supervisor.log_search import LogSearch
+from rainband.supervisor.memory_left import memory_left
 from rainband.supervisor.nimbus_link import HeartbeatAnswered, HeartbeatUnanswered, NimbusLink, NimbusPush, patience_s
 from rainband.supervisor.slot import SlotTimeouts
 from rainband.supervisor.slot_controller import SlotController, worker_reports
@@ -101,6 +102,7 @@ class Supervisor:
         self.cleanup = DirectoryCleanup(disk, self._write_addresses, 60.0 * config["logviewer.cleanup.age.mins"])
         self.network: ZmqNetwork | None = None
         self.network_trouble = ""
+        self.memory_left: int | None = None
         self.packages = {name: importlib.metadata.version(name) for name in PACKAGES} | {"rainband": VERSION}
         self.control = ControlServer()
         seeds = self.seeds = config["nimbus.seeds"]
@@ -304,6 +306,7 @@ class Supervisor:
         """Once a second, check the workers, and clean up unneeded homes and connections."""
         for controller in self.controllers.values():
             controller.check_worker(now)
+        self.memory_left = memory_left() if self.disk.memory.assignments else None
         self.cleanup.clean(self.core.needed(), now, self.wall())
         if self.network is not None:
             self.network.close_unused(self.core.addresses_elsewhere())
@@ -346,6 +349,7 @@ class Supervisor:
         beat = self.core.heartbeat(self.host, self.incarnation, worker_reports(controllers, self.turns))
         return msgspec.structs.replace(
             beat,
+            workers=tuple([msgspec.structs.replace(one, memory_left_bytes=self.memory_left) for one in beat.workers]),
             python=platform.python_version(),
             packages=self.packages,
             public_key=self.keys.public.decode() if self.keys is not None else "",
