@@ -18,6 +18,7 @@ from benchmarks.uncompiled import measure_uncompiled
 # Benchmarks that start what they compare, by module. Each has `compare(rounds)`, which returns its figures.
 COMPARISONS = {
     "kafka-job": "benchmarks.kafka_job.measure",
+    "large-state": "benchmarks.large_state",
     "sharing": "benchmarks.sharing",
 }
 
@@ -32,7 +33,8 @@ def main(argv: Sequence[str]) -> int:
         return report.all_peers(given.rounds, given.seconds, given.only, given.pending, given.flink)
     try:
         if given.name in COMPARISONS:
-            found = import_module(COMPARISONS[given.name]).compare(given.rounds) | {"versions": versions()}
+            sizes = {name: size for name in ("keys", "budget_mb") if (size := getattr(given, name)) is not None}
+            found = import_module(COMPARISONS[given.name]).compare(given.rounds, **sizes) | {"versions": versions()}
         elif given.uncompiled:
             found = measure_uncompiled(without_flag(argv))
         else:
@@ -70,5 +72,7 @@ def flags() -> argparse.ArgumentParser:
     parser.add_argument("--only", default="", metavar="TEXT", help="all, peers: those whose name contains it")
     parser.add_argument("--rounds", type=int, default=5, help="peers and comparisons: how often each runs")
     parser.add_argument("--pending", type=int, help="peers: Storm's limit of pending trees, instead of a search for it")
+    parser.add_argument("--keys", type=int, help="large-state: how many keys")
+    parser.add_argument("--budget-mb", type=int, help="large-state: topology.state.memory.mb")
     parser.add_argument("--flink", action="store_true", help="peers: Flink and PyFlink too")
     return parser
