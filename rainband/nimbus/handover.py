@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from rainband.errors import Refused
+from rainband.records.letters import letters_key
 from rainband.topology.plan import Plan
 
 
@@ -49,4 +50,16 @@ def carried(old: Plan, new: Plan, positions: Mapping[int, bytes]) -> dict[int, b
         if component is not None and component.kind == "spout" and component.tasks == len(old.tasks[name]):
             pairs = zip(old.tasks[name], new.tasks[name], strict=True)
             found.update({after: positions[before] for before, after in pairs if before in positions})
+    return found | carried_letters(old, new, positions)
+
+
+def carried_letters(old: Plan, new: Plan, positions: Mapping[int, bytes]) -> dict[int, bytes]:
+    """The dead letters of each spout task. Those of a spout that is gone go to another one, which only keeps them."""
+    found: dict[int, bytes] = {}
+    for task in old.spout_tasks:
+        if (pack := positions.get(letters_key(task))) is not None:
+            name = old.component_of[task]
+            tasks = [one for one in new.spout_tasks if new.component_of[one] == name] or new.spout_tasks
+            key = letters_key(tasks[(task - old.tasks[name].start) % len(tasks)])
+            found[key] = found.get(key, b"") + pack
     return found

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from rainband.acker.tree import Tree
@@ -11,6 +12,8 @@ from rainband.topology.tuples import Tuple
 from rainband.worker.flow.targets import Target
 from rainband.worker.letters.kept import short, shortened
 from rainband.worker.letters.letter import Letter, letter_of
+from rainband.worker.offloop.call import CURRENT_CALL
+from rainband.worker.tasks.dead_letters import DeadLetters
 from rainband.worker.tasks.local_task import LocalTask
 
 
@@ -19,9 +22,22 @@ def give_up_in_call(local_task: LocalTask, message_id: object = None, **given: A
     letter = Letter(**given)
     if local_task.bolt is not None:
         local_task.bolt.add_letter(letter)
+    elif local_task.reliable is not None and letter.kind == DEAD_LETTERS:
+        letters, call = local_task.reliable.letters, CURRENT_CALL.get()
+        if local_task.reliable.runs_off_loop and call is not None:
+            call.ops.append(partial(give_up_on_loop, letters, letter, message_id))
+        else:
+            letters.emitter.check_caller()
+            letters.give_up(letter, message_id)
     else:
         fix = "Only a ReliableSpout can give up rows, and only as dead letters"
         raise EmitRefused(f"the spout '{local_task.component}' gave up a row", fix)
+
+
+def give_up_on_loop(letters: DeadLetters, letter: Letter, message_id: object) -> None:
+    letters.emitter.active = True
+    letters.give_up(letter, message_id)
+    letters.emitter.active = False
 
 
 def give_up_unsent(local_task: LocalTask, tup: Tuple, target: Target, consumer: str, reason: str) -> None:

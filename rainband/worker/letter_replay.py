@@ -55,7 +55,7 @@ class LetterReplays:
                     break
                 self.attempt(replay, tasks[task], decode_letter(data))
             replay.waiting.popleft()
-        is_saved = all(tasks[task].letters.saved_version >= at for task, at in replay.versions.items() if task in tasks)
+        is_saved = all(has_saved(tasks[task], at) for task, at in replay.versions.items() if task in tasks)
         done = Replayed(replay.replayed, replay.left, tuple(replay.reasons))
         return ReplayProgress(question.token, done, len(replay.waiting), is_saved)
 
@@ -65,7 +65,7 @@ class LetterReplays:
             (task, letter_id)
             for task, local_task in self.wiring.tasks.items()
             for letter_id, data in local_task.letters.kept[DEAD_LETTERS].items()
-            if not question.component or decode_letter(data).component == question.component
+            if not question.component or decode_letter(data).concerns(question.component)
         )
         self.replays = dict([*self.replays.items(), (question.replay, Replay(waiting))][-REPLAYS_KEPT:])
         return self.replays[question.replay]
@@ -92,7 +92,12 @@ class LetterReplays:
         if not local_task.opened:
             raise Refused("the spout is not open", "Activate the topology")
         letter = kept.opened()
-        assert self.clocks is not None
+        if self.clocks is None:
+            if local_task.reliable is None:
+                raise Refused("it is no ReliableSpout any more")
+            fields = local_task.runner.emitter.plain_output(letter.stream).source.fields
+            local_task.reliable.letters.replay(kept.id, rows_of(local_task, letter, fields), letter.stream)
+            return
         if local_task.bolt is None or letter.consumer:
             self.send(local_task, letter, self.clocks)
         elif letter.timer is not None:
@@ -127,6 +132,14 @@ class LetterReplays:
             emitter.deliver(out, row, picked, tree)
         if tree is not None:
             emitter.run_queue.release(tree)
+
+
+def has_saved(local_task: LocalTask, version: int) -> bool:
+    """Whether a crash would no longer bring back the letters that were replayed up to this version of the store."""
+    reliable, letters = local_task.reliable, local_task.letters
+    if reliable is not None and not reliable.emitter.by_turn:
+        return not reliable.letters.replaying and letters.saved_version == letters.version
+    return letters.saved_version >= version
 
 
 def rows_of(local_task: LocalTask, letter: Letter, fields: tuple[str, ...]) -> list[tuple[object, ...]]:

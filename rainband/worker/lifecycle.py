@@ -2,17 +2,19 @@
 cleanup.
 
 An error in `open` or `prepare` ends the worker. An error in any other callback is reported, and the worker continues.
-This also loads and stores the positions of ReliableSpouts.
+This also loads and stores the positions of ReliableSpouts and, without checkpoints, their dead letters.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable
-from typing import Protocol
+from typing import Any, Protocol
 
 from rainband.errors import ValueRefused
 from rainband.host.heartbeat_budget import PositionTurns
 from rainband.messaging.values import decode_rows, encode_rows
+from rainband.records.letters import letters_key
+from rainband.state.files import LETTERS
 from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.offloop.spouts import OffLoopSpoutTask
 from rainband.worker.tasks.local_task import LocalTask
@@ -64,6 +66,7 @@ class ComponentLifecycle:
     def open(self, local_task: LocalTask) -> bool:
         """Call `open` or `prepare`. Returns False if it raises. A spout that may not be opened yet waits in `unopened`.
         """
+        self.load_letters(local_task)
         is_open = local_task.task in self.survivors  # from the last generation
         if local_task.spout is not None and not self.may_open and not is_open:
             self.unopened.append(local_task)
@@ -124,6 +127,19 @@ class ComponentLifecycle:
         if handed is not None:
             self.offloop.call(local_task, local_task.seek, decode_rows(handed, self.pickle_types)[0][0])
 
+    def load_letters(self, local_task: LocalTask) -> None:
+        """Give a spout the letters that this placement of the task has stored, or else those in the assignment."""
+        if self.positions is None or local_task.spout is None or local_task.letters.version:
+            return
+        pack: Any = self.handed_positions.get(letters_key(local_task.task))
+        stored = self.positions.get(LETTERS, local_task.task)
+        if stored is not None:
+            number, own = decode_rows(stored)[0]
+            if number == self.placement_numbers.get(local_task.task) or pack is None:
+                pack = own
+        if pack is not None:
+            local_task.letters.unpack(pack)
+
     def continue_from(self, local_task: LocalTask, position: object, finished: bool) -> None:
         """Let a spout continue from its position in a checkpoint, as soon as it is open."""
         reliable = local_task.reliable
@@ -175,6 +191,7 @@ class ComponentLifecycle:
         if opened:
             self.opened_tasks.remove(local_task)
             self.reached_positions.pop(local_task.task, None)
+            self.reached_positions.pop(letters_key(local_task.task), None)
             if local_task.spout is not None:
                 local_task.spout.active = False
         return opened
@@ -185,6 +202,11 @@ class ComponentLifecycle:
             return
         changed: dict[tuple[str, int], bytes] = {}
         for local_task in tasks:
+            # In the same write, because the position has passed the rows of these letters.
+            task, letters = local_task.task, local_task.letters
+            if local_task.opened and letters.version != letters.saved_version:
+                pack = self.reached_positions[letters_key(task)] = letters.pack()
+                changed[LETTERS, task] = encode_rows([(self.placement_numbers.get(task, 0), pack)])
             reliable = local_task.reliable
             if reliable is None or reliable.position is None or not local_task.opened:
                 continue

@@ -201,7 +201,7 @@ class Wiring:
         if not self.plan.has_state:
             bytes_max = min(bytes_max, PACKED_BYTES_MAX // component.tasks)
         writer = f"{self.fencing_token:x}-{local_task.task}"
-        return Keeping(component.id, unread, bytes_max, component.lateness_s, writer, self.wall)
+        return Keeping(component.id, unread, bytes_max, component.lateness_s, writer, self.wall, self.plan.component_of)
 
     def instance_of(self, task: int, component: str) -> object:
         """A new instance of the user's class, or the old one if the spout continues from the last generation."""

@@ -42,6 +42,9 @@ class KeptLetter(msgspec.Struct, array_like=True):
     is_whole: bool
     content: bytes
 
+    def concerns(self, component: str) -> bool:
+        return component in (self.component, self.consumer)
+
     def opened(self) -> Letter:
         """The letter. Raises whatever its classes raise when they are loaded."""
         values, timer, state, key = pickle.loads(self.content)

@@ -15,7 +15,7 @@ class Letter:
 
     `late_by_s` is how far a late row was behind the clock, and None in a dead letter. The letter of a `timer` has its
     key and name. `state` is what the component needs besides to try again, such as the content of a window.
-    `key` is that of the call which gave it up. A row that could not be sent was on its way to `consumer`.
+    `key` is that of the call which gave it up. `consumer` is the bolt that an emitted row has not reached or passed.
     """
 
     source: str

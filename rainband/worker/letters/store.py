@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import gzip
 from collections import OrderedDict
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Callable, Container, Iterable, Mapping
 from struct import Struct
 from typing import NamedTuple
 
@@ -28,6 +28,7 @@ class Keeping(NamedTuple):
     lateness_s: float
     writer: str
     wall: Callable[[], float]
+    component_of: Mapping[int, str]
 
 
 class LetterStore:

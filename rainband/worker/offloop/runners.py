@@ -15,6 +15,7 @@ import queue
 import sys
 import threading
 import traceback
+from collections import deque
 from typing import Any, Protocol
 from weakref import WeakKeyDictionary
 
@@ -132,6 +133,8 @@ class AsyncCallRunner:
         self.begun_by: WeakKeyDictionary[asyncio.Task[Any], OffLoopCall] = WeakKeyDictionary()
         self.watch: LoopWatchdog[asyncio.Task[Any]] = LoopWatchdog()
         self.is_closed = False
+        self.submitted: deque[OffLoopCall] = deque()
+        self.is_woken = False
         self.thread = threading.Thread(target=self._run, name="rainband-async", daemon=True)
         self.thread.start()
 
@@ -146,12 +149,19 @@ class AsyncCallRunner:
         return "\n".join(stack_of(task) for task in under_way[:STACKS_MAX])
 
     def submit(self, call: OffLoopCall) -> None:
-        self.loop.call_soon_threadsafe(self._begin, call)
+        self.submitted.append(call)
+        # Waking the loop is a system call, so do it once for all calls that come before it runs.
+        if not self.is_woken:
+            self.is_woken = True
+            self.loop.call_soon_threadsafe(self._begin)
 
-    def _begin(self, call: OffLoopCall) -> None:
-        task = self.loop.create_task(run_call(call, self.results))
-        self.tasks[task] = call
-        task.add_done_callback(self.tasks.pop)
+    def _begin(self) -> None:
+        self.is_woken = False
+        while self.submitted:
+            call = self.submitted.popleft()
+            task = self.loop.create_task(run_call(call, self.results))
+            self.tasks[task] = call
+            task.add_done_callback(self.tasks.pop)
 
     def _make_task(self, loop: asyncio.AbstractEventLoop, coroutine: Any, **given: Any) -> asyncio.Task[Any]:
         """Make the task as usual, and remember which call created it, because user code may start tasks."""

@@ -31,7 +31,7 @@ def answer_letters(
         for local_task in tasks
         for letter_id, data in local_task.letters.kept[LATE if question.late else DEAD_LETTERS].items()
         if letter_id > question.after
-        and (not question.component or decode_letter(data).component == question.component)
+        and (not question.component or decode_letter(data).concerns(question.component))
     ]
     letters: list[StoredLetter] = []
     room = ANSWER_BYTES
@@ -59,8 +59,10 @@ def shown(kept: KeptLetter, task: int, plan: Plan, masked: Container[str]) -> St
         values = by_name(zip(names, letter.values, strict=False), masked)
     origin = kept.origin or (f"{kept.source}/{kept.stream}" if kept.stream else f"a window or timer of {kept.source}")
     needed_s = None if kept.late_by_s is None else kept.lateness_s + kept.late_by_s
+    # Without state, a spout keeps the rows that bolts have failed.
+    component = kept.component if plan.has_state else kept.consumer or kept.component
     return StoredLetter(
-        kept.id, kept.at, kept.component, task, error, kept.source, kept.stream, origin, values, kept.retries,
+        kept.id, kept.at, component, task, error, kept.source, kept.stream, origin, values, kept.retries,
         kept.time, state, needed_s is not None, needed_s,
     )  # fmt: skip
 

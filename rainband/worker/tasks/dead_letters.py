@@ -11,7 +11,7 @@ from rainband.topology.streams import DEAD_LETTERS
 from rainband.worker.flow.emitters import EMITS_MAX, NOT_GIVEN, SpoutEmitter
 from rainband.worker.letters.letter import Letter
 from rainband.worker.tasks.binding import bind_methods
-from rainband.worker.tasks.unfinished import DeadLetterId, UnfinishedRows
+from rainband.worker.tasks.unfinished import DeadLetterId, ReplayedId, UnfinishedRows
 
 if TYPE_CHECKING:
     from rainband.topology.components import ReliableSpout
@@ -71,18 +71,23 @@ class DeadLetters:
         self.emit = emit
         self.unsent: Unsent | None = None
         self.trees = LetterTrees()
+        self.replaying: dict[str, int] = {}  # the unfinished rows of each stored letter that is being replayed
 
     def give_up(self, letter: Letter, message_id: object = None) -> None:
         """Emit, count and keep the letter of a row that was not emitted."""
         self.emitter.begun_max = self.emitter.begun + EMITS_MAX
-        self.send(*self.rows.refused(message_id, self.shown(letter.values), letter.stream, letter.reason))
-        self.emitter.setup.letters.add(letter)
+        name, values = self.rows.refused(message_id, self.shown(letter.values), letter.stream, letter.reason)
+        name.letter = letter
+        self.send(name, values)
 
-    def give_up_failed(self, message_id: object, reason: str) -> Letter:
-        """The same for a row whose replays are used up."""
+    def give_up_failed(self, message_id: object, reason: str, task: int) -> Letter:
+        """The same for a row whose replays are used up. It failed last in `task`, or 0 if that is not known."""
         row = self.rows.rows[message_id]
         letter = self.letter_of(row.values, row.stream, reason)
         letter.retries, letter.time = row.retries, row.time
+        keeping = self.emitter.setup.letters.keeping
+        letter.consumer = keeping.component_of.get(task, "") if keeping is not None else ""
+        letter.origin = f"{letter.source}/{row.stream}, message id {message_id!r:.80}"
         self.send(*self.rows.replace_by_dead_letter(message_id, reason))
         self.emitter.setup.letters.add(letter)
         return letter
@@ -103,6 +108,30 @@ class DeadLetters:
             values = (self.emitter.component, *values[1:])
         self.emit(values, message_id=letter, stream=DEAD_LETTERS)
         self.trees = self.trees._replace(tracked=self.trees.tracked + 1)
+        if letter.letter is not None:
+            self.emitter.setup.letters.add(letter.letter)
+            # With state, it is sent again only if the store has returned to a checkpoint from before.
+            letter.letter = letter.letter if self.emitter.by_turn else None
+
+    def replay(self, letter_id: str, rows: list[tuple[object, ...]], stream: str) -> None:
+        """Without checkpoints: emit the rows of a stored letter. It stays until they are acked or given up again."""
+        if not rows:
+            self.emitter.setup.letters.remove(letter_id)
+        self.emitter.active, self.emitter.begun_max = True, self.emitter.begun + EMITS_MAX
+        try:
+            for row in rows if letter_id not in self.replaying else []:
+                name = ReplayedId(letter_id)
+                self.emit(row, message_id=name, stream=stream)
+                self.rows.emitted(name, row, stream)
+                self.replaying[letter_id] = self.replaying.get(letter_id, 0) + 1
+        finally:
+            self.emitter.active = False
+
+    def replay_ended(self, name: ReplayedId) -> None:
+        self.replaying[name.letter_id] -= 1
+        if not self.replaying[name.letter_id]:
+            del self.replaying[name.letter_id]
+            self.emitter.setup.letters.remove(name.letter_id)
 
     def settled(self, done: bool) -> None:
         """Count an acked or failed tree of a dead letter."""
@@ -143,7 +172,8 @@ class DeadLetters:
             reason.message += f"; {given_up}: {unsent.rows[0]!r:.200}"
         for message_id, values in zip(unsent.message_ids, unsent.rows, strict=True):
             named = None if message_id is NOT_GIVEN else message_id
-            self.give_up(self.letter_of(self.shown(values), unsent.stream, why), named)
+            row = tuple(values) if isinstance(values, (list, tuple)) else (values,)
+            self.give_up(self.letter_of(row, unsent.stream, why), named)
         skip_once(self.instance, unsent.message_ids)
         return self.trees.tracked < REFUSED_AT_FIRST or self.emitter.emitted > self.trees.tracked
 

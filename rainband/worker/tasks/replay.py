@@ -21,7 +21,7 @@ from rainband.worker.tasks.binding import bind_methods
 from rainband.worker.tasks.dead_letters import DeadLetters, Unsent
 from rainband.worker.tasks.instruments import Instruments, instrumented
 from rainband.worker.tasks.spouts import SpoutTask
-from rainband.worker.tasks.unfinished import DeadLetterId, UnfinishedRow, UnfinishedRows
+from rainband.worker.tasks.unfinished import DeadLetterId, ReplayedId, UnfinishedRow, UnfinishedRows
 from rainband.worker.trees.verdicts import LOST
 
 if TYPE_CHECKING:
@@ -230,6 +230,8 @@ class ReplayingSpout:
             self.emitter.given_time = row.time
             emit(row.values, message_id=message_id, stream=row.stream, partition=row.partition)
             self.emitter.given_time = None
+            if row.stream == DEAD_LETTERS and self.emitter.by_turn:  # the store has returned to the checkpoint too
+                self.letters.keep_own(row.values)
 
     def next_tuple(self) -> object:
         task = self.task
@@ -265,6 +267,9 @@ class ReplayingSpout:
         if isinstance(message_id, DeadLetterId):
             self.letters.settled(True)
             return None
+        if isinstance(message_id, ReplayedId):
+            self.letters.replay_ended(message_id)
+            return None
         if self.instruments is not None:
             self.instruments.settled(self.emitter.component, self.emitter.task, message_id, True)
         return self.user_ack(message_id) if self.hears_acks else None
@@ -286,9 +291,12 @@ class ReplayingSpout:
             return None
         text = f"{'timed out' if reason else 'failed'} after {row.retries} replays"
         text += f": {why[2]}" if why[2] else ""
-        letter = self.letters.give_up_failed(message_id, text)
+        letter = self.letters.give_up_failed(message_id, text, why[0])
         if not self.letters.subscribed:
             self.report_given_up(letter, message_id)
+        if isinstance(message_id, ReplayedId):
+            self.letters.replay_ended(message_id)
+            return None
         # The spout is notified of a failure only when its row is given up.
         return self.user_fail(message_id)
 

@@ -18,6 +18,7 @@ from typing import Any
 from rainband.errors import EmitRefused
 from rainband.messaging.values import check_value
 from rainband.topology.streams import DEAD_LETTERS
+from rainband.worker.letters.letter import Letter
 
 
 class UnfinishedRow:
@@ -59,10 +60,21 @@ class DeadLetterId:
     Statistics do not include its trees, because a dead letter is not one of the user's rows.
     """
 
-    __slots__ = ("message_id",)
+    __slots__ = ("letter", "message_id")
 
     def __init__(self, message_id: object) -> None:
         self.message_id = message_id
+        self.letter: Letter | None = None
+
+
+class ReplayedId:
+    """The message id of a row from a stored dead letter. The spout has never given it, so it hears no ack or fail."""
+
+    def __init__(self, letter_id: str) -> None:
+        self.letter_id = letter_id
+
+    def __repr__(self) -> str:
+        return f"dead letter {self.letter_id}"
 
 
 class UnfinishedRows:
