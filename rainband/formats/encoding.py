@@ -5,6 +5,7 @@ A row that cannot be encoded raises ValueError or TypeError.
 
 from __future__ import annotations
 
+import io
 from collections.abc import Iterable, Mapping, Sequence
 from importlib.util import find_spec
 from itertools import chain
@@ -13,12 +14,13 @@ from typing import IO, Any, NamedTuple
 from rainband import Tuple, UsageError
 from rainband.extras import missing_extra
 from rainband.formats.csv_writing import CsvWriter
-from rainband.formats.json_writing import json_lines, text_of
-from rainband.formats.kinds import Csv, Format, Json, Lines, Parquet, Raw
-from rainband.formats.plain import Columns, columns_of, plain, runs_of
+from rainband.formats.json_writing import json_lines, json_value, text_of
+from rainband.formats.kinds import Avro, Csv, Format, Json, Lines, Parquet, Protobuf, Raw
+from rainband.formats.plain import Columns, columns_of, plain, rows_of, runs_of
+from rainband.formats.schemas import avro_file, merge_avro, message_encoder
 
-MESSAGE_FORMATS = (Json, Csv, Lines, Raw)
-FILE_FORMATS = (Json, Csv, Lines, Raw, Parquet)
+MESSAGE_FORMATS = (Json, Csv, Lines, Raw, Avro, Protobuf)
+FILE_FORMATS = (Json, Csv, Lines, Raw, Parquet, Avro)
 
 
 def checked_format(who: str, format: Format | None, kinds: tuple[type[Format], ...]) -> Format:
@@ -37,8 +39,9 @@ class MessageEncoder:
 
     def __init__(self, format: Format | None = None, topic: str = "", beside: Sequence[str] = ()) -> None:
         self.format = checked_format("a message", format, MESSAGE_FORMATS)
-        self.topic = topic
         self.beside = beside
+        if isinstance(format, Avro | Protobuf) or (isinstance(format, Json) and format.registry):
+            self._by_schema = message_encoder(format, topic)
 
     def encode(self, tups: Sequence[Tuple]) -> list[Any]:
         """The bytes of each message. With `Lines` and `Raw`, None stays None."""
@@ -46,6 +49,10 @@ class MessageEncoder:
 
     def _messages(self, columns: Columns) -> Iterable[bytes | None]:
         format = self.format
+        if isinstance(format, Avro | Protobuf):
+            return map(self._by_schema, rows_of(columns))
+        if isinstance(format, Json) and format.registry:
+            return [self._by_schema(json_value(row, format.times)) for row in rows_of(columns)]
         if isinstance(format, Json):
             return json_lines(columns, format.times).splitlines()
         if isinstance(format, Csv):
@@ -112,6 +119,9 @@ class FileEncoder:
             writer = CsvWriter(format)
             head = writer.header(columns) + "\n" if format.header else ""
             return [(Layout(suffix, head.encode()), "\n".join([*writer.records(columns), ""]).encode())]
+        if isinstance(format, Avro):
+            avro_file(format, rows_of(columns), file := io.BytesIO())
+            return [(Layout(suffix, repr(format.schema).encode()), file.getvalue())]
         columns = without(columns, self.in_path)  # pandas refuses a Parquet column that is also a folder
         if isinstance(format, Parquet):
             schema, data = self.parquet.file(columns)
@@ -133,5 +143,7 @@ def join_pieces(layout: Layout, pieces: Iterable[bytes], count: int, file: IO[by
         from rainband.formats.parquet_writing import merge_parquet
 
         merge_parquet(pieces, file, layout.compression)
+    elif layout.suffix == Avro.suffix and count > 1:
+        merge_avro(pieces, file)
     else:
         file.writelines(pieces)

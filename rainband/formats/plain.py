@@ -56,6 +56,10 @@ def columns_of(tups: Sequence[Tuple]) -> Columns:
     return {name: list(map(itemgetter(at), rows)) for at, name in enumerate(tups[0].fields)}
 
 
+def rows_of(columns: Columns) -> Iterator[dict[str, Any]]:
+    return (dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True))
+
+
 def types_of(values: Sequence[object]) -> set[type]:
     """The types of all values but None."""
     return set(map(type, values)) - {NoneType}

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from datetime import UTC
 from functools import cache
 from importlib import import_module
+from itertools import chain
 from typing import IO, Any
 
 from rainband import UsageError
@@ -71,6 +72,13 @@ def avro_file(format: Avro, records: Iterable[Record], file: IO[bytes]) -> None:
     """Write an Avro file."""
     schema = _avro_schema(format)
     _fastavro().writer(file, schema, (_checked(record, schema) for record in records), codec="deflate")
+
+
+def merge_avro(files: Iterable[bytes], target: IO[bytes]) -> None:
+    """Write the records of Avro files with the same schema into one."""
+    readers = (_fastavro().reader(io.BytesIO(data)) for data in files)
+    first = next(readers)
+    _fastavro().writer(target, first.writer_schema, chain(first, chain.from_iterable(readers)), codec="deflate")
 
 
 def avro_records(file: IO[bytes]) -> Iterator[Record]:

@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 import sqlalchemy as sql
 from sqlalchemy import Connection, Engine
 
-from rainband.formats.plain import Columns
+from rainband.formats.plain import Columns, rows_of
 from rainband.sinks.tables import columns as kinds
 from rainband.sinks.tables.columns import Column, Kind
 
@@ -174,7 +174,3 @@ class Table:
 
     def listed(self, names: Collection[str]) -> str:
         return ", ".join(map(self.quote, names))
-
-
-def rows_of(columns: Columns) -> Iterator[dict[str, Any]]:
-    return (dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True))
