@@ -92,7 +92,8 @@ def local_command(
         exit_deadline = ExitDeadline(as_json)
         stack.enter_context(stopped_by_signals(lambda: exit_deadline.due(0.0, 130, "the interrupt")))
         stack.enter_context(exit_deadline)
-        cluster = stack.enter_context(LocalCluster(processes=processes, secrets=secrets, state=state))
+        cluster = LocalCluster(processes=processes, check_values="sample", secrets=secrets, state=state)
+        stack.enter_context(cluster)
         if not processes:
             exit_deadline.watch(cluster)
         until = math.inf

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from secrets import randbits
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, TypeGuard, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeGuard, TypeVar
 
 from rainband.client.deploys import deploy
 from rainband.client.running import Running, check_seconds
@@ -48,7 +48,8 @@ class LocalCluster:
 
     `record` keeps everything that components emit and execute. `raise_errors` raises the first error of user code from
     the next call of this cluster or of a topology in it. `check_values` encodes every emitted value as for another
-    worker, and reports values that are changed after the emit. These three do not work with processes.
+    worker, and reports values that are changed after the emit; with "sample" only a few, which is much faster. These
+    three do not work with processes.
 
     There are `supervisors` supervisors with `slots` slots each. `config` has settings for the daemons. `secrets` is a
     mapping from name to secret, or a directory with one file for each, for `TopologyContext.secret`. Secrets in the
@@ -66,7 +67,7 @@ class LocalCluster:
         seed: int | None = None,
         record: bool = False,
         raise_errors: bool = False,
-        check_values: bool = True,
+        check_values: bool | Literal["sample"] = True,
         supervisors: int = SUPERVISORS,
         slots: int | None = None,
         config: Mapping[str, object] | None = None,

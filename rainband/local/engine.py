@@ -19,6 +19,7 @@ from rainband.client.deploys import rollback_target
 from rainband.clock import Clock
 from rainband.cluster.positions import MemoryPositions, PositionStore
 from rainband.local.recording import LoopThread, Recorder, RecordingInstruments
+from rainband.local.sampling import SamplingInstruments
 from rainband.local.storage import MemoryStorage
 from rainband.local.supervisor import NEVER, LocalSupervisor
 from rainband.messaging.memory_network import MemoryHub
@@ -69,7 +70,7 @@ class RunOptions:
 
     virtual: bool
     raise_errors: bool
-    check_values: bool
+    check_values: bool | str
     record: bool
 
 
@@ -140,7 +141,8 @@ class Engine:
 
         Raises Refused.
         """
-        recorder = Recorder(topology, self.clock, record=self.run_options.record, check=self.run_options.check_values)
+        check = bool(self.run_options.check_values)
+        recorder = Recorder(topology, self.clock, record=self.run_options.record, check=check)
         now, wall = self.clock.now(), self.clock.wall()
         answer = self.nimbus.handle(request or Submit(topology.name, topology.plan.encode()), now, wall)
         if isinstance(answer, Failure):
@@ -289,7 +291,9 @@ class Engine:
         one_by_one = self.row_by_row and submitted.topology.plan.has_state
         probe = None
         if run_options.virtual or run_options.record or run_options.check_values:
-            probe = RecordingInstruments(submitted.recorder, CALL_S if run_options.virtual else 0.0, self.loop)
+            is_sampled = run_options.check_values == "sample" and not run_options.record
+            kind = SamplingInstruments if is_sampled else RecordingInstruments
+            probe = kind(submitted.recorder, CALL_S if run_options.virtual else 0.0, self.loop)
         if slot.supervisor not in submitted.positions:
             submitted.positions[slot.supervisor] = self.storage.positions(submitted.topology.name)
         return Worker(

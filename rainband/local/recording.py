@@ -83,7 +83,7 @@ class Recorder:
         self.check = check
         self.events: list[RecordedEvent] = []
         self.pickle_types = frozenset(Config.layer(topology.plan.config)["topology.pickle.types"])
-        self._watched: OrderedDict[int, WatchedRow] = OrderedDict()
+        self.watched: OrderedDict[int, WatchedRow] = OrderedDict()
         self._lock = threading.Lock()
 
     def note(self, kind: str, component: str, task: int, stream: str, subject: Any) -> None:
@@ -105,24 +105,19 @@ class Recorder:
             message = f"field '{plan.fields[int(number)]}': {reason}"
         return f"'{component}' emitted on stream '{stream}', {message}"
 
-    @property
-    def watching(self) -> bool:
-        """Whether any row is still checked for changes."""
-        return bool(self._watched)
-
     def watch(self, watched: WatchedRow) -> None:
         """Keep a row, to check later whether it has changed."""
         oldest = None
         with self._lock:
-            self._watched[id(watched.row)] = watched
-            if len(self._watched) > WATCHED_MAX:
-                _, oldest = self._watched.popitem(last=False)
+            self.watched[id(watched.row)] = watched
+            if len(self.watched) > WATCHED_MAX:
+                _, oldest = self.watched.popitem(last=False)
         if oldest is not None:
             self._verify(oldest)
 
     def received(self, tup: Tuple) -> None:
         """Replace a row that a consumer got by reference with a decoded copy, as it would get from another worker."""
-        watched = self._watched.get(id(tup._values))
+        watched = self.watched.get(id(tup._values))
         if watched is not None and watched.row is tup._values:
             self._verify(watched)
             tup._values = decode_rows(watched.data, self.pickle_types)[0]
@@ -130,7 +125,7 @@ class Recorder:
     def verify(self) -> None:
         """Check every row that is still kept."""
         with self._lock:
-            rows = list(self._watched.values())
+            rows = list(self.watched.values())
         for watched in rows:
             self._verify(watched)
 
@@ -142,7 +137,7 @@ class Recorder:
         if same:
             return
         with self._lock:
-            if self._watched.pop(id(watched.row), None) is None:
+            if self.watched.pop(id(watched.row), None) is None:
                 return
         before = decode_rows(watched.data, self.pickle_types)[0]
         fields = self.plan.components[watched.component].streams[watched.stream].fields
@@ -307,12 +302,14 @@ class RecordingInstruments:
         return write_recorded
 
     def _checking(self, execute: Callable[..., Any]) -> Callable[..., Any]:
-        recorder = self.recorder
+        received, watched = self.recorder.received, self.recorder.watched
 
         def executed(argument: Any) -> Any:
-            if recorder.watching:
-                for tup in argument if isinstance(argument, list) else [argument]:
-                    recorder.received(tup)
+            if type(argument) is list:
+                for tup in argument if watched else ():
+                    received(tup)
+            elif id(argument._values) in watched:
+                received(argument)
             return execute(argument)
 
         return executed

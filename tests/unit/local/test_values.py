@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from rainband.errors import EmitRefused, ValueRefused
-from rainband.testing import complete_topology, run_bolt
+from rainband.testing import LocalCluster, complete_topology, run_bolt
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt, Spout
 from rainband.topology.context import TopologyContext
@@ -154,3 +154,30 @@ def test_consumers_get_values_of_their_own() -> None:
     assert result.instances("first")[0].seen == [["b", "mine"], ["a", "mine"]]
     assert result.instances("second")[0].seen == [["b", "mine"], ["a", "mine"]]
     assert result.emitted("rows") == [(["b"],), (["a"],)]
+
+
+class Reuses(Spout):
+    """Changes each list after its emit, from row `first_mistake` on."""
+
+    outputs = ("items",)
+
+    def __init__(self, first_mistake):
+        self.first_mistake = first_mistake
+
+    def next_tuple(self):
+        for n in range(1500):
+            self.emit([items := [n]], message_id=n)
+            if n >= self.first_mistake:
+                items.clear()
+        self.finish()
+
+
+@pytest.mark.parametrize("first_mistake", [0, 500])
+def test_samples_find_a_mistake_that_begins_early_or_late(first_mistake):
+    builder = TopologyBuilder("sampled")
+    builder.set_spout("lists", Reuses(first_mistake))
+    builder.set_bolt("keeps", Keeps()).shuffle_grouping("lists")
+    with LocalCluster(virtual_clock=True, check_values="sample") as cluster:
+        running = cluster.submit(builder.create_topology())
+        running.wait_drained(60)
+        assert "changed values after it emitted them" in running.errors()[0].error

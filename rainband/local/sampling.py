@@ -1,0 +1,33 @@
+"""Checks only some emitted rows, because to check a nested row costs thirty times as much as to process it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import chain, cycle, repeat
+from threading import get_ident
+from typing import Any
+
+from rainband.local.recording import RecordingInstruments
+
+FIRST = 200
+EVERY = 997  # a prime, because input is often regular
+
+
+class SamplingInstruments(RecordingInstruments):
+    """Checks the FIRST emits of each task, then one in EVERY. It records nothing."""
+
+    def wrap_emit(self, component: str, task: int, emit: Callable[..., Any]) -> Callable[..., Any]:
+        checked = super().wrap_emit(component, task, emit)
+        first = 1 if emit.__name__ == "emit_many" else FIRST
+        turns = chain(repeat(checked, first), cycle([*repeat(emit, EVERY - 1), checked]))
+        loop = self._loop_of(emit)
+
+        def sampled(*arguments: Any, **options: Any) -> Any:
+            if loop is not None and get_ident() != loop.thread:
+                loop.check()
+            return next(turns)(*arguments, **options)
+
+        return sampled
+
+    def settled(self, component: str, task: int, message_id: object, done: bool) -> None:
+        pass
