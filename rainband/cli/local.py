@@ -17,6 +17,7 @@ from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, describe_error, evictions, group_errors, late_rows, rows_lost
 from rainband.cli.output import format_table, print_json, print_note, print_text
 from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
+from rainband.cli.stopped_line import StoppedLine
 from rainband.cli.submit import (
     load_target,
     parse_renames,
@@ -106,9 +107,9 @@ def local_command(
         if start:
             note(start)
         first_errors = FirstErrors(note)
-        interrupted = False
+        interrupted, broken = False, ""
         try:
-            watch(running, first_errors, processes, clock, until, note)
+            broken = watch(running, first_errors, processes, clock, until, note)
         except KeyboardInterrupt:
             interrupted = True
         if state is not None:
@@ -122,6 +123,8 @@ def local_command(
         raise KeyboardInterrupt
     if failed:
         raise UserCodeFailed(f"{topology.name} cannot start, because open or prepare raised an error")
+    if broken:
+        raise UserCodeFailed(f"{topology.name} has stopped at {broken.rstrip('.')}", "Correct it, and run it again")
     if not statistics.drained:
         fix = "Spouts must call finish() when they have no more rows"
         if statistics.retrying:
@@ -155,18 +158,24 @@ def watch(
     clock: Clock,
     until: float,
     report: Callable[[str], None],
-) -> None:
-    """Report errors and progress until the topology is drained, a worker cannot start, or it is `until`."""
+) -> str:
+    """Report errors and progress until the topology is drained, a worker cannot start, or it is `until`.
+
+    If broken code stops the line before that, returns the reason.
+    """
+    stopped = StoppedLine()
     reported = clock.now()
     while not (statistics := running.statistics()).drained:
         first_errors.update(running, statistics)
         now = clock.now()
-        if now >= until or never_ran(statistics, processes):
-            return
+        stopped.update(statistics, first_errors.notices, now)
+        if stopped.reason or now >= until or never_ran(statistics, processes):
+            return stopped.reason
         if now >= reported + REPORT_S:
             reported = now
             report(progress(statistics))
         threading.Event().wait(POLL_S)
+    return ""
 
 
 def never_ran(statistics: Statistics, processes: bool) -> bool:

@@ -1,0 +1,219 @@
+"""Dead letters and late rows are stored and replayed, and broken code stops the line."""
+
+import pytest
+
+from kit import careless
+from kit.careless import Counting, Delaying, Feed, Joining, Plain, Rows, Store, Windows
+from rainband import LocalCluster, Refused, TopologyBuilder, UsageError
+from rainband.cli.dead_letters import lines
+from rainband.client import letters
+
+LIMIT = "topology.dead.letters.max.bytes"
+
+
+@pytest.fixture
+def cluster():
+    Feed.reset(1000)
+    with LocalCluster(virtual_clock=True) as cluster:
+        yield cluster
+
+
+def numbered(count):
+    return [[n, "ann", f"v{n}", float(n)] for n in range(count)]
+
+
+def job(bolt, rows, sink=None, *, name="work", tasks=1, ends=True, config=None):
+    builder = TopologyBuilder("job", config=config or {})
+    builder.set_spout("rows", Rows(rows, ends=ends))
+    declared = builder.set_bolt(name, bolt, parallelism=tasks).fields_grouping("rows", ["id"])
+    if isinstance(bolt, Joining):
+        builder.set_spout("partners", Rows([[row[0], row[3]] for row in rows], ("partner", "at"), ends))
+        declared.fields_grouping("partners", ["partner"])
+    builder.set_bolt("store", sink or Store()).shuffle_grouping(name)
+    return builder
+
+
+def run(cluster, builder, **options):
+    running = cluster.submit(builder.create_topology(), **options)
+    running.wait_drained(60)
+    return running
+
+
+def test_a_letter_has_its_fields_component_error_and_origin(cluster):
+    found = run(cluster, job(Plain([1]), numbered(3), config={"topology.tap.mask": ["key"]})).dead_letters()
+    (letter,) = found.letters
+    assert (letter.component, letter.error, letter.origin) == ("work", "ValueError: bad row 1", "rows/default")
+    assert letter.values == {"id": 1, "key": "***", "value": "v1", "at": 1.0}
+    assert list(lines(found, "job", False))[1:] == [
+        "    from rows/default: id=1, key='***', value='v1', at=1.0",
+        "1 dead letter stored; once the code is corrected: rainband dead-letters job --replay",
+    ]
+
+
+def test_the_lateness_that_a_late_row_names_keeps_it(cluster):
+    def late_rows(lateness_s):
+        Feed.reset(1)
+        bolt = careless.Ordered()
+        bolt.lateness_s = lateness_s
+        running = cluster.submit(job(bolt, [[0, "", "", 100.0], [1, "", "", 58.0]]).create_topology())
+        cluster.advance(1)
+        Feed.available = 2
+        running.wait_drained(60)
+        found = running.dead_letters(late=True).letters
+        running.kill()
+        return [letter.lateness_needed_s for letter in found]
+
+    assert late_rows(2) == [42]
+    assert late_rows(42) == []
+
+
+def test_letters_reach_the_task_of_their_key_once_after_a_rename_and_a_rescale(cluster):
+    run(cluster, job(Counting(range(6)), numbered(8)))
+    corrected = job(Counting([5]), numbered(8), name="count", tasks=3, config={"topology.workers": 2})
+    running = run(cluster, corrected, replace=True, rename_state={"work": "count"})
+    assert [running.replay_dead_letters().replayed, running.wait_drained(60).dead_letters] == [6, 7]
+    assert Feed.results() == [0, 1, 2, 3, 4, 6, 7]
+    assert [letter.values["id"] for letter in running.dead_letters(component="count").letters] == [5]
+    running = run(cluster, job(Counting(), numbered(8) * 2, name="count", tasks=3), replace=True)
+    assert [running.state("count", n)["rows"] for n in range(6)] == [2, 2, 2, 2, 2, 1]
+
+
+def test_letters_of_a_removed_component_wait_for_its_return(cluster):
+    run(cluster, job(Plain([1]), numbered(3)))
+    done = run(cluster, job(Plain(), numbered(3), name="other"), replace=True).replay_dead_letters()
+    assert (done.replayed, done.left, done.reasons) == (0, 1, ("work: the topology no longer has this component",))
+    assert run(cluster, job(Plain(), numbered(3)), replace=True).replay_dead_letters().replayed == 1
+
+
+def test_a_replay_into_a_keyed_sink_asks_first(cluster):
+    running = run(cluster, job(Plain([1]), numbered(3), Store(key=["key"])))
+    with pytest.raises(Refused, match="may replace newer rows of the same key in 'store'"):
+        running.replay_dead_letters()
+    with pytest.raises(UsageError, match="Did you mean 'work'"):
+        running.replay_dead_letters("wrok")
+    assert running.replay_dead_letters(force=True).replayed == 1
+
+
+def test_the_oldest_letters_are_evicted_and_counted(cluster):
+    rows = numbered(40)
+    rows[-1][2] = "x" * 5000
+    running = run(cluster, job(careless.Sorting(range(40)), rows, config={LIMIT: 2000}))
+    found = running.dead_letters()
+    assert 0 < found.evicted == 40 - found.kept
+    assert [letter.values["id"] for letter in found.letters] == list(range(found.evicted, 40))
+    assert found.letters[-1].values["value"] == "x" * 200 + "..."
+    assert "too large to store" in running.replay_dead_letters().reasons[0]
+
+
+def test_pages_of_several_workers_are_merged(cluster, monkeypatch):
+    monkeypatch.setattr(letters, "PAGE", 3)
+    running = run(cluster, job(careless.Sorting(range(20)), numbered(20), tasks=2, config={"topology.workers": 2}))
+    found = running.dead_letters().letters
+    assert sorted(letter.values["id"] for letter in found) == list(range(20))
+    assert running.dead_letters(limit=7).letters == found[:7]
+
+
+def test_a_subscriber_gets_the_letters_instead_also_of_rows_that_cannot_be_sent(cluster):
+    rows = [[n, "", "x" * 2000, 0.0] for n in range(12)]
+    builder = job(Plain([0, 1, 2]), rows, tasks=2, config={"topology.workers": 2, "topology.max.value.bytes": 1024})
+    morgue = builder.set_bolt("morgue", Counting(), parallelism=2)
+    for component in "rows", "work":
+        morgue.fields_grouping(component, ["values"], stream="dead_letters")
+    running = run(cluster, builder)
+    now = running.statistics()
+    assert 3 < now.dead_letters == now.components["morgue"].acked == 12 - len(Feed.results())
+    assert running.dead_letters().kept == 0
+
+
+@pytest.mark.parametrize(
+    ("kind", "callback"),
+    [(Delaying, "on_timer"), (Windows, "execute_window"), (Joining, "match"), (Store, "write")],
+)
+def test_a_broken_callback_is_out_although_others_succeed_and_nothing_is_lost(cluster, kind, callback):
+    def version(bad):
+        bolt, sink = (Plain(), Store(bad)) if kind is Store else (kind(bad), Store())
+        return job(bolt, numbered(30), sink, ends=not bad)
+
+    Feed.reset(0)
+    running = cluster.submit(version(range(30)).create_topology())
+    for Feed.available in range(3, 33, 3):
+        cluster.advance(0.6)
+    now = running.statistics()
+    assert now.components["store" if kind is Store else "work"].outage.startswith(f"every call of {callback} fails")
+    assert now.dead_letters < 10
+    running = run(cluster, version(()), replace=True)
+    assert running.replay_dead_letters().replayed == now.dead_letters
+    running.wait_drained(60)
+    late = [letter.values["id"] for letter in running.dead_letters(late=True).letters if "id" in letter.values]
+    assert sorted(Feed.results() + late) == list(range(30))
+    assert kind is Joining or not late
+
+
+def test_one_good_row_ends_the_outage_of_a_sink(cluster):
+    Feed.reset(15)
+    running = cluster.submit(job(Plain(), numbered(16), Store(range(15))).create_topology())
+    running.wait_until(lambda now: now.components["store"].outage, 10)
+    Feed.available = 16
+    assert running.wait_drained(60).dead_letters == 15
+    assert Feed.results() == [15]
+
+
+class Collecting(Plain):
+    def execute(self, tup):
+        self.forward(tup)
+        Feed.written.setdefault("all", []).append(tup[0])
+
+
+def without_state(bad):
+    builder = TopologyBuilder("job")
+    builder.set_spout("rows", Rows(numbered(4)))
+    builder.set_bolt("work", Collecting(bad)).shuffle_grouping("rows")
+    return builder
+
+
+def test_without_state_letters_survive_a_crash_and_a_replace_but_not_a_kill(cluster):
+    running = run(cluster, without_state([1, 2]))
+    before = running.dead_letters(component="work").letters
+    assert [(letter.component, letter.values["id"]) for letter in before] == [("work", 1), ("work", 2)]
+    cluster.kill_worker()
+    running.wait_running(60)
+    assert running.dead_letters().letters == before
+    running = run(cluster, without_state([2]), replace=True)
+    assert running.replay_dead_letters().replayed == 2
+    cluster.kill_worker()
+    running.wait_running(60)
+    assert (Feed.results(), [letter.values["id"] for letter in running.dead_letters().letters]) == ([0, 1, 3], [2])
+    running.kill()
+    assert run(cluster, without_state([])).dead_letters().kept == 0
+
+
+class Decoding(careless.Unseekable):
+    def open(self, context):
+        self.context = context
+
+    def next_tuple(self):
+        super().next_tuple()
+        if Feed.available > 1:
+            self.context.dead_letter(["7"], ValueError("odd"), fields=["raw"], origin="line 1", state="ann")
+            self.finish()
+
+    def rows_of_letter(self, values, state):
+        return [[int(values[0]), state, "", 0.0]]
+
+
+@pytest.mark.parametrize("blocking", [False, True])
+def test_the_letter_of_a_spout_that_cannot_seek_outlives_a_return_to_a_checkpoint(cluster, blocking):
+    builder, spout = TopologyBuilder("job", config={"topology.workers": 2}), Decoding(numbered(1), ends=False)
+    spout.blocking = blocking
+    builder.set_spout("rows", spout)
+    builder.set_bolt("store", Store()).shuffle_grouping("rows")
+    Feed.reset(1)
+    running = cluster.submit(builder.create_topology(), config={"topology.checkpoint.interval.secs": 5})
+    running.wait_until(lambda now: now.acked, 60)
+    Feed.available = 2
+    cluster.advance(0.2)
+    cluster.kill_worker("store")
+    assert running.wait_drained(60).dead_letters == 1
+    assert [(letter.origin, letter.values) for letter in running.dead_letters().letters] == [("line 1", {"raw": "7"})]
+    running.replay_dead_letters()
+    assert Feed.results() == [0, 7]
