@@ -70,6 +70,8 @@ class Converter:
             return None
         if self.field.default is not None and self.field.type is not Any:
             return self.field.default()
+        if self.kind in (*NUMBERS, bool, date, datetime):
+            raise ValueError(f"field '{self.field.name}' is empty. If it may be, give it a default, or add | None")
         return self.value(text)
 
     def value(self, given: Any) -> Any:

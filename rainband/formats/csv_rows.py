@@ -48,9 +48,7 @@ class CsvDecoder:
         self.header = header
         self.fields = fields
         self.converters = converters_of(fields, event_time)
-        first = [text for text in (header or "", *sample[:20]) if text.strip(f" {mark}")]
-        unquoted = "\n".join([re.sub(r'"[^"]*"', "x", text) for text in first])
-        self.spaced = header is not None and 0 < unquoted.count(mark) == unquoted.count(f"{mark} ")
+        self.spaced = f"{mark} " in (header or "") and _is_spaced([header or "", *sample[:20]], mark)
         # Where only some cells are in quotes, "" is an empty text, and an empty cell is a missing value.
         self.quotes_empty_text = not (header or "").startswith('"')
         self.names = [field.key for field in fields.read] if header is None else names_in(header, mark)
@@ -171,6 +169,12 @@ class CsvDecoder:
         for index, text in enumerate(texts):
             if '""' in text and is_quoted(text):
                 values[index] = converter.kind()
+
+
+def _is_spaced(texts: Sequence[str], mark: str) -> bool:
+    """Whether a space follows the delimiters, before each value that is not in quotes."""
+    cells = [cell for text in texts for cell in re.sub(r'"[^"]*"', "", text).split(mark)[1:] if cell]
+    return bool(cells) and all(cell.startswith(" ") for cell in cells)
 
 
 def distinct(names: Sequence[str]) -> list[str]:

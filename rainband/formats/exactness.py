@@ -7,9 +7,12 @@ from datetime import datetime
 from importlib import import_module
 from typing import Any
 
+from rainband.formats.plain import plain
+
 
 def deeply_plain(value: Any) -> Any:
     """`value` and all that is in it as built-in values."""
+    value = plain(value)
     if isinstance(value, dict):
         return {key: deeply_plain(item) for key, item in value.items()}
     return [deeply_plain(item) for item in value] if isinstance(value, list) else value

@@ -96,7 +96,7 @@ class Spelling:
             if found[2] != "." and first != second and max(first, second) <= 12:
                 raise ValueError(
                     f"{found[0]!r} is ambiguous, because the day or the month may come first. "
-                    "Say which with format=Csv(day_first=True) or Csv(day_first=False)"
+                    "Say which with format=Csv(day_first=True) or Csv(day_first=False), or with EventTime(format=)"
                 )
             day_first = second <= 12
         return datetime(last, second, first) if day_first else datetime(last, first, second)
