@@ -8,44 +8,11 @@ import sysconfig
 from collections.abc import Sequence
 from pathlib import Path
 
-from rainband import Bolt, ReliableSpout, State, StatefulBolt, Topology, TopologyBuilder, TopologyContext, Tuple
+from rainband import Bolt, State, StatefulBolt, Topology, TopologyBuilder, Tuple
 from rainband.sinks import SqlSink
+from rainband.sources import FileSpout
 
 DATABASE = "counts.db"
-
-
-class Lines(ReliableSpout):
-    """Emits every line of every file. Its position is the next line to read, so that it survives its own worker."""
-
-    outputs = ("line",)
-
-    def __init__(self, files: Sequence[str]) -> None:
-        self.files = tuple(files)
-
-    def open(self, context: TopologyContext) -> None:
-        self.mine = self.files[context.task_index :: len(context.tasks())]
-        self.file, self.line = 0, 0
-        self.lines: list[str] | None = None
-
-    def position(self) -> tuple[int, int]:
-        return self.file, self.line
-
-    def seek(self, position: object) -> None:
-        assert isinstance(position, tuple)
-        self.file, self.line = position
-
-    def next_tuple(self) -> None:
-        if self.file == len(self.mine):
-            self.finish()
-            return
-        if self.lines is None:
-            with open(self.mine[self.file], encoding="utf-8", errors="replace") as source:
-                self.lines = source.readlines()
-        if self.line < len(self.lines):
-            self.emit([self.lines[self.line]], message_id=(self.file, self.line))
-            self.line += 1
-        else:
-            self.file, self.line, self.lines = self.file + 1, 0, None
 
 
 class Split(Bolt):
@@ -80,7 +47,8 @@ def word_count(directory: str, files: Sequence[str] | None = None, workers: int 
     """The demo's topology, which writes to the table `counts` of counts.db in `directory`."""
     config = {"topology.workers": workers, "topology.checkpoint.interval.secs": 0.5}
     builder = TopologyBuilder("word-count", config=config)
-    builder.set_spout("lines", Lines(library_files() if files is None else files))
+    lines = FileSpout(library_files() if files is None else files, encoding="utf-8", errors="replace")
+    builder.set_spout("lines", lines)
     builder.set_bolt("split", Split(), parallelism=2).shuffle_grouping("lines")
     builder.set_bolt("count", Count(), parallelism=3).fields_grouping("split", ["word"])
     store = SqlSink("counts", url=f"sqlite:///{directory}/{DATABASE}", key=["word"])

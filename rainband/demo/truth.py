@@ -36,7 +36,7 @@ def main() -> None:
     truth: Counter[str] = Counter()
     lines = 0
     for path in files:
-        with open(path, encoding="utf-8", errors="replace") as source:
+        with open(path, encoding="utf-8-sig", errors="replace", newline="\n") as source:
             for line in source:
                 lines += 1
                 truth.update(line.split())

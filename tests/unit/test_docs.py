@@ -99,6 +99,7 @@ def module(page: Path) -> Iterator[ModuleType]:
 @pages
 def test_programs_run(page: Path, module: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
+    module.__file__ = str(page)
     earlier = [page.parent / link for link in CONTINUES.findall(page.read_text())]
     for part in [*earlier, page]:
         for line, text in blocks(part, "python"):

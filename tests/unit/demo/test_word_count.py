@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from rainband.demo import truth
-from rainband.demo.topology import Lines, library_files, read_counts, word_count
+from rainband.demo.topology import library_files, read_counts, word_count
 from rainband.testing import complete_topology
 
 TEXTS = ("a b  a\n\n", "", "no newline at the end", "b\x0cb\x85c\r\nd\re\n", "\xff broken \xfe bytes\n", "a\n" * 50)
@@ -59,25 +59,3 @@ def test_the_truth_tells_what_is_missing_and_what_is_too_much(tmp_path: Path, fi
 
 def test_truth_and_spout_find_the_same_library() -> None:
     assert sorted(truth.library()) == library_files()
-
-
-def test_a_spout_that_seeks_goes_on_with_the_next_line(files: list[str]) -> None:
-    rows: list[tuple[object, object]] = []
-
-    def spout() -> Lines:
-        lines = Lines(files)
-        lines.mine, lines.file, lines.line, lines.lines = tuple(files), 0, 0, None
-        lines.emit = lambda values, message_id: rows.append((message_id, values[0]))  # type: ignore[assignment, misc]
-        lines.finish = lambda: rows.append((None, None))  # type: ignore[method-assign]
-        return lines
-
-    first = spout()
-    while (None, None) not in rows:
-        first.next_tuple()
-    whole = rows[:-1]
-    rows.clear()
-    second = spout()
-    second.seek(whole[3][0])
-    while (None, None) not in rows:
-        second.next_tuple()
-    assert rows[:-1] == whole[3:]
