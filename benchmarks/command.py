@@ -17,6 +17,7 @@ from benchmarks.uncompiled import measure_uncompiled
 
 # Benchmarks that start what they compare, by module. Each has `compare(rounds)`, which returns its figures.
 COMPARISONS = {
+    "streams": "benchmarks.streams.measure",
     "kafka-job": "benchmarks.kafka_job.measure",
     "large-state": "benchmarks.large_state",
     "sharing": "benchmarks.sharing",

@@ -32,6 +32,7 @@ LAYERS = (
     ("local", "testing"),
     ("formats",),
     ("windows", "joins", "sinks", "sources"),
+    ("streams",),
     ("",),  # the names users import
     ("demo",),
     ("cli", "ui"),
@@ -39,7 +40,7 @@ LAYERS = (
 )
 RANK = {room: rank for rank, line in enumerate(LAYERS) for room in line}
 # Written as a user would: they know the names users import and the formats, and no other room.
-LIBRARIES = {"formats", "windows", "joins", "sinks", "sources"}
+LIBRARIES = {"formats", "streams", "windows", "joins", "sinks", "sources"}
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary
 
 # Each folder of the worker may import those before it; "" are the files beside the folders.
@@ -188,6 +189,10 @@ def folder_faults(path: Path, tree: ast.Module) -> Iterator[str]:
                 yield f"{path.relative_to(PACKAGE.parent)}:{node.lineno}: may not know worker/{folder}"
 
 
+def libraries_below(room: str) -> set[str]:
+    return {other for other in LIBRARIES if RANK[other] < RANK[room]}
+
+
 def layer_faults(path: Path, tree: ast.AST) -> Iterator[str]:
     room = room_of(path)
     for line, module, names in imports(tree):
@@ -198,7 +203,7 @@ def layer_faults(path: Path, tree: ast.AST) -> Iterator[str]:
                 yield f"{where}: {top} belongs to {', '.join(sorted(HOMES[top]))}"
             continue
         for target in {rest[0]} if rest else {name if name in RANK else "" for name in names}:
-            if room in LIBRARIES and target not in {"", "extras", "buckets", "formats", room}:
+            if room in LIBRARIES and target not in {"", "extras", "buckets", room, *libraries_below(room)}:
                 yield f"{where}: {room} is a library on the names users import, and may not know {target}"
             elif room not in LIBRARIES and RANK[target] > RANK[room]:
                 yield f"{where}: {room} may not know {target or 'rainband itself'}"

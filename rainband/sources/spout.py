@@ -59,6 +59,10 @@ class SourceSpout(ReliableSpout):
             raise UsageError(f"{type(self).__name__} got {self.__source!r:.80}", "Pass an instance of a Source")
         return self.__source
 
+    def source_model(self) -> type[Any] | None:
+        """The class that it was given as `of`."""
+        return self.__model
+
     def guess_outputs(self, names: Sequence[str]) -> None:
         """Take these fields, which the first records have. Where a later one lacks a field, its value is None."""
         self.outputs, self.__guessed = tuple(names), True

@@ -1,0 +1,1 @@
+"""Windows, joins and streams: CPU per row of whole jobs."""

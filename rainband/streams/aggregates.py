@@ -1,0 +1,86 @@
+"""The built-in aggregates. Their partial results can be merged in any order, and never change in place."""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+
+def summand(value: Any) -> Any:
+    if isinstance(value, (set, frozenset)) or not hasattr(value, "__sub__"):  # text and lists have +, but no -
+        raise TypeError(f"cannot add {value!r:.60}: convert it to a number, or filter it out")
+    return int(value) if type(value) is bool else value
+
+
+def comparable(value: Any) -> Any:
+    """Raises TypeError now. Otherwise a first None would be kept, and all later values would fail."""
+    return min(value, value)
+
+
+def counted(value: Any) -> tuple[Any, int]:
+    return summand(value), 1
+
+
+def add_counted(one: tuple[Any, int], other: tuple[Any, int]) -> tuple[Any, int]:
+    return one[0] + other[0], one[1] + other[1]
+
+
+def appended(elements: list[Any], element: Any) -> list[Any]:
+    elements.append(element)
+    return elements
+
+
+PARTS: dict[str, tuple[Callable[[Any], Any], Callable[[Any, Any], Any]]] = {
+    "count": (summand, operator.add),
+    "sum": (summand, operator.add),
+    "min": (comparable, min),
+    "max": (comparable, max),
+    "mean": (counted, add_counted),
+}
+
+
+class BuiltIn:
+    """The aggregate `name` of what `function` returns for each element, or of the elements themselves."""
+
+    start = None
+
+    def __init__(self, name: str, function: Callable[[Any], Any] | None = None) -> None:
+        self.name = name
+        self.function = function
+        self.partial_of_value, self.merge = PARTS[name]
+
+    def partial(self, element: Any) -> Any:
+        """The partial result of one element."""
+        if self.name == "count":
+            return 1
+        return self.partial_of_value(element if self.function is None else self.function(element))
+
+    def add(self, known: Any, element: Any) -> Any:
+        return self.partial(element) if known is None else self.merge(known, self.partial(element))
+
+    def result(self, known: Any) -> Any:
+        return known[0] / known[1] if self.name == "mean" else known
+
+
+@dataclass
+class Custom:
+    """`aggregate(start, add, merge)`."""
+
+    start: Any
+    function: Callable[[Any, Any], Any]
+    merge: Callable[[Any, Any], Any] | None = None
+    name: str = "aggregate"
+
+    def add(self, known: Any, element: Any) -> Any:
+        added = self.function(known, element)
+        if added is None and self.start is not None:
+            raise TypeError("the function of aggregate returned None: return the new value, even if it is the same")
+        return added
+
+    def result(self, known: Any) -> Any:
+        return known
+
+
+Aggregate = BuiltIn | Custom

@@ -1,0 +1,208 @@
+"""Makes the bolts of a graph of steps, and connects them."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, is_typeddict
+
+from rainband import Bolt, InvalidTopology, Tuple
+from rainband.streams.bolts import AsyncSteps, BatchSteps, PlainSteps, Steps
+from rainband.streams.elements import PAIR, VALUE, fields_of, packed, plain
+from rainband.streams.functions import name_of, signature_of
+from rainband.streams.panes import PARTIALS
+from rainband.streams.program import Inlet, Node, Outlet, Program
+from rainband.streams.stages import Stage, has_state, readers_of, stages_of
+from rainband.streams.stateful import CombiningSteps, Join, PaneWindow
+from rainband.streams.steps import Address, Head, Read, Step, Write, unused
+
+DEFAULT = "default"
+COMBINING: dict[str, object] = {"topology.batch.size": 4096, "topology.batch.timeout.ms": 5}
+LETTER_FIELDS = ("component", "stream", "values", "retries", "reason")
+
+
+@dataclass
+class Assembled:
+    """The arguments of `set_bolt`. The `inputs` are grouped by `key`, or else shuffled. `title` is for people."""
+
+    name: str
+    bolt: Bolt
+    parallelism: int | None
+    inputs: list[Address]
+    key: tuple[str, ...]
+    site: str
+    title: str = ""
+    config: dict[str, object] = field(default_factory=dict)
+
+
+class Assembly:
+    """`fields` has the streams of the spouts and bolts that were added as classes. Those read the streams `subscribed`.
+    """
+
+    def __init__(
+        self,
+        steps: Sequence[Step],
+        fields: Mapping[str, Mapping[str, tuple[str, ...]]],
+        subscribed: Collection[Address],
+    ) -> None:
+        self.steps = steps
+        self.readers = readers_of(steps)
+        self.subscribed = {*subscribed, *[step.address for step in steps if isinstance(step, Read)]}
+        self.stages = stages_of(steps, {name for name, _ in self.subscribed} - set(fields), fields)
+        self.refuse_equal_names(fields)
+        self.stage_of = {step: stage for stage in self.stages for step in stage.steps}
+        self.fields = {name: dict(streams) for name, streams in fields.items()}
+        self.fields |= {stage.name: {} for stage in self.stages}
+        self.outlets: dict[Step, list[Outlet]] = {step: [] for step in steps}
+
+    def refuse_equal_names(self, components: Collection[str]) -> None:
+        taken = set(components)
+        for stage in self.stages:
+            if stage.name in taken:
+                why = "its state" if has_state(stage.first) else "it"
+                raise InvalidTopology(
+                    f"the name '{stage.name}' is used twice, but {why} is found by that name ({stage.first.site})",
+                    "Give the step another one with name=",
+                )
+            taken.add(stage.name)
+
+    def bolts(self) -> Iterator[Assembled]:
+        """Raises InvalidTopology. A bolt's first outlet gets the default stream, so rows with fields come first."""
+        for stage in self.stages:
+            if stage.owner is not None and (stage.name, DEFAULT) in self.subscribed:
+                self.publish(stage.owner, ())
+        for step in self.steps:
+            if isinstance(step, Write):
+                inputs = [self.publish(source, step.fields) for source in step.inputs]
+                yield Assembled(step.name, step.bolt, step.parallelism or 1, inputs, step.key, step.site)
+            elif not self.readers[step] and step.method not in ("to", "yes", "no", "branch"):
+                self.publish(step, ())
+        inlets = {stage: dict(self.inlets(stage.first)) for stage in self.stages}
+        for stage in self.stages:
+            yield self.assembled(stage, inlets[stage])
+
+    # Streams between bolts
+
+    def fields_at(self, address: Address, site: str) -> tuple[str, ...]:
+        component, stream = address
+        written = {step.name: step.bolt for step in self.steps if isinstance(step, Write)}
+        streams = self.fields.get(component)
+        if component in written:
+            outputs: Any = written[component].outputs
+            streams = dict(outputs) if isinstance(outputs, Mapping) else {DEFAULT: outputs}
+        if streams is None:
+            raise InvalidTopology(f"there is no spout, bolt or step {component!r}, only {sorted(self.fields)} ({site})")
+        if stream not in streams and stream not in ("late", "dead_letters"):
+            raise InvalidTopology(f"'{component}' has no stream {stream!r}, only {sorted(streams)} ({site})")
+        return tuple(streams.get(stream, LETTER_FIELDS))
+
+    def fields_of(self, step: Step) -> tuple[str, ...]:
+        """The fields of a step's elements, or () if they are unknown."""
+        return step.shape.fields if step.shape.like is None else self.fields_at(step.shape.like, step.site)
+
+    def publish(self, step: Step, fields: tuple[str, ...]) -> Address:
+        """A stream on which ordinary bolts can read the elements of a step."""
+        if isinstance(step, Read):
+            return step.address
+        fields = fields or self.fields_of(step)
+        convert = plain if step.shape.is_packed else None
+        for outlet in self.outlets[step]:
+            if outlet.fields == fields:
+                return self.stage_of[step].name, outlet.stream
+        return self.add_outlet(step, Outlet(DEFAULT, fields, convert), fields or VALUE)
+
+    def add_outlet(self, step: Step, outlet: Outlet, fields: tuple[str, ...]) -> Address:
+        name = self.stage_of[step].name
+        outlet.stream = unused(outlet.stream, self.fields[name])
+        self.fields[name][outlet.stream] = fields
+        self.outlets[step].append(outlet)
+        return name, outlet.stream
+
+    def inlets(self, step: Step) -> Iterator[tuple[Address, Inlet]]:
+        """Connect the first step of a bolt to its inputs."""
+        has_sides = has_state(step) and len(step.inputs) == 2
+        is_packed = any(source.shape.is_packed for source in step.inputs)
+        for index, source in enumerate(step.inputs):
+            if isinstance(source, Read):
+                yield source.address, inlet_of(source, self.fields_at(source.address, source.site))
+            else:
+                outlet = Outlet(("left", "right")[index] if has_sides else DEFAULT, (), packed if is_packed else None)
+                yield self.add_outlet(source, outlet, PAIR if has_state(step) else VALUE), Inlet(is_packed=is_packed)
+
+    # Bolts
+
+    def assembled(self, stage: Stage, inlets: dict[Address, Inlet]) -> Assembled:
+        first, inputs = stage.first, list(inlets)
+        bolt, config = self.bolt_of(stage)
+        functions = [step.function for step in stage.steps if not isinstance(step, Head)]
+        bolt.program = Program(inlets, self.node_of(first, stage), functions)
+        bolt.outputs = self.fields[stage.name]
+        bolt.blocking = stage.blocking
+        limits = [step.max_in_flight for step in stage.steps if step.max_in_flight is not None]
+        bolt.max_in_flight = min(limits, default=bolt.max_in_flight)
+        if isinstance(bolt, Join):
+            bolt.left, bolt.right = inputs
+        elif isinstance(bolt, BatchSteps):
+            bolt.needs_times = self.leads_to_state(first)
+        elif isinstance(bolt, PaneWindow) and PARTIALS in self.fields[inputs[0][0]]:
+            inputs.append((inputs[0][0], PARTIALS))
+        title = " → ".join([title_of(step) for step in stage.steps if step.method not in ("yes", "no")])
+        key = ("key",) if has_state(first) else ()
+        return Assembled(stage.name, bolt, stage.parallelism, inputs, key, first.site, title, config)
+
+    def bolt_of(self, stage: Stage) -> tuple[Steps, dict[str, object]]:
+        """A bolt of the right kind, and its settings."""
+        if isinstance(stage.first, Head):
+            return copy.copy(stage.first.bolt), stage.first.config
+        if stage.is_async:
+            return AsyncSteps(), {}
+        reader = next(iter(self.readers[stage.steps[-1]]), None)
+        has_one_outlet = len(self.fields[stage.name]) == 1
+        if isinstance(reader, Head) and isinstance(reader.bolt, PaneWindow) and has_one_outlet and not stage.blocking:
+            self.fields[stage.name][PARTIALS] = PAIR
+            window = reader.bolt
+            return CombiningSteps(window.aggregate, window.window, window.lateness_s), COMBINING
+        return PlainSteps(), {}
+
+    def node_of(self, step: Step, stage: Stage) -> Node:
+        after = [self.node_of(reader, stage) for reader in self.readers[step] if reader in stage.steps]
+        function = None if isinstance(step, Head) else step.function
+        return Node(step.method, step.label, function, [*after, *self.outlets[step]])
+
+    def leads_to_state(self, step: Step) -> bool:
+        """Whether a window, a join or the like gets the results of a step."""
+        waits = getattr(getattr(step, "bolt", None), "lateness_s", None) is not None
+        return waits or (step.label, DEFAULT) in self.subscribed or any(map(self.leads_to_state, self.readers[step]))
+
+
+def title_of(step: Step) -> str:
+    name = name_of(step.function)
+    return f"{step.method}({name})" if name else step.method
+
+
+def inlet_of(step: Read, fields: tuple[str, ...]) -> Inlet:
+    """How the tuples of a spout or bolt become elements. Raises InvalidTopology if they lack a field."""
+    of = step.shape.of
+    if step.is_whole:
+        return Inlet()
+    if of is Tuple or of is dict:
+        return Inlet(of, fields)
+    wanted = fields_of(of)
+    if len(fields) == 1 and not wanted:
+        return Inlet(of, fields, is_positional=True)
+    if is_typeddict(of):
+        return Inlet(dict, tuple([name for name in wanted if name in fields]))
+    if set(wanted) <= set(fields) and step.is_validated and hasattr(of, "model_construct"):
+        return Inlet(of.model_construct, wanted)
+    parameters = signature_of(of).parameters
+    named = [one for one in parameters.values() if one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)]
+    missing = [one.name for one in named if one.default is one.empty and one.name not in fields]
+    given = tuple([one.name for one in named if one.name in fields])
+    if missing or not given:
+        raise InvalidTopology(
+            f"'{step.address[0]}' emits {list(fields)}, but {name_of(of)} needs {missing or 'others'} ({step.site})",
+            "Pass a dataclass with the names of the fields as of=",
+        )
+    positional = [one.name for one in named if one.kind is one.POSITIONAL_OR_KEYWORD]
+    return Inlet(of, given, is_positional=positional[: len(fields)] == list(fields))

@@ -1,0 +1,142 @@
+"""`StreamBuilder`, a TopologyBuilder that has streams too."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, TypeVar, overload
+
+from rainband import Config, EventTime, InvalidTopology, Spout, StatefulBolt, Topology, TopologyBuilder, Tuple
+from rainband.sources import IterableSpout, SourceSpout
+from rainband.streams.assembly import Assembly
+from rainband.streams.elements import fields_of
+from rainband.streams.iterables import ElementSpout, shape_of
+from rainband.streams.steps import Read, Shape, Step, unused
+from rainband.streams.stream import Stream
+
+T = TypeVar("T")
+BUFFER = "topology.executor.receive.buffer.size"
+
+
+class StreamBuilder(TopologyBuilder):
+    """Collects spouts, bolts and the steps of streams. `parallelism` is that of all steps that do not say their own."""
+
+    def __init__(self, name: str, config: Mapping[str, object] | None = None, *, parallelism: int = 1) -> None:
+        super().__init__(name, config)
+        self._parallelism = parallelism
+        self._steps: list[Step] = []
+
+    @overload
+    def stream(self, component: str, *, of: type[T], stream: str = "default") -> Stream[T]: ...
+    @overload
+    def stream(self, component: str, *, of: None = None, stream: str = "default") -> Stream[Tuple]: ...
+    def stream(self, component: str, *, of: type | None = None, stream: str = "default") -> Stream[Any]:
+        """What a spout, a bolt or a step emits: as Tuples, or as instances of `of`, which has the names of the fields.
+        """
+        address, shape = (component, stream), Shape(of, fields_of(of))
+        if of in (None, Tuple, dict):
+            shape = Shape(of or Tuple, like=address, is_packed=of is not dict)
+        return self.add_step(Read(component, (), shape, address=address, is_validated=of is self._model_of(component)))
+
+    @overload
+    def source(self, source: Spout, /, *, of: type[T], name: str = "", parallelism: int = 1) -> Stream[T]: ...
+    @overload
+    def source(self, source: Spout, /, *, name: str = "", parallelism: int = 1) -> Stream[Any]: ...
+    @overload
+    def source(
+        self,
+        source: Iterable[T] | Callable[[], Iterable[T] | AsyncIterable[T]],
+        /,
+        *,
+        of: type[T] | None = None,
+        name: str = "",
+        parallelism: int = 1,
+        event_time: str | EventTime | Callable[[T], object] | None = None,
+    ) -> Stream[T]: ...
+    def source(
+        self, source: Any, /, *, of: Any = None, name: str = "", parallelism: int = 1, event_time: Any = None
+    ) -> Stream[Any]:
+        """Add a spout, a collection, or a function that returns an iterator, and return its stream.
+
+        A spout that was given `of=` gives instances of that class. `event_time` is a field or a function of an element.
+        """
+        name = name or self.unused_name("source")
+        if isinstance(source, (Spout, type)):
+            if event_time is not None:
+                raise InvalidTopology("source() was given a spout and event_time", "Give event_time to the spout")
+            spout: Any = source
+        elif fields_of(of) and not callable(event_time):
+            spout = IterableSpout(source, of=of, event_time=event_time)
+        else:
+            self.set_spout(name, ElementSpout(source, event_time), parallelism)
+            shape = shape_of(source) if of is None else Shape(of, fields_of(of))
+            return self.add_step(Read(name, (), shape, address=(name, "default"), is_whole=True))
+        self.set_spout(name, spout, parallelism)
+        return self.stream(name, of=of or self._model_of(name))
+
+    def _model_of(self, name: str) -> Any:
+        """The `of=` that a spout was given, if any."""
+        spout = next((declared.snapshot.original for declared in self._components if declared.id == name), None)
+        return spout.source_model() if isinstance(spout, SourceSpout) else None
+
+    def add_step(self, step: Step) -> Stream[Any]:
+        """Record a step, and return its stream. The methods of streams call this."""
+        self._steps.append(step)
+        return Stream(self, step)
+
+    def unused_name(self, name: str) -> str:
+        """The name, with a number if a component or a step has it."""
+        return unused(name, {*[declared.id for declared in self._components], *[step.name for step in self._steps]})
+
+    def create_topology(self) -> Topology:
+        """Build the topology. Raises InvalidTopology."""
+        return self._build(self._steps, self._components)
+
+    def topology_for(self, stream: Stream[Any], *last: Step) -> Topology:
+        """A topology with only what the stream depends on, followed by the steps `last`."""
+        declared = {component.id: component for component in self._components}
+        needed: set[Step | str] = set()
+        todo: list[Step | str] = list(stream.steps)
+        while todo:
+            one = todo.pop()
+            if one in needed:
+                continue
+            needed.add(one)
+            if isinstance(one, Step):
+                todo += [one.address[0]] if isinstance(one, Read) else one.inputs
+            elif one in declared:
+                todo += [subscription.source for subscription in declared[one].subscriptions]
+            else:
+                todo += [step for step in self._steps if step.label == one and not isinstance(step, Read)]
+        steps = [step for step in self._steps if step in needed]
+        return self._build([*steps, *last], [component for component in self._components if component.id in needed])
+
+    def spout_names(self) -> list[str]:
+        """The ids of all spouts so far."""
+        return [declared.id for declared in self._components if declared.kind == "spout"]
+
+    def _build(self, steps: Sequence[Step], components: Sequence[Any]) -> Topology:
+        """Use another builder, so that more steps can follow, as in a notebook."""
+        fields = {one.id: {name: stream.fields for name, stream in one.streams.items()} for one in components}
+        subscribed = [(each.source, each.stream) for one in components for each in one.subscriptions]
+        bolts = list(Assembly(steps, fields, subscribed).bolts())
+        largest = max([Config(made.config)["topology.batch.size"] for made in bolts], default=0)
+        room = {BUFFER: largest} if largest > Config()[BUFFER] else {}  # or the batch would never fill
+        builder = TopologyBuilder(self._name, {**room, **self._config})
+        builder._components += components
+        for made in bolts:
+            parallelism = self._parallelism if made.parallelism is None else made.parallelism
+            inputs = builder.set_bolt(made.name, made.bolt, parallelism, config=made.config)
+            for component, stream in made.inputs:
+                if made.key:
+                    inputs.fields_grouping(component, made.key, stream=stream)
+                elif isinstance(made.bolt, StatefulBolt) and not made.title:
+                    inputs.global_grouping(component, stream=stream)
+                else:
+                    inputs.shuffle_grouping(component, stream=stream)
+            added = builder._components[-1]
+            builder._components[-1] = replace(added, site=made.site, type_name=made.title or added.type_name)
+        return builder.create_topology()
+
+    def _repr_svg_(self) -> str:
+        return self.create_topology()._repr_svg_()

@@ -1,0 +1,124 @@
+"""The elements of streams, and how they become rows with fields."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Generic, NamedTuple, TypeVar, is_typeddict
+
+from rainband import Tuple
+
+K = TypeVar("K")
+V = TypeVar("V")
+W = TypeVar("W")
+
+VALUE = ("value",)
+"""The field of an element that has no fields of its own."""
+PAIR = ("key", "value")
+
+
+class Windowed(NamedTuple, Generic[K, V]):
+    """The result of one key in one window."""
+
+    key: K
+    value: V
+    start: float
+    end: float
+
+
+class Joined(NamedTuple, Generic[K, V, W]):
+    """Two elements with the same key."""
+
+    key: K
+    left: V
+    right: W
+
+
+class Top(list[tuple[K, int]]):
+    """The pairs (key, count) of the window from `start` to `end`, the most frequent first."""
+
+    _fields = ("value", "start", "end")
+
+    def __init__(self, counts: Iterable[tuple[K, int]], start: float, end: float) -> None:
+        super().__init__(counts)
+        self.start = start
+        self.end = end
+
+    @property
+    def value(self) -> list[tuple[K, int]]:
+        return list(self)
+
+
+def fields_of(kind: Any) -> tuple[str, ...]:
+    """The fields of a dataclass, a named tuple, a TypedDict, or a class of msgspec, pydantic or attrs. Otherwise ()."""
+    if dataclasses.is_dataclass(kind):
+        return tuple([field.name for field in dataclasses.fields(kind)])
+    if is_typeddict(kind):
+        return tuple(kind.__annotations__)
+    for name in ("_fields", "__struct_fields__", "model_fields"):
+        if hasattr(kind, name):
+            return tuple(getattr(kind, name))
+    return tuple([field.name for field in getattr(kind, "__attrs_attrs__", ())])
+
+
+def field_of(name: str, element: Any) -> Any:
+    return element[name] if isinstance(element, (Tuple, Mapping)) else getattr(element, name)
+
+
+def row_of(element: Any, fields: Sequence[str]) -> Sequence[Any]:
+    """The values of these fields. A tuple or list without such names gives its items."""
+    if type(element) is tuple or (isinstance(element, tuple) and getattr(element, "_fields", None) == fields):
+        return element
+    if isinstance(element, (Tuple, Mapping)):
+        return [element[name] for name in fields]
+    if isinstance(element, (tuple, list)) and not set(fields) <= set(fields_of(type(element))):
+        return element
+    if len(fields) == 1 and not fields_of(type(element)):
+        return [element]
+    return [getattr(element, name) for name in fields]
+
+
+def record_of(element: Any, fields: Sequence[str] = ()) -> Mapping[str, Any]:
+    """An element as a row of a table. `fields` are those of its stream, if they are known."""
+    if isinstance(element, Mapping):
+        return element
+    fields = element.fields if isinstance(element, Tuple) else fields or fields_of(type(element))
+    return dict(zip(fields, row_of(element, fields), strict=True)) if fields else {"value": element}
+
+
+class Packed(NamedTuple):
+    """A `Tuple` or a `Top` on its way to another bolt. They cannot be sent as they are."""
+
+    is_top: bool
+    parts: tuple[Any, ...]
+
+
+def packed(element: Any) -> Any:
+    """The element in a form that can be sent, and that `unpacked` turns back."""
+    if isinstance(element, Tuple):
+        return Packed(False, (element.values, element.fields, element.component, element.stream, element.time))
+    if type(element) is Top:
+        return Packed(True, (element.value, element.start, element.end))
+    return with_parts(element, packed)
+
+
+def unpacked(element: Any) -> Any:
+    if type(element) is Packed:
+        return Top(*element.parts) if element.is_top else Tuple.of(*element.parts)
+    return with_parts(element, unpacked)
+
+
+def plain(element: Any) -> Any:
+    """The element for a bolt or sink that knows nothing of streams: a `Tuple` as a dict, a `Top` as a list."""
+    if isinstance(element, Tuple):
+        return record_of(element)
+    return element.value if type(element) is Top else with_parts(element, plain)
+
+
+def with_parts(element: Any, convert: Callable[[Any], Any]) -> Any:
+    kind = type(element)
+    if kind is list or kind is tuple:
+        return kind(map(convert, element))
+    if kind is dict:
+        return {name: convert(part) for name, part in element.items()}
+    return kind(*map(convert, element)) if kind is Windowed or kind is Joined else element

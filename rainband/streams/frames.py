@@ -1,0 +1,80 @@
+"""Turns elements into the tables of pandas, Polars and Arrow, and back. A library is imported when it is asked for."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from importlib import import_module
+from typing import Any
+
+from rainband.streams.elements import record_of
+
+LIBRARIES = {"pd": "pandas", "pl": "polars", "pa": "pyarrow"}
+TABLES = ("pandas.DataFrame", "polars.DataFrame", "pyarrow.Table", "pyarrow.RecordBatch")
+
+
+def table_kind(annotation: object) -> str:
+    """Which of TABLES a class, or its name in an annotation, stands for, or ''."""
+    name = f"{annotation.__module__}.{annotation.__name__}" if isinstance(annotation, type) else str(annotation)
+    parts = name.strip("'\"").split(".")
+    kind = f"{LIBRARIES.get(parts[0], parts[0])}.{parts[-1]}"
+    return kind if kind in TABLES else ""
+
+
+def table_of(kind: str, elements: Iterable[Any], fields: Sequence[str]) -> Any:
+    """A table with a row for each element. `fields` are those of their stream, if they are known."""
+    records = [record_of(element, fields) for element in elements]
+    names = dict.fromkeys([name for record in records for name in record] or fields)
+    columns = {name: [record.get(name) for record in records] for name in names}
+    library, name = kind.split(".")
+    table = getattr(import_module(library), name)
+    if library == "polars":
+        return table(columns, strict=False)  # a column may have both 1 and 1.5
+    return table(columns) if library == "pandas" else table.from_pydict(columns)
+
+
+def is_pandas(value: object) -> bool:
+    return type(value).__module__.partition(".")[0] == "pandas"
+
+
+def items_of(result: Any) -> list[Any]:
+    """The rows of a table as dicts, or the items of a column, an array or a list."""
+    if is_pandas(result):
+        is_table = result.ndim == 2
+        if is_table and any(result.index.names):  # the keys of a groupby
+            result = result.reset_index()
+        result = result.astype(object).where(result.notna(), None)
+        return list(result.to_dict("records") if is_table else result)
+    for method in ("to_pylist", "to_dicts", "to_list", "tolist"):
+        if hasattr(result, method):
+            return list(getattr(result, method)())
+    if isinstance(result, (str, bytes, Mapping)) or not isinstance(result, Iterable):
+        raise TypeError(f"the function of map_batches returned {result!r:.60}: return a list, an array or a table")
+    return list(result)
+
+
+@dataclass
+class Batches:
+    """What the function of `map_batches` is given: a table of this `kind`, or else a list. Rows that it returns become
+    instances of `of`.
+    """
+
+    kind: str
+    fields: tuple[str, ...]
+    of: type | None
+
+    def argument(self, elements: list[Any]) -> Any:
+        return table_of(self.kind, elements, self.fields) if self.kind else elements
+
+    def results(self, result: Any, given: int) -> tuple[list[Any], Sequence[int] | None]:
+        """The elements that the function has returned, and the position of the input of each, if that is known."""
+        elements = items_of(result)
+        if self.of is not None:
+            elements = [self.of(**element) if isinstance(element, dict) else element for element in elements]
+        if is_pandas(result):
+            index = result.index.tolist()
+            if any(result.index.names) or not set(index) <= set(range(given)):
+                return elements, None
+            if index != list(range(len(index))):  # that one may be a new index
+                return elements, index
+        return elements, range(given) if len(elements) == given else None

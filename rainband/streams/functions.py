@@ -1,0 +1,80 @@
+"""What can be known about a user's function without calling it."""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Callable
+from functools import partial
+from types import SimpleNamespace, UnionType
+from typing import Any, Union, get_args, get_origin, get_type_hints
+
+from rainband import InvalidTopology
+from rainband.streams.elements import field_of
+
+
+def function_of(given: object, method: str) -> Callable[..., Any]:
+    """The function, or one that reads the field of that name. Raises InvalidTopology for anything else."""
+    if isinstance(given, str):
+        return partial(field_of, given)
+    if not callable(given):
+        raise InvalidTopology(f"{method}() was given {given!r:.80}, which is not a function", "Pass it without ()")
+    return given
+
+
+def body_of(function: Any) -> Any:
+    """The plain function behind a partial or an object with `__call__`."""
+    while isinstance(function, partial):
+        function = function.func
+    return function if inspect.isroutine(function) or isinstance(function, type) else type(function).__call__
+
+
+def name_of(function: Any) -> str:
+    """Its name, as far as a component may have it. A lambda has none."""
+    while isinstance(function, partial):
+        function = function.func
+    name = getattr(function, "__name__", type(function).__name__)
+    is_anonymous = function is None or function is field_of or name == "<lambda>"
+    return "" if is_anonymous else re.sub(r"[^A-Za-z0-9_]", "", name).lstrip("_")
+
+
+def is_async(function: Any) -> bool:
+    body = body_of(function)
+    return inspect.iscoroutinefunction(body) or inspect.isasyncgenfunction(body)
+
+
+def signature_of(function: Any) -> inspect.Signature:
+    """Its signature, which is empty for functions in C that have none."""
+    try:
+        return inspect.signature(function)
+    except (TypeError, ValueError, NameError):
+        return inspect.Signature()
+
+
+def resolved(annotation: Any, function: Any) -> Any:
+    """The type that an annotation names. It stays text if the name exists only for type checkers."""
+    if not isinstance(annotation, str):
+        return None if annotation is inspect.Signature.empty else annotation
+    body = inspect.unwrap(body_of(function))
+    try:
+        # This one alone, because the function's other annotations may name what does not exist.
+        alone = SimpleNamespace(__annotations__={"it": annotation})
+        return get_type_hints(alone, getattr(body, "__globals__", {}))["it"]
+    except Exception:
+        return annotation
+
+
+def argument_type(function: Any) -> Any:
+    first = next(iter(signature_of(function).parameters.values()), None)
+    return None if first is None else resolved(first.annotation, function)
+
+
+def result_class(function: Any, has_many: bool = False) -> type | None:
+    """The class of what it returns, or with `has_many` that of the items of it, if the annotation says so."""
+    found = function if isinstance(function, type) else resolved(signature_of(function).return_annotation, function)
+    if has_many:
+        found = next(iter(get_args(found)), None)
+    if type(None) in get_args(found) and get_origin(found) in (Union, UnionType) and len(get_args(found)) == 2:
+        found = next(kind for kind in get_args(found) if kind is not type(None))  # a filter drops the Nones
+    found = get_origin(found) or found
+    return found if isinstance(found, type) else None

@@ -1,0 +1,49 @@
+"""The spout behind `builder.source(iterable)`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from rainband import EventTime, TopologyContext
+from rainband.formats.decoding import Decoder
+from rainband.formats.fields import Decoded, Fields
+from rainband.sources import IterableSpout
+from rainband.sources.contract import SourceContext
+from rainband.streams.elements import VALUE, field_of, fields_of
+from rainband.streams.steps import Shape
+
+
+class AsTheyAre(Decoder):
+    def decode(self, records: Sequence[Any]) -> list[Decoded]:
+        return list(zip(records))
+
+
+class ElementSpout(IterableSpout):
+    """Emits each item whole, also if it is a tuple or a dict."""
+
+    def __init__(self, items: Any, event_time: str | EventTime | Callable[[Any], object] | None) -> None:
+        super().__init__(items, outputs=VALUE)
+        if event_time is not None:
+            self.event_time = partial(time_of, EventTime(event_time) if isinstance(event_time, str) else event_time)
+
+    def source_context(self, task: TopologyContext, without: Collection[str] = ()) -> SourceContext:
+        return replace(super().source_context(task, without), decoder=AsTheyAre(Fields(VALUE)))
+
+
+def time_of(how: EventTime | Callable[[Any], object], values: Sequence[Any], stream: str) -> object:
+    return how.seconds(field_of(how.field, values[0])) if isinstance(how, EventTime) else how(values[0])
+
+
+def shape_of(items: Any) -> Shape:
+    """What a table or a list shows of its elements."""
+    if hasattr(items, "columns"):
+        return Shape(dict, tuple(getattr(items, "column_names", items.columns)))
+    if not isinstance(items, (list, tuple)) or len(set(map(type, items))) != 1:
+        return Shape()
+    first = items[0]
+    if isinstance(first, Mapping) and all(item.keys() == first.keys() for item in items):
+        return Shape(dict, tuple(first) if all(isinstance(name, str) for name in first) else ())
+    return Shape(type(first), fields_of(type(first)))

@@ -1,0 +1,241 @@
+"""`KeyedStream` and `WindowedStream`: the steps with state. Their `name` is how that state is found after a deploy."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, Unpack, overload
+
+from rainband import InvalidTopology, Last, Sessions
+from rainband.streams import stateful
+from rainband.streams.aggregates import Aggregate, BuiltIn, Custom, appended
+from rainband.streams.elements import PAIR, Joined, Top, Windowed, fields_of
+from rainband.streams.functions import function_of, is_async, name_of
+from rainband.streams.steps import Head, Placement, Shape, Step
+from rainband.windows.kinds import Aligned
+
+if TYPE_CHECKING:
+    from rainband.streams.builder import StreamBuilder
+    from rainband.streams.stream import Stream
+
+K = TypeVar("K")
+V = TypeVar("V")
+W = TypeVar("W")
+A = TypeVar("A")
+
+
+def built_in(name: str, f: object) -> BuiltIn:
+    return BuiltIn(name, None if f is None else plain_function(f, name))
+
+
+def custom(start: Any, add: object, merge: Any = None) -> Custom:
+    return Custom(start() if callable(start) else start, plain_function(add, "aggregate"), merge)
+
+
+def plain_function(f: object, method: str) -> Callable[..., Any]:
+    function = function_of(f, method)
+    if is_async(function):
+        raise InvalidTopology(f"the function of {method}() is async, but state must not wait", "Use map first")
+    return function
+
+
+class KeyedStream(Generic[K, V]):
+    """Elements with keys. Its aggregates give (key, value) after each element.
+
+    `sum`, `min`, `max` and `mean` take a function, or the name of a field, or nothing for the elements themselves.
+    """
+
+    def __init__(self, builder: StreamBuilder, key_by: Step) -> None:
+        self._builder = builder
+        self._key_by = key_by
+
+    def first(self, ttl_s: float | None = None, **options: Unpack[Placement]) -> Stream[V]:
+        """The first element of each key. After `ttl_s` a key counts as new."""
+        return self._then("first", stateful.First(ttl_s), self._key_by.shape, options)
+
+    def count(self, **options: Unpack[Placement]) -> Stream[tuple[K, int]]:
+        """How many elements the key has had."""
+        return self._running(BuiltIn("count"), options)
+
+    @overload
+    def sum(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[tuple[K, A]]: ...
+    @overload
+    def sum(self, f: str | None = None, /, **options: Unpack[Placement]) -> Stream[tuple[K, Any]]: ...
+    def sum(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+        """The sum so far."""
+        return self._running(built_in("sum", f), options)
+
+    @overload
+    def min(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[tuple[K, A]]: ...
+    @overload
+    def min(self, f: str | None = None, /, **options: Unpack[Placement]) -> Stream[tuple[K, Any]]: ...
+    def min(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+        """The smallest value so far."""
+        return self._running(built_in("min", f), options)
+
+    @overload
+    def max(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[tuple[K, A]]: ...
+    @overload
+    def max(self, f: str | None = None, /, **options: Unpack[Placement]) -> Stream[tuple[K, Any]]: ...
+    def max(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+        """The largest value so far."""
+        return self._running(built_in("max", f), options)
+
+    def mean(
+        self, f: Callable[[V], object] | str | None = None, /, **options: Unpack[Placement]
+    ) -> Stream[tuple[K, float]]:
+        """The average so far."""
+        return self._running(built_in("mean", f), options)
+
+    @overload
+    def aggregate(
+        self, start: Callable[[], A], add: Callable[[A, V], A], **options: Unpack[Placement]
+    ) -> Stream[tuple[K, A]]: ...
+    @overload
+    def aggregate(self, start: A, add: Callable[[A, V], A], **options: Unpack[Placement]) -> Stream[tuple[K, A]]: ...
+    def aggregate(self, start: Any, add: Callable[[A, V], A], **options: Unpack[Placement]) -> Stream[tuple[K, A]]:
+        """`value = add(value, element)`. Each key begins with a copy of `start`, or of what `start()` returns."""
+        return self._running(custom(start, add), options)
+
+    def window(self, kind: Aligned | Sessions | Last, /, lateness_s: float | None = None) -> WindowedStream[K, V]:
+        """Group the elements of each key by time. All kinds but `Last` need `lateness_s`."""
+        if not isinstance(kind, (Aligned, Sessions, Last)):
+            raise InvalidTopology(f"window() was given {kind!r:.80}", "Pass a kind of window, such as Tumbling(60)")
+        return WindowedStream(self, kind, lateness_s)
+
+    def join(
+        self,
+        other: KeyedStream[K, W],
+        within_s: tuple[float, float],
+        lateness_s: float | None = None,
+        **options: Unpack[Placement],
+    ) -> Stream[Joined[K, V, W]]:
+        """Each pair whose `right` is between `within_s[0]` and `within_s[1]` seconds after its `left`."""
+        return self._with(other, "join", stateful.Join(within_s, lateness_s), options)
+
+    def left_join(
+        self,
+        other: KeyedStream[K, W],
+        within_s: tuple[float, float],
+        lateness_s: float | None = None,
+        **options: Unpack[Placement],
+    ) -> Stream[Joined[K, V, W | None]]:
+        """Like `join`, but an element of this stream that finds nobody is given with None."""
+        return self._with(other, "left_join", stateful.LeftJoin(within_s, lateness_s), options)
+
+    def lookup(
+        self, table: KeyedStream[K, W], lateness_s: float | None = None, **options: Unpack[Placement]
+    ) -> Stream[Joined[K, V, W | None]]:
+        """Each element with the latest one that `table` had for its key at its time, or with None."""
+        return self._with(table, "lookup", stateful.Lookup(lateness_s), options)
+
+    def _running(self, aggregate: Aggregate, options: Placement) -> Stream[Any]:
+        return self._aggregated(stateful.Running(aggregate), tuple, options)
+
+    def _aggregated(self, bolt: stateful.Aggregating, of: type, options: Placement) -> Stream[Any]:
+        aggregate = bolt.aggregate
+        holds_elements = isinstance(aggregate, Custom)
+        shape = Shape(of, fields_of(of) or PAIR, is_packed=holds_elements and self._key_by.shape.is_packed)
+        if aggregate.name == "aggregate":
+            options = {"name": name_of(aggregate.function), **options}
+        return self._then(aggregate.name, bolt, shape, options)
+
+    def _with(self, other: object, method: str, bolt: object, options: Placement) -> Stream[Any]:
+        if not isinstance(other, KeyedStream) or other._builder is not self._builder:
+            fix = "Pass a stream of the same builder, after key_by(...)"
+            raise InvalidTopology(f"{method}() was given {other!r:.80}", fix)
+        shape = Shape(Joined, Joined._fields, is_packed=self._key_by.shape.is_packed or other._key_by.shape.is_packed)
+        return self._then(method, bolt, shape, options, other)
+
+    def _then(
+        self, method: str, bolt: object, shape: Shape, options: Placement, *others: KeyedStream[Any, Any]
+    ) -> Stream[Any]:
+        # Each step with state has its own `key_by`, which may combine elements for it.
+        inputs = [self._builder.add_step(copy.copy(stream._key_by)).steps[0] for stream in (self, *others)]
+        return self._builder.add_step(Head(method, tuple(inputs), shape, bolt=bolt, **options))
+
+
+class WindowedStream(Generic[K, V]):
+    """Elements by key and window. Its aggregates give one result for each, when the window has ended."""
+
+    def __init__(self, keyed: KeyedStream[K, V], kind: Aligned | Sessions | Last, lateness_s: float | None) -> None:
+        self._keyed = keyed
+        self._kind = kind
+        self._lateness_s = lateness_s
+
+    def count(self, **options: Unpack[Placement]) -> Stream[Windowed[K, int]]:
+        """How many elements the window has."""
+        return self._windowed(BuiltIn("count"), options)
+
+    @overload
+    def sum(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[Windowed[K, A]]: ...
+    @overload
+    def sum(self, f: str | None = None, /, **options: Unpack[Placement]) -> Stream[Windowed[K, Any]]: ...
+    def sum(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+        """The sum of the window."""
+        return self._windowed(built_in("sum", f), options)
+
+    @overload
+    def min(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[Windowed[K, A]]: ...
+    @overload
+    def min(self, f: str | None = None, /, **options: Unpack[Placement]) -> Stream[Windowed[K, Any]]: ...
+    def min(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+        """The smallest value of the window."""
+        return self._windowed(built_in("min", f), options)
+
+    @overload
+    def max(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[Windowed[K, A]]: ...
+    @overload
+    def max(self, f: str | None = None, /, **options: Unpack[Placement]) -> Stream[Windowed[K, Any]]: ...
+    def max(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+        """The largest value of the window."""
+        return self._windowed(built_in("max", f), options)
+
+    def mean(
+        self, f: Callable[[V], object] | str | None = None, /, **options: Unpack[Placement]
+    ) -> Stream[Windowed[K, float]]:
+        """The average of the window."""
+        return self._windowed(built_in("mean", f), options)
+
+    @overload
+    def aggregate(
+        self,
+        start: Callable[[], A],
+        add: Callable[[A, V], A],
+        merge: Callable[[A, A], A] | None = None,
+        **options: Unpack[Placement],
+    ) -> Stream[Windowed[K, A]]: ...
+    @overload
+    def aggregate(
+        self, start: A, add: Callable[[A, V], A], merge: Callable[[A, A], A] | None = None, **options: Unpack[Placement]
+    ) -> Stream[Windowed[K, A]]: ...
+    def aggregate(self, start: Any, add: Any, merge: Any = None, **options: Unpack[Placement]) -> Stream[Any]:
+        """`value = add(value, element)`, from `start` on. Sessions need `merge(a, b)`, for two that become one."""
+        return self._windowed(custom(start, add, merge), options)
+
+    def collect(self, **options: Unpack[Placement]) -> Stream[Windowed[K, list[V]]]:
+        """The elements of the window, in order of time."""
+        return self._windowed(Custom([], appended, name="collect"), options)
+
+    def top(self, n: int, **options: Unpack[Placement]) -> Stream[Top[K]]:
+        """For each window, the `n` most frequent keys as [(key, count), ...]. The list also has `start` and `end`."""
+        if type(n) is not int or n < 1:
+            raise InvalidTopology(f"top() was given {n!r:.40}", "Pass a whole number above 0")
+        if not isinstance(self._kind, Aligned):
+            raise InvalidTopology(f"top() compares keys, but with {self._kind} each has other windows", "Use Tumbling")
+        name = options.get("name") or "top"
+        by_window = self.count(**options | {"name": f"{name}.count"}).key_by(span_of)
+        shape = Shape(Top, fields_of(Top), is_packed=True)
+        return by_window._then("top", stateful.TopWindow(n), shape, {"name": name, "parallelism": 1})
+
+    def _windowed(self, aggregate: Aggregate, options: Placement) -> Stream[Any]:
+        bolt: type[stateful.Aggregating] = stateful.FoldWindow
+        if isinstance(self._kind, Last) or aggregate.name == "collect":
+            bolt = stateful.KeepWindow
+        elif isinstance(self._kind, Aligned) and isinstance(aggregate, BuiltIn):
+            bolt = stateful.PaneWindow
+        return self._keyed._aggregated(bolt(aggregate, self._kind, self._lateness_s), Windowed, options)
+
+
+def span_of(counted: Windowed[Any, int]) -> tuple[float, float]:
+    return counted.start, counted.end

@@ -1,0 +1,181 @@
+"""Runs a `Program`: each link calls one function, and pushes the results into the next link."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from rainband import Tuple
+from rainband.streams.elements import row_of, unpacked
+from rainband.streams.functions import is_async
+from rainband.streams.program import Inlet, Node, Outlet, Program
+
+
+class Link:
+    def push(self, element: Any) -> None:
+        """Take an element. This class drops it."""
+
+    def push_keyed(self, key: Any, element: Any) -> None:
+        raise NotImplementedError
+
+
+class Fork(Link):
+    def __init__(self, links: list[Link]) -> None:
+        self.links = links
+
+    def push(self, element: Any) -> None:
+        for link in self.links:
+            link.push(element)
+
+
+class Apply(Link):
+    """`map`, and the base of the other links that call a function."""
+
+    def __init__(self, node: Node, after: Link) -> None:
+        self.function = node.function
+        self.note = f"in the step '{node.label}'"
+        self.after = after
+
+    def push(self, element: Any) -> None:
+        try:
+            result = self.function(element)
+        except Exception as error:
+            error.add_note(self.note)
+            raise
+        self.go_on(element, result)
+
+    def go_on(self, element: Any, result: Any) -> None:
+        self.after.push(result)
+
+
+class FlatMap(Apply):
+    def go_on(self, element: Any, result: Any) -> None:
+        if result is None:
+            raise TypeError(f"the function {self.note} returned None, but flat_map needs a list: return []")
+        for item in result:
+            self.after.push(item)
+
+
+class Branch(Apply):
+    """`branch`, and `filter`, whose `otherwise` leads nowhere."""
+
+    def __init__(self, node: Node, after: Link, otherwise: Link) -> None:
+        super().__init__(node, after)
+        self.otherwise = otherwise
+
+    def go_on(self, element: Any, result: Any) -> None:
+        (self.after if result else self.otherwise).push(element)
+
+
+class KeyBy(Apply):
+    def go_on(self, element: Any, result: Any) -> None:
+        self.after.push_keyed(result, element)
+
+
+class Await(Link):
+    """Leaves the call of an async function to the bolt."""
+
+    def __init__(self, chain: Chain, link: Apply) -> None:
+        self.chain = chain
+        self.link = link
+
+    def push(self, element: Any) -> None:
+        self.chain.calls.append((self.link, element))
+
+
+class Emit(Link):
+    def __init__(self, chain: Chain, outlet: Outlet) -> None:
+        self.chain = chain
+        self.stream = outlet.stream
+        self.fields = outlet.fields
+        self.convert = outlet.convert
+
+    def push(self, element: Any) -> None:
+        if not self.fields:
+            self.send([self.sendable(element)])
+        elif self.convert is not None:
+            self.send([self.sendable(value) for value in row_of(element, self.fields)])
+        else:
+            self.send(element if type(element) is tuple else row_of(element, self.fields))
+
+    def push_keyed(self, key: Any, element: Any) -> None:
+        self.send([key, self.sendable(element)])
+
+    def sendable(self, value: Any) -> Any:
+        return value if self.convert is None or type(value) is str or type(value) is int else self.convert(value)
+
+    def send(self, row: Any) -> None:
+        time = self.chain.time
+        if time is None and self.stream == "default":
+            self.chain.emit(row)
+        else:
+            self.chain.emit(row, stream=self.stream, time=time)
+
+
+class Reader:
+    """Makes elements of the tuples of one input."""
+
+    def __init__(self, inlet: Inlet) -> None:
+        self.of = inlet.of
+        self.is_raw = inlet.of is Tuple
+        self.fields = inlet.fields
+        self.is_positional = inlet.is_positional
+        self.is_packed = inlet.is_packed
+
+    def read(self, tup: Tuple) -> Any:
+        if self.is_positional:
+            return self.of(*tup.values)
+        if self.is_raw:
+            return tup
+        if self.fields:
+            return self.of(**{name: tup[name] for name in self.fields})
+        return unpacked(tup["value"]) if self.is_packed else tup["value"]
+
+
+class Chain:
+    """The links of one task. `time` is the event time of its emits, if that is not the time of the call.
+
+    `calls` are those of async functions that are still to be made. `before_outlet` puts a link before each outlet.
+    """
+
+    def __init__(
+        self, program: Program, emit: Callable[..., object], before_outlet: Callable[[Link], Link] | None = None
+    ) -> None:
+        self.emit = emit
+        self.before_outlet = before_outlet
+        self.time: float | None = None
+        self.calls: list[tuple[Apply, Any]] = []
+        self.readers = {address: Reader(inlet) for address, inlet in program.inlets.items()}
+        inlets = list(program.inlets.values())
+        # This one also reads stored tuples of steps that have other names now.
+        self.only_reader = Reader(inlets[0]) if inlets.count(inlets[0]) == len(inlets) else None
+        self.first = self.link(program.first)
+
+    def read(self, tup: Tuple) -> Any:
+        reader = self.only_reader
+        return (self.readers[tup.component, tup.stream] if reader is None else reader).read(tup)
+
+    def push(self, element: Any) -> None:
+        self.first.push(element)
+
+    def take(self, tup: Tuple) -> None:
+        self.first.push(self.read(tup))
+
+    def link(self, node: Node | Outlet) -> Link:
+        if isinstance(node, Outlet):
+            return Emit(self, node) if self.before_outlet is None else self.before_outlet(Emit(self, node))
+        links = [self.link(each) for each in node.after]
+        after = links[0] if len(links) == 1 else Fork(links)
+        if node.function is None:
+            return after
+        link: Apply
+        if node.method == "branch":
+            sides = {each.method: links[at] for at, each in enumerate(node.after) if isinstance(each, Node)}
+            link = Branch(node, sides.get("yes", Link()), sides.get("no", Link()))
+        elif node.method == "filter":
+            link = Branch(node, after, Link())
+        elif node.method == "flat_map":
+            link = FlatMap(node, after)
+        else:
+            link = KeyBy(node, after) if node.method == "key_by" else Apply(node, after)
+        return Await(self, link) if is_async(node.function) else link

@@ -1,0 +1,49 @@
+"""The steps that run in one bolt, as data that travels with the bolt."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any
+
+from rainband.streams.steps import Address
+
+
+@dataclass
+class Inlet:
+    """How a tuple becomes an element: by calling `of` with its `fields`. Without fields its "value" is the element.
+
+    `is_positional`: these are all fields, in the order of the parameters. If `of` is Tuple, the tuple is the element.
+    """
+
+    of: Any = None
+    fields: tuple[str, ...] = ()
+    is_positional: bool = False
+    is_packed: bool = False
+
+
+@dataclass
+class Outlet:
+    """Emits elements on a stream, whole or as these `fields`. `convert` makes of a value one that can be sent."""
+
+    stream: str
+    fields: tuple[str, ...] = ()
+    convert: Any = None
+
+
+@dataclass
+class Node:
+    """A step, and all that takes its results. Without a function it passes elements on."""
+
+    method: str
+    label: str
+    function: Any = None
+    after: list[Node | Outlet] = field(default_factory=list)
+
+
+@dataclass
+class Program:
+    """`inlets` are in the order of the inputs of the `first` step. `functions` are all that the bolt calls."""
+
+    inlets: dict[Address, Inlet]
+    first: Node
+    functions: list[Any]

@@ -1,0 +1,65 @@
+"""`run_stream`: run what a stream depends on, and get its elements."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, TypeVar
+
+from rainband import InvalidTopology, Topology, complete_topology
+from rainband.streams.elements import packed, row_of, unpacked
+from rainband.streams.frames import table_of
+from rainband.streams.iterables import ElementSpout
+from rainband.streams.steps import Shape, Step
+from rainband.streams.stream import Stream
+
+T = TypeVar("T")
+
+
+class Results(list[T]):
+    """The elements of a stream. As a table, they have a column for each of their fields."""
+
+    def __init__(self, elements: Iterable[T] = (), fields: Sequence[str] = ()) -> None:
+        super().__init__(elements)
+        self._columns = fields
+
+    def to_pandas(self) -> Any:
+        """A pandas.DataFrame."""
+        return table_of("pandas.DataFrame", self, self._columns)
+
+    def to_polars(self) -> Any:
+        """A polars.DataFrame."""
+        return table_of("polars.DataFrame", self, self._columns)
+
+    def to_arrow(self) -> Any:
+        """A pyarrow.Table."""
+        return table_of("pyarrow.Table", self, self._columns)
+
+
+def run_stream(stream: Stream[T], sources: Mapping[str, Iterable[Any]] | None = None, **options: Any) -> Results[T]:
+    """Run the steps that lead to a stream to their end, as `complete_topology` does, whose options it takes.
+
+    `sources` has elements or rows that replace those of spouts, by name. Other branches and sinks do not run.
+    """
+    if not isinstance(stream, Stream):
+        raise InvalidTopology(f"{stream!r:.80} is not a stream", "After key_by or window, add a step such as count()")
+    builder = stream.builder
+    name = builder.unused_name("results")
+    topology = builder.topology_for(stream, Step("results", stream.steps, Shape(), packed, name=name))
+    unneeded = set(builder.spout_names()) - set(topology.components)
+    rows = {one: rows_for(topology, one, given) for one, given in (sources or {}).items() if one not in unneeded}
+    emitted = complete_topology(topology, rows, **options).emitted(name)
+    return Results([unpacked(value) for (value,) in emitted], stream.shape.fields)
+
+
+def rows_for(topology: Topology, spout: str, elements: Any) -> Any:
+    """The rows that a spout would emit for these elements, which may be given by stream."""
+    if spout not in topology.components:
+        return []  # `complete_topology` says which spouts there are
+    if isinstance(topology.components[spout], ElementSpout):
+        return [[element] for element in elements]
+    streams = topology.plan.components[spout].streams
+    by_stream = elements if isinstance(elements, Mapping) else {"default": elements}
+    return {
+        name: [row_of(element, streams[name].fields) for element in given] if name in streams else []
+        for name, given in by_stream.items()
+    }

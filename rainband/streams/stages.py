@@ -1,0 +1,102 @@
+"""Decides which steps run together in one bolt, and what that bolt is called.
+
+A step runs in the bolt of its input, unless something is in the way: a shuffle, a merge, another reader of that input,
+another parallelism, or a name that must be found.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from rainband import StatefulBolt
+from rainband.streams.functions import name_of
+from rainband.streams.steps import Head, Read, Step, Write, unused
+
+NAME_LENGTH_MAX = 60
+OWN_BOLT = ("to", "results")
+
+
+@dataclass(eq=False)
+class Stage:
+    """The steps of one bolt. If `owner` is set, the bolt must have the name of that step."""
+
+    steps: list[Step]
+    owner: Step | None = None
+    name: str = ""
+
+    @property
+    def first(self) -> Step:
+        return self.steps[0]
+
+    @property
+    def parallelism(self) -> int | None:
+        return next((step.parallelism for step in self.steps if step.parallelism is not None), None)
+
+    @property
+    def is_async(self) -> bool:
+        return any(step.is_async for step in self.steps)
+
+    @property
+    def blocking(self) -> bool:
+        return any(step.blocking for step in self.steps)
+
+    def can_run(self, step: Step) -> bool:
+        """Whether the step fits this kind of bolt."""
+        if isinstance(self.first, Head) and (step.is_async or step.blocking):
+            return False
+        if (step.is_async and self.blocking) or (step.blocking and self.is_async):
+            return False
+        return step.parallelism in (None, self.parallelism) or (self.parallelism is None and not has_state(self.first))
+
+    def wanted_name(self) -> str:
+        """The last `name=`, or else the names of its functions, or else those of its methods."""
+        given = [step.name for step in self.steps if step.name]
+        functions = [name for step in self.steps if (name := name_of(step.function))]
+        methods = [step.method for step in self.steps if step.function is not None] or [self.first.method]
+        return given[-1] if given else ".".join(functions or methods)[:NAME_LENGTH_MAX]
+
+
+def has_state(step: Step) -> bool:
+    return isinstance(step, Head) and isinstance(step.bolt, StatefulBolt)
+
+
+def readers_of(steps: Sequence[Step]) -> dict[Step, list[Step]]:
+    readers: dict[Step, list[Step]] = {step: [] for step in steps}
+    for step in steps:
+        for source in step.inputs:
+            readers[source].append(step)
+    return readers
+
+
+def stages_of(steps: Sequence[Step], addressed: Collection[str], components: Collection[str]) -> list[Stage]:
+    """The bolts for these steps. Others subscribe to the names in `addressed`, and `components` exist already."""
+    readers = readers_of(steps)
+    stage_of: dict[Step, Stage] = {}
+    for step in steps:
+        if isinstance(step, (Read, Write)):
+            continue
+        is_owner = has_state(step) or step.method in OWN_BOLT or step.label in addressed
+        source = step.inputs[0]
+        stage = stage_of.get(source)
+        stands_alone = isinstance(step, Head) or step.method in OWN_BOLT or len(step.inputs) > 1
+        if stage is None or (
+            source.method != "branch"
+            and (
+                stands_alone
+                or len(readers[source]) > 1
+                or not stage.can_run(step)
+                or (stage.owner is not None and (is_owner or step.name))
+            )
+        ):
+            stage = Stage([])
+        stage.steps.append(step)
+        stage.owner = step if is_owner else stage.owner
+        stage_of[step] = stage
+    stages = list(dict.fromkeys(stage_of.values()))
+    taken = {*components, *[stage.owner.label for stage in stages if stage.owner is not None]}
+    taken |= {step.name for step in steps if isinstance(step, Write)}
+    for stage in stages:
+        stage.name = stage.owner.label if stage.owner is not None else unused(stage.wanted_name(), taken)
+        taken.add(stage.name)
+    return stages

@@ -1,0 +1,148 @@
+"""The bolts that run steps with state. Their tuples have the fields `key` and `value`, which is the element."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable
+from functools import reduce
+from typing import Any
+
+from rainband import JoinBolt, ListState, State, StatefulBolt, Tuple, Window, WindowedBolt
+from rainband.streams.aggregates import Aggregate
+from rainband.streams.bolts import Steps
+from rainband.streams.elements import Joined, Top, Windowed
+from rainband.streams.links import Chain, Link
+from rainband.streams.operators import LookupOperator, RunningOperator, is_left
+from rainband.streams.panes import CombineOperator, PaneOperator
+from rainband.windows.operator import WindowOperator
+
+
+class First(Steps, StatefulBolt):
+    seen = State(False)
+
+    def __init__(self, ttl_s: float | None) -> None:
+        self.seen = State(False, ttl_s=ttl_s)
+
+    def execute(self, tup: Tuple) -> None:
+        if not self.seen:
+            self.seen = True
+            self.chain.take(tup)
+
+
+class Aggregating(Steps):
+    """A bolt that computes an aggregate, in windows of this kind if it has any."""
+
+    def __init__(self, aggregate: Aggregate, window: Any = None, lateness_s: float | None = None) -> None:
+        self.aggregate = aggregate
+        self.window = window
+        self.lateness_s = lateness_s
+
+    def functions(self) -> list[Any]:
+        return [self.aggregate.function]
+
+
+class Running(Aggregating, StatefulBolt, operator=RunningOperator):
+    """Gives (key, value) after each element."""
+
+    value = State[Any](None)
+
+    def __init__(self, aggregate: Aggregate) -> None:
+        super().__init__(aggregate)
+        self.value = State(aggregate.start)
+
+
+class FoldOperator(WindowOperator):
+    def layout(self) -> dict[str, str]:
+        return {**super().layout(), "aggregate": self.bolt.aggregate.name}
+
+
+class AggregateWindow(WindowedBolt, operator=FoldOperator):
+    """A window whose state has another meaning with another aggregate."""
+
+
+class FoldWindow(Aggregating, AggregateWindow):
+    """Adds each element to each of its windows."""
+
+    value = State[Any](None)
+
+    def __init__(self, aggregate: Aggregate, window: Any, lateness_s: float | None) -> None:
+        super().__init__(aggregate, window, lateness_s)
+        self.value = State(aggregate.start, merge=aggregate.merge)
+
+    def execute(self, tup: Tuple) -> None:
+        self.value = self.aggregate.add(self.value, self.chain.read(tup))
+
+    def execute_window(self, window: Window) -> None:
+        self.chain.push(Windowed(self.key[0], self.aggregate.result(self.value), window.start, window.end))
+
+
+class KeepWindow(Aggregating, WindowedBolt):
+    """Keeps the elements, and adds them in order of time when the window ends."""
+
+    def execute_window(self, window: Window) -> None:
+        value = reduce(self.aggregate.add, map(self.chain.read, window.tuples), copy.deepcopy(self.aggregate.start))
+        self.chain.push(Windowed(self.key[0], self.aggregate.result(value), window.start, window.end))
+
+
+class TopWindow(Steps, WindowedBolt):
+    """Takes the counts of all keys. Its own key is their window. Of equal counts, the smaller key comes first."""
+
+    lateness_s = 0
+    best = State[tuple[tuple[Any, int], ...]](())
+
+    def __init__(self, count: int) -> None:
+        self.count = count
+
+    def window(self, tup: Tuple) -> Any:
+        return tup["key"]
+
+    def execute(self, tup: Tuple) -> None:
+        counted, best = self.chain.read(tup), self.best
+        if len(best) < self.count or counted.value >= best[-1][1]:
+            pairs = [*best, (counted.key, counted.value)]
+            try:
+                pairs.sort(key=lambda pair: (-pair[1], pair[0]))
+            except TypeError:  # the keys have no order
+                pairs.sort(key=lambda pair: (-pair[1], repr(pair[0])))
+            self.best = tuple(pairs[: self.count])
+
+    def execute_window(self, window: Window) -> None:
+        self.chain.push(Top(self.best, window.start, window.end))
+
+
+class Join(Steps, JoinBolt):
+    def __init__(self, within_s: tuple[float, float], lateness_s: float | None) -> None:
+        self.within_s = within_s
+        self.lateness_s = lateness_s
+
+    def match(self, left: Tuple, right: Tuple) -> None:
+        self.chain.push(Joined(left["key"], self.chain.read(left), self.chain.read(right)))
+
+
+class LeftJoin(Join):
+    def unmatched(self, tup: Tuple) -> None:
+        if is_left(tup):
+            self.chain.push(Joined(tup["key"], self.chain.read(tup), None))
+
+
+class Lookup(Steps, StatefulBolt, operator=LookupOperator):
+    latest = State[Any](None)
+    _waiting = ListState[Tuple]()
+
+    def __init__(self, lateness_s: float | None) -> None:
+        self.lateness_s = lateness_s
+
+
+class PaneWindow(Aggregating, StatefulBolt, operator=PaneOperator):
+    """A built-in aggregate over windows that are the same for all keys."""
+
+    panes = ListState[tuple[float, Any]]()
+
+
+class CombiningSteps(Aggregating, StatefulBolt, operator=CombineOperator):
+    """The steps before a PaneWindow. It keeps nothing, but needs a clock."""
+
+    before_outlet: Callable[[Link], Link]  # set by the operator
+
+    def make_chain(self) -> Chain:
+        return Chain(self.program, self.emit, self.before_outlet)

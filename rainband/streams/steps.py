@@ -1,0 +1,116 @@
+"""What the methods of streams record: a graph of steps. Nothing here runs."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Container
+from dataclasses import dataclass, field
+from itertools import chain, count
+from typing import Any, TypedDict
+
+from rainband import Bolt
+from rainband.streams.functions import is_async, name_of
+
+Address = tuple[str, str]
+"""A component and one of its streams."""
+
+
+class Placement(TypedDict, total=False):
+    """The options of steps with state."""
+
+    name: str
+    parallelism: int
+
+
+class Calls(TypedDict, total=False):
+    """How a function without state is called. `max_in_flight` and `blocking` are those of a Bolt."""
+
+    parallelism: int
+    max_in_flight: int
+    blocking: bool
+
+
+class Options(Calls, total=False):
+    name: str
+
+
+class BatchOptions(Options, total=False):
+    size: int
+    wait_s: float
+
+
+@dataclass(frozen=True)
+class Shape:
+    """What is known about the elements of a stream.
+
+    Their fields are `fields`, or those of the stream `like`. `is_packed`: they may need `elements.packed` to be sent.
+    """
+
+    of: Any = None
+    fields: tuple[str, ...] = ()
+    like: Address | None = None
+    is_packed: bool = False
+
+
+def calling_site() -> str:
+    """The file and line of the nearest caller outside this package."""
+    frame = sys._getframe(1)
+    while frame.f_back is not None and frame.f_globals.get("__package__") == __package__:
+        frame = frame.f_back
+    return f"{frame.f_code.co_filename}:{frame.f_lineno}"
+
+
+@dataclass(eq=False)
+class Step:
+    """One call of a `method` of a stream. It takes the elements of all its `inputs`, and gives elements of its `shape`.
+    """
+
+    method: str
+    inputs: tuple[Step, ...]
+    shape: Shape
+    function: Callable[..., Any] | None = None
+    name: str = ""
+    parallelism: int | None = None
+    max_in_flight: int | None = None
+    blocking: bool = False
+    site: str = field(default_factory=calling_site)
+
+    @property
+    def label(self) -> str:
+        """The name by which people and bolts know it."""
+        return self.name or name_of(self.function) or self.method
+
+    @property
+    def is_async(self) -> bool:
+        return self.function is not None and is_async(self.function)
+
+
+@dataclass(eq=False, kw_only=True)
+class Read(Step):
+    """The tuples of a spout or a bolt. `is_whole`: the one field of each is the element."""
+
+    address: Address
+    is_whole: bool = False
+    is_validated: bool = False  # by the spout, and validators may change a value each time
+
+
+@dataclass(eq=False, kw_only=True)
+class Head(Step):
+    """A step that needs a `bolt` of its own kind. The steps after it may run there too."""
+
+    bolt: Any
+    config: dict[str, object] = field(default_factory=dict)
+
+
+@dataclass(eq=False, kw_only=True)
+class Write(Step):
+    """A bolt or sink of the user, which is given rows with these `fields`, grouped by `key`."""
+
+    bolt: Bolt
+    fields: tuple[str, ...]
+    key: tuple[str, ...]
+
+
+def unused(name: str, taken: Container[str]) -> str:
+    """The name, with a number if it is taken."""
+    return next(found for found in chain([name], (f"{name}-{n}" for n in count(2))) if found not in taken)

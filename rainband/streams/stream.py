@@ -1,0 +1,204 @@
+"""`Stream`, and its steps without state."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeGuard, TypeVar, Unpack, overload
+
+from rainband import Bolt, InvalidTopology, Sink, StatefulBolt, Tuple
+from rainband.sinks import PrintSink
+from rainband.streams.bolts import AsyncBatchSteps, BatchSteps
+from rainband.streams.elements import fields_of
+from rainband.streams.frames import Batches, table_kind
+from rainband.streams.functions import argument_type, function_of, is_async, result_class
+from rainband.streams.keyed import KeyedStream
+from rainband.streams.steps import Address, BatchOptions, Calls, Head, Options, Read, Shape, Step, Write
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeIs
+
+    from rainband.streams.builder import StreamBuilder
+
+T = TypeVar("T")
+U = TypeVar("U")
+K = TypeVar("K")
+P = ParamSpec("P")
+
+
+class Stream(Generic[T]):
+    """Elements on their way through a topology. Each method adds a step, and leaves this stream as it is.
+
+    A function may be `async`, or an object with `__call__` and `prepare(context)`. The options of a step are `name`,
+    `parallelism`, and as for a Bolt, `max_in_flight` and `blocking`.
+    """
+
+    def __init__(self, builder: StreamBuilder, *steps: Step) -> None:
+        self.builder = builder
+        self.steps = steps
+        """The steps whose elements it has. There are several after a `merge`."""
+
+    @property
+    def shape(self) -> Shape:
+        """What is known about the elements."""
+        shapes = [step.shape for step in self.steps]
+        is_packed = any(shape.is_packed for shape in shapes)
+        if all((shape.of, shape.fields) == (shapes[0].of, shapes[0].fields) for shape in shapes):
+            return replace(shapes[0], is_packed=is_packed)
+        return Shape(is_packed=is_packed)
+
+    @property
+    def of(self) -> type | None:
+        """The class of the elements, if it is known and has fields."""
+        return self.shape.of if fields_of(self.shape.of) else None
+
+    @overload
+    def map(self, f: Callable[[T], Awaitable[U]], /, **options: Unpack[Options]) -> Stream[U]: ...
+    @overload
+    def map(self, f: Callable[[T], U], /, **options: Unpack[Options]) -> Stream[U]: ...
+    def map(self, f: Callable[[T], Any], /, **options: Unpack[Options]) -> Stream[Any]:
+        """What `f` returns for each element."""
+        return self._then("map", f, self._shape_of(result_class(f)), options)
+
+    @overload
+    def flat_map(self, f: Callable[[T], Awaitable[Iterable[U]]], /, **options: Unpack[Options]) -> Stream[U]: ...
+    @overload
+    def flat_map(
+        self, f: Callable[[T], Iterable[U] | AsyncIterable[U]], /, **options: Unpack[Options]
+    ) -> Stream[U]: ...
+    def flat_map(self, f: Callable[[T], Any], /, **options: Unpack[Options]) -> Stream[Any]:
+        """All that `f` returns or yields for each element."""
+        return self._then("flat_map", f, self._shape_of(result_class(f, has_many=True)), options)
+
+    @overload
+    def filter(self, f: Callable[[T], TypeGuard[U]], /, **options: Unpack[Options]) -> Stream[U]: ...
+    @overload
+    def filter(self, f: Callable[[T], TypeIs[U]], /, **options: Unpack[Options]) -> Stream[U]: ...
+    @overload
+    def filter(self, f: Callable[[T], object], /, **options: Unpack[Options]) -> Stream[T]: ...
+    def filter(self, f: Callable[[T], object], /, **options: Unpack[Options]) -> Stream[Any]:
+        """The elements for which `f` is true."""
+        return self._then("filter", f, self.shape, options)
+
+    @overload
+    def branch(self, f: Callable[[T], TypeIs[U]], /, **options: Unpack[Options]) -> tuple[Stream[U], Stream[T]]: ...
+    @overload
+    def branch(self, f: Callable[[T], object], /, **options: Unpack[Options]) -> tuple[Stream[T], Stream[T]]: ...
+    def branch(self, f: Callable[[T], object], /, **options: Unpack[Options]) -> tuple[Stream[Any], Stream[T]]:
+        """The elements for which `f` is true, and the others."""
+        both = self._then("branch", f, self.shape, options)
+        return both._passed_on("yes"), both._passed_on("no")
+
+    def merge(self, *others: Stream[T]) -> Stream[T]:
+        """The elements of all these streams, in no certain order."""
+        steps: list[Step] = []
+        for stream in (self, *others):
+            if getattr(stream, "builder", None) is not self.builder:
+                raise InvalidTopology(f"merge() was given {stream!r:.80}", "Pass streams of the same builder")
+            # A bolt cannot subscribe to one stream twice.
+            is_repeated = {origin_of(step) for step in steps} & {origin_of(step) for step in stream.steps}
+            steps += (stream._passed_on("merge") if is_repeated else stream).steps
+        return Stream(self.builder, *steps)
+
+    @overload
+    def map_batches(self, f: Callable[[Any], Any], /, *, of: type[U], **options: Unpack[BatchOptions]) -> Stream[U]: ...
+    @overload
+    def map_batches(
+        self, f: Callable[[list[T]], Awaitable[Iterable[U]]], /, **options: Unpack[BatchOptions]
+    ) -> Stream[U]: ...
+    @overload
+    def map_batches(self, f: Callable[[list[T]], Iterable[U]], /, **options: Unpack[BatchOptions]) -> Stream[U]: ...
+    @overload
+    def map_batches(self, f: Callable[[Any], Any], /, **options: Unpack[BatchOptions]) -> Stream[Any]: ...
+    def map_batches(
+        self, f: Callable[[Any], Any], /, *, of: Any = None, size: int = 1000, wait_s: float = 1.0, **options: Any
+    ) -> Stream[Any]:
+        """Call `f` with up to `size` elements at once. A batch that is not full waits up to `wait_s`.
+
+        `f` gets a list, or the table of pandas, Polars or Arrow that its annotation names. It returns a list, a column
+        or a table, whose rows become dicts, or instances of `of`. The n-th result has the time of the n-th element.
+        """
+        if type(size) is not int or size < 1:
+            raise InvalidTopology(f"map_batches() was given size={size!r:.40}", "Pass a whole number above 0")
+        batches = Batches(table_kind(argument_type(function_of(f, "map_batches"))), self.shape.fields, of)
+        bolt = (AsyncBatchSteps if is_async(f) else BatchSteps)(f, batches)
+        config: dict[str, object] = {"topology.batch.size": size, "topology.batch.timeout.ms": round(wait_s * 1000)}
+        shape = self._shape_of(of or result_class(f, has_many=True))
+        return self.builder.add_step(Head("map_batches", self.steps, shape, f, bolt=bolt, config=config, **options))
+
+    @overload
+    def key_by(self, f: Callable[[T], Awaitable[K]], /, **options: Unpack[Options]) -> KeyedStream[K, T]: ...
+    @overload
+    def key_by(self, f: Callable[[T], K], /, **options: Unpack[Options]) -> KeyedStream[K, T]: ...
+    @overload
+    def key_by(self, f: str, /, **options: Unpack[Options]) -> KeyedStream[Any, T]: ...
+    def key_by(self, f: Callable[[T], Any] | str, /, **options: Unpack[Options]) -> KeyedStream[Any, T]:
+        """Give each element a key: what `f` returns, or the field of that name."""
+        return KeyedStream(self.builder, Step("key_by", self.steps, self.shape, function_of(f, "key_by"), **options))
+
+    def pipe(self, f: Callable[Concatenate[Stream[T], P], U], /, *args: P.args, **kwargs: P.kwargs) -> U:
+        """`f(self, ...)`, for steps of your own."""
+        return f(self, *args, **kwargs)
+
+    def to(
+        self,
+        name: str,
+        target: Bolt | Callable[[T], object],
+        /,
+        *,
+        fields: Sequence[str] = (),
+        key: Sequence[str] = (),
+        **options: Unpack[Calls],
+    ) -> None:
+        """Give the elements to a function, or as rows to a bolt or a sink, grouped by the fields in `key`.
+
+        The rows have the fields of the elements' class. If no annotation names it, pass `fields`, or there is one
+        field, `value`.
+        """
+        if isinstance(target, type) and issubclass(target, Bolt):
+            raise InvalidTopology(f"to({name!r}) was given a class", f"Write {target.__name__}(...)")
+        if not isinstance(target, Bolt):
+            self._then("to", target, Shape(), {**options, "name": name})
+            return
+        if isinstance(target, Sink) and options.get("parallelism", 1) > 1:
+            key = key or target.key
+        elif isinstance(target, StatefulBolt) and "key" in (fields or self.shape.fields):
+            key = key or ["key"]
+        steps = self._as_rows(bool(fields)).steps
+        write = Write("to", steps, Shape(), name=name, bolt=target, fields=tuple(fields), key=tuple(key), **options)
+        self.builder.add_step(write)
+
+    def print(self, *, name: str = "") -> None:
+        """Print each element, with a PrintSink."""
+        self.to(name or self.builder.unused_name("print"), PrintSink())
+
+    def component(self) -> Address:
+        """A component and its stream, at which any bolt can subscribe to the elements as rows."""
+        step = self.steps[0]
+        if len(self.steps) == 1 and isinstance(step, Read) and not step.is_whole:
+            return step.address
+        return self._passed_on("rows", self.builder.unused_name(f"{step.label}.rows")).steps[0].name, "default"
+
+    def _as_rows(self, has_other_fields: bool) -> Stream[T]:
+        """The same elements. The tuples of a spout or bolt will do only if they are the elements."""
+        converts = any(has_other_fields or step.shape.of is not Tuple for step in self.steps if isinstance(step, Read))
+        return self._passed_on("rows") if converts else self
+
+    def _passed_on(self, method: str, name: str = "") -> Stream[T]:
+        return self.builder.add_step(Step(method, self.steps, self.shape, name=name))
+
+    def _then(self, method: str, f: object, shape: Shape, options: Options) -> Stream[Any]:
+        return self.builder.add_step(Step(method, self.steps, shape, function_of(f, method), **options))
+
+    def _shape_of(self, of: type | None) -> Shape:
+        return Shape(of, fields_of(of), is_packed=self.shape.is_packed)
+
+    def __repr__(self) -> str:
+        return f"Stream({', '.join([step.label for step in self.steps])})"
+
+    def _repr_svg_(self) -> str:
+        return self.builder.topology_for(self)._repr_svg_()
+
+
+def origin_of(step: Step) -> object:
+    return step.address if isinstance(step, Read) else step
