@@ -99,7 +99,7 @@ class Gate:
         try:
             scope["caller"] = admit(Headers(scope=scope), self.find, self.exposed)
         except RainbandError as error:
-            app = _refusal(error)
+            app = refusal(error)
         await app(scope, receive, with_headers)
 
 
@@ -116,7 +116,7 @@ def _route(endpoint: Endpoint, served: Served) -> Route:
             found = await run_in_threadpool(endpoint.respond, served.view, question)
             response = _answer(endpoint, served, question, found)
         except RainbandError as error:
-            problem, response = str(error), _refusal(error)
+            problem, response = str(error), refusal(error)
         if endpoint.method == "POST":
             address = request.client.host if request.client is not None else ""
             served.audit.add(caller.name, address, request.url.path, order, response.status_code, problem)
@@ -194,7 +194,7 @@ def _tapped(tuples: LiveTuples, served: Served) -> Response:
     return StreamingResponse(events(), media_type=EVENTS)
 
 
-def _refusal(error: RainbandError) -> Response:
+def refusal(error: RainbandError) -> Response:
     status = next((status for kind, status in STATUS.items() if isinstance(error, kind)), 500)
     response = _json(problem_of(error), status)
     if status == 401:

@@ -1,11 +1,14 @@
-"""Serves the page on a thread of this process."""
+"""Serves the page, or another application, on a thread of this process."""
 
 from __future__ import annotations
 
+import socket
 import threading
 from pathlib import Path
+from typing import Self
 
 import uvicorn
+from starlette.types import ASGIApp
 
 from rainband.client.blobs import Control
 from rainband.clock import SystemClock
@@ -22,41 +25,37 @@ from rainband.ui.tokens import TokenFile
 STOP_S = 2
 
 
-class PageServer:
-    """Serves the page of the cluster behind `control`. Use it as a context manager."""
+class WebServer:
+    """Serves `app` inside `with`. Raises Refused (port in use), NotAllowed (exposed without a token)."""
 
-    def __init__(self, control: Control, config: Config, state: Path | None = None) -> None:
-        """Listen on `ui.host` and `ui.port`. If the default port is in use and no other was chosen, use any free port.
+    app: ASGIApp
 
-        The audit log is written to `state` (default: state.dir). Raises Refused (port in use), NotAllowed (exposed
-        without a token).
-        """
-        host, port = config["ui.host"], config["ui.port"]
-        tokens = TokenFile(expand_home(config["ui.tokens.file"]))
-        exposed = not is_loopback(host)
-        if exposed and not tokens.read():
+    def __init__(self, host: str, port: int, tokens_file: str, *, or_any_port: bool = False) -> None:
+        self.tokens = TokenFile(expand_home(tokens_file))
+        self.exposed = not is_loopback(host)
+        if self.exposed and not self.tokens.read():
             fix = "Create one with: rainband token create"
-            raise NotAllowed(f"other machines can reach {host}, but there is no token in {tokens.path}", fix)
+            raise NotAllowed(f"other machines can reach {host}, but there is no token in {self.tokens.path}", fix)
         try:
             self._socket = listen_on(host, port)
         except OSError as error:
-            if "ui.port" in config.explicit:
+            if not or_any_port:
                 raise cannot_listen(host, port, error.errno or 0) from None
             self._socket = listen_on(host, 0)
+        # Otherwise the body of an answer waits 40 ms for the acknowledgement of its head.
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         name = f"[{host}]" if ":" in host else host
         self.address = f"http://{name}:{self._socket.getsockname()[1]}"
-        self.audit = AuditLog((state or expand_home(config["state.dir"])) / "audit.log", SystemClock())
-        served = Served(ClusterView(control), self.audit, tokens.find, exposed, lambda: self._server.should_exit)
+
+    def __enter__(self) -> Self:
         self._server = uvicorn.Server(
             uvicorn.Config(
-                make_app(served),
+                self.app,
                 log_config=None, log_level="warning", access_log=False, lifespan="off", ws="none", http="h11",
                 loop="asyncio", server_header=False, proxy_headers=False, timeout_graceful_shutdown=STOP_S,
             )
         )  # fmt: skip
         self._thread = threading.Thread(target=self._server.run, args=([self._socket],), name="page", daemon=True)
-
-    def __enter__(self) -> PageServer:
         self._thread.start()
         return self
 
@@ -64,3 +63,18 @@ class PageServer:
         self._server.should_exit = True
         self._thread.join(2 * STOP_S)
         self._socket.close()
+
+
+class PageServer(WebServer):
+    """Serves the page of the cluster behind `control`."""
+
+    def __init__(self, control: Control, config: Config, state: Path | None = None) -> None:
+        """Listen on `ui.host` and `ui.port`. If the default port is in use and no other was chosen, use any free port.
+
+        The audit log is written to `state` (default: state.dir).
+        """
+        chosen = "ui.port" in config.explicit
+        super().__init__(config["ui.host"], config["ui.port"], config["ui.tokens.file"], or_any_port=not chosen)
+        self.audit = AuditLog((state or expand_home(config["state.dir"])) / "audit.log", SystemClock())
+        view = ClusterView(control)
+        self.app = make_app(Served(view, self.audit, self.tokens.find, self.exposed, lambda: self._server.should_exit))
