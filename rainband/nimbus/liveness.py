@@ -16,6 +16,7 @@ class Liveness:
     """The leases of all supervisors. Each lasts `lease_s` seconds."""
 
     def __init__(self, lease_s: float, expected: Iterable[str], now: float) -> None:
+        self.began = now
         self.lease_s = lease_s
         self._heard: dict[str, float] = dict.fromkeys(expected, now)
 

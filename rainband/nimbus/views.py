@@ -123,6 +123,7 @@ def cluster(
         nimbuses=nimbuses,
         supervisors=registry.summaries(used, now),
         cluster_id=cluster_id,
+        leading_s=now - registry.liveness.began,
         state=state,
         version=VERSION,
         python=platform.python_version(),

@@ -280,7 +280,7 @@ class SupervisorSummary(Record, frozen=True):
 class ClusterSummary(Record, frozen=True, tag="cluster"):
     """The Nimbuses (the leader's address first), supervisors and slots of a cluster.
 
-    `settings` are those that were set explicitly at the leader.
+    `settings` are those that were set explicitly at the leader, which has led for `leading_s`.
     """
 
     leader: str
@@ -291,3 +291,4 @@ class ClusterSummary(Record, frozen=True, tag="cluster"):
     version: str = ""
     python: str = ""
     settings: dict[str, Any] = {}
+    leading_s: float = 0.0

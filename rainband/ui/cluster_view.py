@@ -115,15 +115,18 @@ class ClusterView:
         """Nimbuses, supervisors and slots."""
         return self._call(GetCluster(), ClusterSummary)
 
+    def summaries(self) -> tuple[TopologySummary, ...]:
+        return self._call(ListTopologies(), Topologies).topologies
+
     def topologies(self) -> ListedTopologies:
         """One row for each topology."""
-        rows = [self._row(found) for found in self._call(ListTopologies(), Topologies).topologies]
+        rows = [self._row(found) for found in self.summaries()]
         return ListedTopologies(tuple([row for row in rows if row is not None]))
 
     def metrics(self) -> str:
         """All numbers in the format of Prometheus. Topologies that cannot be read, or have just ended, are left out."""
         found = []
-        for topology in self._call(ListTopologies(), Topologies).topologies:
+        for topology in self.summaries():
             with contextlib.suppress(Refused):
                 found.append(self.look(topology.name).statistics)
         return exposition(self.cluster(), found)

@@ -12,6 +12,7 @@ from rainband.records.logs import Logs
 from rainband.records.questions import Profile, TappedTuple, Trace
 from rainband.records.requests import Activate, Checkpoints, Deactivate, Done, Kill, Rebalance
 from rainband.records.statistics import ClusterSummary, Errors, Stacks, Statistics
+from rainband.ui import storm_api
 from rainband.ui.access import JSON, Caller, Role
 from rainband.ui.answers import ListedTopologies, Settings, TopologyGraph, WorkerLogLevels
 from rainband.ui.cluster_view import ClusterView
@@ -25,6 +26,7 @@ from rainband.ui.questions import (
     RebalanceOrder,
     ReplayOrder,
     Since,
+    StormQuery,
     WantedLetters,
     WantedLogs,
     WantedTuples,
@@ -84,6 +86,15 @@ def _dead_letters(view: ClusterView, asked: Question) -> StoredLetters:
     wanted: WantedLetters = asked.given
     return view.running(asked.name).dead_letters(wanted.late, wanted.component, wanted.limit)
 
+
+STORM: dict[str, Callable[[ClusterView, Question], object]] = {
+    "cluster/summary": lambda view, _: storm_api.cluster_summary(view),
+    "nimbus/summary": lambda view, _: storm_api.nimbus_summary(view.cluster()),
+    "supervisor/summary": lambda view, _: storm_api.supervisor_summary(view.cluster()),
+    "topology/summary": lambda view, _: storm_api.topology_summary(view),
+    "topology/{name}": lambda view, asked: storm_api.topology_page(view, asked.name, asked.given.window),
+    "topology/{name}/metrics": lambda view, asked: storm_api.topology_metrics(view, asked.name, asked.given.window),
+}
 
 ENDPOINTS = (
     Endpoint("/api/me", "The name and role of the caller", Caller, lambda _, asked: asked.caller),
@@ -230,4 +241,5 @@ ENDPOINTS = (
         KillOrder,
         Role.OPERATE,
     ),
+    *[Endpoint(f"/api/v1/{path}", f"Storm's {path}", dict, respond, StormQuery) for path, respond in STORM.items()],
 )

@@ -88,3 +88,9 @@ class RebalanceOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     workers: Annotated[int, msgspec.Meta(ge=1, le=10_000)] | None = None
     parallelism: dict[str, Annotated[int, msgspec.Meta(ge=1, le=100_000)]] = {}
     wait_s: Seconds | None = None
+
+
+class StormQuery(msgspec.Struct, frozen=True):
+    """The last `window` seconds. Storm's other parameters are ignored."""
+
+    window: str = ":all-time"
