@@ -21,6 +21,7 @@ COMPARISONS = {
     "kafka-job": "benchmarks.kafka_job.measure",
     "large-state": "benchmarks.large_state",
     "sharing": "benchmarks.sharing",
+    "sources": "benchmarks.sources",
 }
 
 
