@@ -266,9 +266,11 @@ def promises(
 
 def guarantee_of(topology: Topology, spout: ComponentPlan) -> str:
     """Say what happens to the rows of a spout if something fails."""
+    from rainband.topology.components import can_seek
+
     if not topology.plan.has_state:
         return GUARANTEES[spout.guarantee]
-    seeks = spout.guarantee == "replays" and hasattr(topology.components[spout.id], "position")
+    seeks = can_seek(topology.components[spout.id])
     return "each row counts exactly once" if seeks else WITH_STATE[spout.guarantee]
 
 
@@ -322,9 +324,11 @@ def parse_renames(texts: tuple[str, ...]) -> dict[str, str]:
 
 def start_of(spout: object, name: str, before: tuple[str, ...] | None) -> str:
     """Say where a spout starts to read. `before` has the spouts from which a new topology can continue."""
+    from rainband.topology.components import can_seek
+
     if before is not None and name in before:
         return "continues where the old one stopped"
-    if hasattr(spout, "position"):
+    if can_seek(spout):
         return "starts from the beginning"
     return "starts over, because it has no position()" if before is not None else ""
 
