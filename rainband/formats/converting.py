@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import typing
 from base64 import b64decode
 from collections.abc import Sequence
@@ -10,6 +11,7 @@ from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -82,7 +84,7 @@ class Converter:
             value = self._of_text(given) if isinstance(given, str) else self._of_other(given)
             if not self.checks or (type(value) is self.kind and not self.has_limits):
                 return value
-            return msgspec.convert(value, self.type, strict=False, str_keys=True, dec_hook=of_other_library)
+            return _converted(value, self.type)
         except (ValueError, TypeError, ArithmeticError, msgspec.MsgspecError) as error:
             if self.optional and (given.strip().lower() in NULLS if isinstance(given, str) else given != given):
                 return None
@@ -146,6 +148,26 @@ def of_other_library(kind: Any, value: Any) -> Any:
     if kind.__module__ == "numpy" and kind.__name__.startswith("bool"):  # which takes any text for True
         return kind(msgspec.convert(value, bool, strict=False))
     return kind(value)
+
+
+def _converted(value: Any, kind: Any) -> Any:
+    convert = partial(msgspec.convert, type=kind, strict=False, str_keys=True, dec_hook=of_other_library)
+    try:
+        return convert(value)
+    except msgspec.ValidationError as error:
+        if "duration" not in str(error):
+            raise
+    return convert(_with_durations(value))
+
+
+def _with_durations(value: Any) -> Any:
+    """Sinks spell durations as Python does, also inside other values, and msgspec reads only ISO 8601."""
+    if isinstance(value, dict):
+        return {_with_durations(key): _with_durations(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return list(map(_with_durations, value))
+    is_duration = isinstance(value, str) and re.fullmatch(r"(-?\d+ days?, )?[12]?\d:\d\d:[\d.]+", value)
+    return _duration(value) if is_duration else value
 
 
 def _whole(number: str) -> int:

@@ -40,7 +40,9 @@ def json_value(value: Any, times: str | None = None) -> Any:
         return named
     if kind is bytes:
         return b64encode(value).decode()
-    if kind in (datetime, NanoTime, timedelta):
+    if kind is timedelta:  # never a number, which readers take for seconds
+        return msgspec.to_builtins(value) if times else str(value)
+    if kind in (datetime, NanoTime):
         return _milliseconds(value) if times == "ms" else _time_text(value, times == "iso")
     return value.isoformat() if kind in (date, time) else str(value)  # Decimal and UUID
 
@@ -60,8 +62,6 @@ def _name(key: object, times: str | None) -> str:
 
 
 def _time_text(value: Any, is_iso: bool) -> str:
-    if type(value) is timedelta:
-        return str(msgspec.to_builtins(value) if is_iso else value)
     if type(value) is datetime and (offset := value.utcoffset()) and offset % timedelta(minutes=1):
         value = value.astimezone(UTC)  # RFC 3339 has no offsets with seconds
     text: str = value.isoformat("T" if is_iso else " ")
@@ -71,9 +71,9 @@ def _time_text(value: Any, is_iso: bool) -> str:
 def _milliseconds(value: Any) -> float:
     if type(value) is NanoTime:
         raise ValueError('nanoseconds would be lost in milliseconds: write Json(times="iso")')
-    if type(value) is datetime and value.utcoffset() is None:
+    if value.utcoffset() is None:
         raise ValueError(f"{value} has no time zone, so its milliseconds since 1970 are unknown")
-    span: timedelta = value - EPOCH if type(value) is datetime else value
+    span: timedelta = value - EPOCH
     number = span / MILLISECOND if span % MILLISECOND else span // MILLISECOND
     if number * MILLISECOND != span:
         raise ValueError(f'{value} would be rounded in milliseconds: write Json(times="iso")')
