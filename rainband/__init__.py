@@ -49,11 +49,21 @@ if TYPE_CHECKING:
     from rainband.testing import complete_topology, run_bolt
     from rainband.topology.batches import Batch
     from rainband.topology.builder import TopologyBuilder
-    from rainband.topology.components import Bolt, DirectStream, ManualBolt, ReliableSpout, Sink, Spout, StatefulBolt
+    from rainband.topology.components import (
+        Bolt,
+        DirectStream,
+        MailboxBolt,
+        ManualBolt,
+        ReliableSpout,
+        Sink,
+        Spout,
+        StatefulBolt,
+    )
     from rainband.topology.context import TopologyContext
     from rainband.topology.event_times import EventTime
     from rainband.topology.feed import Feed, SourceBatch
     from rainband.topology.graph import Topology
+    from rainband.topology.mailbox import Mailbox
     from rainband.topology.state import ListState, MapState, State, declarations_of
     from rainband.topology.tuples import Tuple
     from rainband.windows import Days, Last, Months, Sessions, Sliding, Tumbling, Weeks, Window, WindowedBolt
@@ -93,6 +103,7 @@ _HOMES = {
     "rainband.topology.components": (
         "Bolt",
         "DirectStream",
+        "MailboxBolt",
         "ManualBolt",
         "ReliableSpout",
         "Sink",
@@ -103,6 +114,7 @@ _HOMES = {
     "rainband.topology.event_times": ("EventTime",),
     "rainband.topology.feed": ("Feed", "SourceBatch"),
     "rainband.topology.graph": ("Topology",),
+    "rainband.topology.mailbox": ("Mailbox",),
     "rainband.topology.state": ("ListState", "MapState", "State", "declarations_of"),
     "rainband.topology.tuples": ("Tuple",),
     "rainband.windows": (
@@ -139,6 +151,8 @@ __all__ = [
     "ListEditor",
     "ListState",
     "LocalCluster",
+    "Mailbox",
+    "MailboxBolt",
     "ManualBolt",
     "MapState",
     "Months",

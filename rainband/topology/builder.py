@@ -14,7 +14,7 @@ from rainband.errors import InvalidTopology
 from rainband.groupings import specs
 from rainband.groupings.specs import CustomGrouping, Grouping
 from rainband.topology import inspection, snapshot, streams
-from rainband.topology.components import Bolt, Component, ReliableSpout, Spout, StatefulBolt, overrides
+from rainband.topology.components import Bolt, Component, MailboxBolt, ReliableSpout, Spout, StatefulBolt, overrides
 from rainband.topology.declared import Declaration, DeclaredComponent, Snapshot, Subscription
 from rainband.topology.graph import Topology, log, with_name
 from rainband.topology.plan import StreamPlan
@@ -166,7 +166,7 @@ class TopologyBuilder:
                 config=Config(settings).plain(),
                 type_name=f"{type(component).__module__}:{type(component).__qualname__}",
                 guarantee=inspection.guarantee_of(component) if kind == "spout" else "",
-                turns=not component.blocking and not is_async,
+                turns=not component.blocking and not is_async and not isinstance(component, MailboxBolt),
                 ticks=kind == "bolt" and overrides(component, "tick") and not isinstance(component, StatefulBolt),
                 site=_site(),
             )
@@ -176,7 +176,7 @@ class TopologyBuilder:
         ticks = kind == "bolt" and overrides(component, "tick") and callable(getattr(component, "tick", None))
         if isinstance(component, StatefulBolt):
             return []  # `problems_of_bolt` refuses its tick()
-        if ticks and settings.get(TICK, self._config.get(TICK)) is None:
+        if ticks and settings.get(TICK, self._config.get(TICK)) is None and not isinstance(component, MailboxBolt):
             return [f"it has tick() but no interval: set config={{'{TICK}': 10}}"]
         if not ticks and settings.get(TICK) is not None:
             return [f"it has {TICK} but no tick(): " + ("define tick(self)" if kind == "bolt" else "only bolts tick")]

@@ -307,6 +307,18 @@ class ManualBolt(Bolt):
         _refuse(self, "reset_timeout")
 
 
+class MailboxBolt(ManualBolt):
+    """A ManualBolt that passes its tuples to a thread or a process, which answers through `context.mailbox()`.
+
+    It may be part of a topology with state. There the call for a tuple lasts until it is acked or failed, and its
+    emits wait for that. So an emit cannot have several anchors. Its `tick` is called only if an interval is set.
+    """
+
+    def reject(self, tup: Tuple, error: BaseException) -> None:
+        """Fail the tuple as if `execute` had raised this error."""
+        _refuse(self, "reject")
+
+
 SPOUT_CALLBACKS = ("open", "next_tuple", "ack", "fail", "activate", "deactivate", "close", "position", "seek")
 BOLT_CALLBACKS = ("prepare", "execute", "execute_batch", "tick", "on_timer", "on_end", "write", "cleanup")
 SPOUT_RUNTIME = ("emit", "emit_direct", "emit_many", "finish")

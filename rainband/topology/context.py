@@ -8,6 +8,7 @@ from rainband.config.settings import Config
 from rainband.errors import UsageError, describe_error, did_you_mean
 from rainband.metrics.user import Counter, Gauge, Observations, UserMetrics
 from rainband.topology.feed import Feed
+from rainband.topology.mailbox import Mailbox
 from rainband.topology.plan import Plan
 from rainband.topology.secrets import Secrets
 
@@ -42,9 +43,15 @@ class TopologyContext:
         self.metrics = UserMetrics()
         self._plan = plan
         self._make_feed: Callable[[Callable[[], None]], Feed] | None = None
+        self._make_mailbox: Callable[[int], Mailbox] | None = None
         self._report_error = report_error
         self._give_up: Callable[..., None] = lambda **letter: None  # the worker replaces it
         self._secrets = secrets if isinstance(secrets, Secrets) else Secrets(secrets)
+
+    @property
+    def plan(self) -> Plan:
+        """The components, streams and subscriptions of the topology, like `Topology.plan`."""
+        return self._plan
 
     def tasks(self, component: str | None = None) -> tuple[int, ...]:
         """The sorted task ids of a component, by default of this one. Raises UsageError for an unknown component."""
@@ -132,6 +139,16 @@ class TopologyContext:
         if self._make_feed is None:
             raise UsageError(f"'{self.component}' is not a ReliableSpout in a running topology")
         return self._make_feed(tend)
+
+    def mailbox(self, size: int = 1024) -> Mailbox:
+        """The queue through which other threads emit, ack and fail for a spout or a MailboxBolt.
+
+        Call it in `open` or `prepare`. It holds `size` entries. Raises UsageError in async and blocking components,
+        and in spouts with a position.
+        """
+        if self._make_mailbox is None:
+            raise UsageError(f"'{self.component}' is not in a running topology")
+        return self._make_mailbox(size)
 
     def count_rows(self, *, executed: int = 0, emitted: int = 0) -> None:
         """For tuples that carry a table: let the statistics count so many more rows than there were tuples."""

@@ -169,6 +169,8 @@ def _can_be_called(component: Component, name: str) -> bool:
 def _problems_of_settings(component: Component, callbacks: list[str]) -> Iterator[str]:
     if not isinstance(component.blocking, bool):
         yield f"blocking is {component.blocking!r:.40}: write True or False"
+    if isinstance(component, components.MailboxBolt) and (component.blocking or is_async(component)):
+        yield "a MailboxBolt must not wait or block: do that in the thread to which it passes its tuples"
     if type(component.max_in_flight) is not int or component.max_in_flight < 1:
         yield f"max_in_flight is {component.max_in_flight!r:.40}: write a whole number of at least 1"
     if isinstance(component, ReliableSpout):

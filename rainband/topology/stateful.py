@@ -7,7 +7,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
-from rainband.topology.components import ManualBolt, ReliableSpout, Sink, Spout, StatefulBolt, operator_of, overrides
+from rainband.topology.components import (
+    MailboxBolt,
+    ManualBolt,
+    ReliableSpout,
+    Sink,
+    Spout,
+    StatefulBolt,
+    operator_of,
+    overrides,
+)
 from rainband.topology.declared import Declaration, DeclaredComponent
 from rainband.topology.plan import StreamPlan
 from rainband.topology.state import ListState, State, declarations_of
@@ -102,7 +111,7 @@ def problems_of_topology(declaration: Declaration) -> Iterator[str]:
     for declared in declaration.components:
         component = declared.snapshot.original
         where = f" ({declared.site})" if declared.site else ""
-        if isinstance(component, ManualBolt):
+        if isinstance(component, ManualBolt) and not isinstance(component, MailboxBolt):
             yield f"bolt '{declared.id}' is a ManualBolt, but '{first}' has state: keep tuples as state{where}"
         elif overrides(component, "on_end"):
             yield f"bolt '{declared.id}' has on_end(), but '{first}' has state: set a timer instead{where}"

@@ -16,7 +16,7 @@ from rainband.errors import InvalidTopology, did_you_mean
 from rainband.groupings.hashing import HASH_VERSION
 from rainband.groupings.specs import DIRECT, KEYED_KINDS
 from rainband.topology import stateful
-from rainband.topology.components import Sink, operator_of
+from rainband.topology.components import MailboxBolt, Sink, operator_of
 from rainband.topology.declared import Declaration, DeclaredComponent, Subscription
 from rainband.topology.inspection import UNTRACKED
 from rainband.topology.order import cycles, levels, part_by_node
@@ -124,7 +124,8 @@ def _problems(declaration: Declaration) -> Iterator[str]:
         yield "the topology has no spout: add one with set_spout(...)"
     for declared in declaration.components:
         yield from _problems_of_counts(declared)
-        if declared.ticks and declared.config.get(TICK, declaration.config.get(TICK)) is None:
+        needs_ticks = declared.ticks and not isinstance(declared.snapshot.original, MailboxBolt)
+        if needs_ticks and declared.config.get(TICK, declaration.config.get(TICK)) is None:
             yield f"{_named(declared)} has tick() but no interval: set {TICK}{_at(declared.site)}"
         seen: dict[tuple[object, object], Subscription] = {}
         for subscription in declared.subscriptions:

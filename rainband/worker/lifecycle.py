@@ -186,6 +186,7 @@ class ComponentLifecycle:
     def deactivate(self, local_task: LocalTask) -> bool:
         """Mark the task as closed. Returns whether it was open."""
         opened, local_task.opened = local_task.opened, False
+        self.offloop.mailboxes.close(local_task.task)
         if local_task in self.unopened:
             self.unopened.remove(local_task)
         if opened:

@@ -19,7 +19,7 @@ from rainband.metrics.histogram import Histogram
 from rainband.metrics.keys import HotKeys
 from rainband.state.clocks import SpoutClock
 from rainband.state.tables import Call
-from rainband.topology.components import Bolt, ManualBolt, ReliableSpout, Sink, Spout, overrides
+from rainband.topology.components import Bolt, MailboxBolt, ManualBolt, ReliableSpout, Sink, Spout, overrides
 from rainband.topology.context import TopologyContext
 from rainband.topology.plan import ACKER, ComponentPlan, InputPlan, Plan
 from rainband.topology.tuples import Source
@@ -40,7 +40,7 @@ from rainband.worker.reporting.taps import Taps
 from rainband.worker.reporting.tuple_log import TupleLog
 from rainband.worker.reporting.user_errors import UserErrors
 from rainband.worker.surroundings import Surroundings
-from rainband.worker.tasks.binding import bind_emits, make_bolt_task, make_spout_task, with_batches
+from rainband.worker.tasks.binding import bind_emits, bind_methods, make_bolt_task, make_spout_task, with_batches
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.feeding import SpoutFeed
 from rainband.worker.tasks.instruments import Instruments
@@ -183,6 +183,8 @@ class Wiring:
             self.add_spout(local_task, setup, instruments)
         else:
             self.add_bolt(local_task, component, setup, instruments)
+        context._make_mailbox = partial(self.offloop.mailboxes.open, local_task)
+        self.offloop.mailboxes.take_over(local_task, self.survivors.get(task))
         tick = context.config["topology.tick.tuple.freq.secs"]
         if isinstance(local_task.bolt, StatefulTask) and local_task.bolt.interval_s is not None:
             tick = local_task.bolt.interval_s
@@ -295,6 +297,8 @@ class Wiring:
         assert isinstance(instance, (Bolt, ManualBolt))
         if isinstance(instance, Sink):
             bolt: BoltTask = self.add_sink(local_task, setup, instruments)
+        elif isinstance(instance, MailboxBolt):
+            bolt = self.add_mailbox_bolt(local_task, setup, instruments)
         elif self.plan.has_state and not runs_off_loop(instance):
             bolt = self.add_transactions(local_task, component, setup, instruments)
         else:
@@ -307,6 +311,16 @@ class Wiring:
         bolt.on_failed_try = self.errors.failed_try
         setup.gate.runners.append(bolt)
         local_task.bolt = self.runners[local_task.task] = bolt
+
+    def add_mailbox_bolt(self, local_task: LocalTask, setup: TaskSetup, instruments: Instruments | None) -> BoltTask:
+        instance = local_task.instance
+        if self.plan.has_state:
+            retries = RetryQueue(instance.max_retries, self.every_try_counts)
+            timeout_s = self.config["topology.message.timeout.secs"]
+            return self.offloop.make_until_ack_task(instance, BoltEmitter(setup), retries, instruments, timeout_s)
+        task = self.add_plain_bolt(local_task, setup, instruments)
+        bind_methods(instance, {"reject": task.reject})
+        return task
 
     def add_plain_bolt(self, local_task: LocalTask, setup: TaskSetup, instruments: Instruments | None) -> BoltTask:
         """Make the task of a bolt whose failed tuples are replayed by the spouts, or of one that runs off the loop."""

@@ -8,7 +8,7 @@ from typing import Any
 
 from rainband.clock import Clock
 from rainband.errors import EmitRefused
-from rainband.topology.components import Bolt, Spout
+from rainband.topology.components import Bolt, MailboxBolt, Spout
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import (
     OUTSIDE,
@@ -22,9 +22,11 @@ from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.offloop.bolts import BATCHES_AHEAD, BLOCKING_AHEAD, OffLoopBoltTask
 from rainband.worker.offloop.call import CURRENT_CALL, CallResults, CallsInFlight, OffLoopCall
 from rainband.worker.offloop.emits import OffLoopEmitter
+from rainband.worker.offloop.mail import Mailboxes
 from rainband.worker.offloop.runners import AsyncCallRunner, CallRunner, ThreadCallRunner
 from rainband.worker.offloop.spouts import OffLoopSpoutTask
 from rainband.worker.offloop.staging_sinks import StagingSinkTask
+from rainband.worker.offloop.until_ack import UntilAckRunner
 from rainband.worker.offloop.virtual import VirtualCallRunner
 from rainband.worker.tasks.binding import bind_methods, with_batches
 from rainband.worker.tasks.instruments import Instruments, notifying
@@ -79,15 +81,16 @@ class OffLoopCalls:
         self.runners: dict[str, CallRunner] = {}
         self.runner_of: dict[int, CallRunner] = {}
         self.calls_in_flight = CallsInFlight()
+        self.mailboxes = Mailboxes(wake)
 
     @property
     def in_flight(self) -> int:
-        return self.calls_in_flight.calls
+        return self.calls_in_flight.calls + self.mailboxes.in_flight
 
     @property
     def in_use(self) -> bool:
         """Whether any component of this worker runs off the loop."""
-        return bool(self.runners)
+        return bool(self.runners or self.mailboxes.deliveries)
 
     def runner_for(self, instance: object, executor: int) -> CallRunner:
         if self.virtual:
@@ -136,6 +139,13 @@ class OffLoopCalls:
             with_batches(task, batch_size, patience_s)
         self.runner_of[emitter.task] = runner
         return task
+
+    def make_until_ack_task(
+        self, bolt: MailboxBolt, emitter: BoltEmitter, retries: RetryQueue, tools: Instruments | None, timeout_s: float
+    ) -> OffLoopBoltTask:
+        runner = UntilAckRunner(bolt, emitter, self.results, self.calls_in_flight, retries, tools, timeout_s)
+        self.runners[runner.name] = self.runner_of[emitter.task] = runner
+        return runner.task
 
     def make_spout_task(
         self,
@@ -239,6 +249,7 @@ class OffLoopCalls:
 
     def take_results(self) -> None:
         """Apply the results of every call that has returned, and the emits so far of those that are running."""
+        self.mailboxes.look()
         for runner in self.runners.values():
             runner.advance()
         for call, has_returned in self.results.take():
@@ -258,10 +269,11 @@ class OffLoopCalls:
         anything arrived.
         """
         runner = self.runners.get("virtual")
-        return isinstance(runner, VirtualCallRunner) and runner.wait_outside(timeout_s)
+        came = isinstance(runner, VirtualCallRunner) and runner.wait_outside(timeout_s)
+        return came or self.mailboxes.wait_outside(timeout_s)
 
     def deadline(self) -> float:
-        return min((runner.deadline() for runner in self.runners.values()), default=float("inf"))
+        return min([self.mailboxes.deadline(), *[runner.deadline() for runner in self.runners.values()]])
 
     def cancel(self) -> None:
         """Cancel the calls that process tuples. Only the closing callbacks can run afterwards."""
@@ -274,6 +286,7 @@ class OffLoopCalls:
         Their connections may belong to that thread or loop. Applies what they have still emitted, because they will not
         repeat it.
         """
+        self.mailboxes.close_all(survivors)
         kept = {runner.name for task, runner in self.runner_of.items() if task in survivors}
         for name, runner in self.runners.items():
             if name not in kept:

@@ -69,6 +69,8 @@ class BoltTask(TaskRunner):
         self.dates_emits = any(out.timed for out in read)
         self.mixes_times = False
         self.late_tick: Callable[[], object] | None = None
+        self.before_turn: Callable[[], None] | None = None
+        self.has_enough = False  # it has passed on all the input that it may for now: see Mailbox.count_unread
         self.ended = False
         self.on_error: OnError | None = None
         self.on_failed_try: OnFailedTry | None = None
@@ -118,7 +120,7 @@ class BoltTask(TaskRunner):
     @property
     def waiting(self) -> bool:
         """Whether it has input, but must wait until `due_at`. A timer then marks it as ready again."""
-        return self.due_at != float("inf")
+        return self.has_enough or self.due_at != float("inf")
 
     def waits_for_batch(self) -> bool:
         """Whether to wait for a fuller batch, until `due_at`.
@@ -149,7 +151,7 @@ class BoltTask(TaskRunner):
     @property
     def can_continue(self) -> bool:
         """Whether the current turn has more to do."""
-        return self.position < len(self.batch)
+        return self.position < len(self.batch) and not self.has_enough
 
     def report_error(self, error: BaseException, tup: Tuple | None) -> None:
         on_error = self.on_error
@@ -187,6 +189,11 @@ class BoltTask(TaskRunner):
         if late_tick is not None:
             self.late_tick = None
             late_tick()
+        before_turn = self.before_turn
+        if before_turn is not None:
+            before_turn()
+            if self.has_enough or self.idle:
+                return self.clock()
         if self.batch_wanted > 1 and self.waits_for_batch():
             return begin
         if self.position >= len(self.batch):
@@ -551,7 +558,7 @@ class ManualBoltTask(BoltTask):
             end = position + limit
         emitter = self.emitter
         emitter.active = True
-        while position < end and self.gate.blocked == 0:
+        while position < end and self.gate.blocked == 0 and not self.has_enough:
             tup = batch[position]
             position += 1
             self.position = position

@@ -8,6 +8,7 @@ from rainband.groupings.choosers import LocalOrShuffle
 from rainband.records.heartbeats import TaskCount
 from rainband.state.files import LETTERS, SPOUT
 from rainband.topology.context import TopologyContext
+from rainband.topology.mailbox import Mailbox
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.letters.store import LetterStore
 from rainband.worker.tasks.bolts import BoltTask
@@ -28,6 +29,7 @@ class LocalTask:
         self.bolt: BoltTask | None = None
         self.spout: SpoutTask | None = None
         self.reliable: ReplayingSpout | None = None
+        self.mailbox: Mailbox | None = None
         self.outputs: dict[str, OutputStream] = {}
         self.routes: list[tuple[str, LocalOrShuffle]] = []
         self.tick_s: float | None = None

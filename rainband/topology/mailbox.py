@@ -1,0 +1,129 @@
+"""`Mailbox`: how threads and callbacks of other libraries reach a task, whose own code runs on the worker's loop."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+from rainband.errors import EmitRefused
+
+if TYPE_CHECKING:
+    from rainband.topology.context import TopologyContext
+    from rainband.topology.tuples import Tuple
+
+T = TypeVar("T")
+Mail = tuple[Callable[..., object], tuple[Any, ...], bool]
+"""A function, its arguments, and whether it is a new row, for which a spout needs room."""
+
+
+class Recipient(Protocol):
+    """The worker's side of a mailbox."""
+
+    context: TopologyContext
+    instance: Any
+
+    def wake(self) -> None: ...
+
+    def room(self) -> int: ...
+
+    def count_unread(self, change: int) -> None: ...
+
+
+class Mailbox:
+    """From `TopologyContext.mailbox`. Any thread may put work in at any time, and the task does it in that order.
+
+    Other threads wait while it is full, which passes back-pressure on to them. Once the task has ended it is `closed`,
+    and they get EmitRefused. Errors of the work are recorded as errors of the task.
+    """
+
+    def __init__(self, recipient: Recipient, size: int) -> None:
+        self.closed = False
+        self._recipient = recipient
+        self._size = size
+        self._mail: deque[Mail] = deque()
+        self._changed = threading.Condition()
+        self._loop = threading.get_ident()
+        self._has_woken = False
+
+    @property
+    def context(self) -> TopologyContext:
+        """That of the task now. A spout in a topology with state outlives its first."""
+        return self._recipient.context
+
+    def emit(self, values: Sequence[object], **options: Any) -> None:
+        """Like the component's `emit`. A spout's row waits here while the spout is paused or has too much pending."""
+        self._put((self._emit, (values, options), True))
+
+    def ack(self, tup: Tuple) -> None:
+        """Like the bolt's `ack`."""
+        self.call(self._recipient.instance.ack, tup)
+
+    def fail(self, tup: Tuple) -> None:
+        """Like the bolt's `fail`."""
+        self.call(self._recipient.instance.fail, tup)
+
+    def finish(self) -> None:
+        """Like the spout's `finish`."""
+        self.call(lambda: self._recipient.instance.finish())
+
+    def call(self, function: Callable[..., object], *arguments: Any, needs_room: bool = False) -> None:
+        """Let the task call a function, which may emit and ack. With `needs_room` it waits as a spout's row does."""
+        self._put((function, arguments, needs_room))
+
+    def ask(self, function: Callable[..., T], *arguments: Any, needs_room: bool = False) -> T | None:
+        """Like `call`, but wait for the result, which is None after an error. The task itself cannot wait for it."""
+        if threading.get_ident() == self._loop:
+            raise EmitRefused("a task cannot wait for its own mailbox", "Use call() in callbacks")
+        results: list[T | None] = []
+
+        def answer() -> None:
+            try:
+                results.append(function(*arguments))
+            finally:
+                results.append(None)
+
+        self._put((answer, (), needs_room))
+        self._wait_until(lambda: bool(results))
+        return results[0]
+
+    def room(self) -> int:
+        """For a spout's callbacks: how many more rows may be pending. 0 while it is paused or held back."""
+        return self._recipient.room()
+
+    def count_unread(self, change: int) -> None:
+        """For a bolt's callbacks: add the tuples that it has passed on, and subtract those that were read there.
+
+        While `max_in_flight` are unread it gets no input, and while any is unread the topology is not drained.
+        """
+        self._recipient.count_unread(change)
+
+    def _emit(self, values: Sequence[object], options: dict[str, Any]) -> None:
+        instance = self._recipient.instance
+        try:
+            instance.emit(values, **options)
+        except Exception:
+            # The sender does not hear of the error, and would ack them.
+            anchors = options.get("anchors", ())
+            for tup in anchors if isinstance(anchors, (list, tuple, set)) else [anchors]:
+                instance.fail(tup)
+            raise
+
+    def _put(self, mail: Mail) -> None:
+        if (len(self._mail) >= self._size or self.closed) and threading.get_ident() != self._loop:
+            self._wait_until(lambda: len(self._mail) <= self._size // 2)
+        self._mail.append(mail)
+        if not self._has_woken:
+            self._has_woken = True
+            self._recipient.wake()
+
+    def _wait_until(self, is_true: Callable[[], bool]) -> None:
+        with self._changed:
+            self._changed.wait_for(lambda: self.closed or is_true())
+        if self.closed:
+            raise EmitRefused(f"the task of '{self.context.component}' has ended", "Stop its threads when it closes")
+
+    def _notify(self) -> None:
+        with self._changed:
+            self._changed.notify_all()

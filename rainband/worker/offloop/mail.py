@@ -1,0 +1,163 @@
+"""The worker's side of mailboxes. A task does its mail at the start of its turn, so it waits in line like any other."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Container
+
+from rainband.errors import UsageError
+from rainband.topology.components import ManualBolt, Spout
+from rainband.topology.mailbox import Mailbox
+from rainband.worker.flow.emitters import EMITS_MAX
+from rainband.worker.offloop.emits import runs_off_loop
+from rainband.worker.offloop.virtual import SILENCE_S
+from rainband.worker.tasks.local_task import LocalTask
+
+
+class Delivery:
+    """Empties the mailbox of one task."""
+
+    mailbox: Mailbox
+
+    def __init__(self, local_task: LocalTask, wake: Callable[[], None]) -> None:
+        self.local_task = local_task
+        self.context = local_task.context
+        self.instance = local_task.instance
+        self.runner = local_task.runner
+        self.wake_loop = wake
+        self.unread = 0
+        if local_task.spout is not None:
+            local_task.spout.before_turn = self.deliver_to_spout
+        elif local_task.bolt is not None:
+            local_task.bolt.before_turn = self.deliver
+
+    def wake(self) -> None:
+        self.wake_loop()
+
+    def room(self) -> int:
+        spout, reliable = self.local_task.spout, self.local_task.reliable
+        if spout is None:
+            return 1
+        if not spout.active or spout.gate.blocked:
+            return 0
+        room = int(spout.pending_limit) - len(spout.emitter.pending)
+        if reliable is not None:  # rows that wait for a retry are not pending, but take memory
+            room = min(room, self.context.config["topology.max.spout.pending"] - len(reliable.unfinished.rows))
+        return max(0, room)
+
+    def count_unread(self, change: int) -> None:
+        self.unread += change
+        bolt = self.local_task.bolt
+        # With state, the calls that are running limit the input.
+        if bolt is not None and not self.context.plan.has_state:
+            bolt.has_enough = self.unread >= self.instance.max_in_flight
+            if change < 0 and not bolt.has_enough and not bolt.idle:
+                bolt.run_queue.mark_ready(bolt)
+
+    @property
+    def in_flight(self) -> int:
+        """The work that keeps the topology from being idle. A row that a spout has not emitted yet does not."""
+        return 0 if self.local_task.bolt is None else self.unread + len(self.mailbox._mail)
+
+    def due_at(self) -> float:
+        """When the worker must make a pass for this mail, if nothing else happens."""
+        mail, spout = self.mailbox._mail, self.local_task.spout
+        if not mail or self.runner.gate.blocked or (mail[0][2] and not self.room()):
+            return float("inf")
+        return 0.0 if spout is None else spout.paused_until
+
+    def deliver(self) -> None:
+        mailbox, gate, emitter = self.mailbox, self.runner.gate, self.runner.emitter
+        mail = mailbox._mail
+        if not mail or mailbox.closed:
+            return
+        emitter.active = True
+        for _ in range(len(mail)):
+            if gate.blocked or (mail[0][2] and not self.room()):
+                break
+            function, arguments, _needs_room = mail.popleft()
+            try:
+                function(*arguments)
+            except BaseException as error:
+                self.context.report_error(error)
+        emitter.active = False
+        mailbox._notify()
+
+    def deliver_to_spout(self, now: float) -> None:
+        spout = self.local_task.spout
+        assert spout is not None
+        if now >= spout.paused_until:
+            begun = spout.emitter.begun
+            spout.emitter.begun_max = begun + EMITS_MAX
+            self.deliver()
+            if spout.emitter.begun != begun or self.mailbox._mail:
+                spout.idle_until = 0.0
+
+
+class Mailboxes:
+    """The mailboxes of one worker, by task."""
+
+    def __init__(self, wake: Callable[[], None]) -> None:
+        self.deliveries: dict[int, Delivery] = {}
+        self.wake_loop = wake
+        self.arrived = threading.Event()
+        self.patience_s = SILENCE_S
+
+    def open(self, local_task: LocalTask, size: int) -> Mailbox:
+        """The mailbox of a task. Raises UsageError if that kind of component cannot have one."""
+        instance, refusal = local_task.instance, f"'{local_task.component}' cannot have a mailbox"
+        if not isinstance(instance, (Spout, ManualBolt)):
+            raise UsageError(f"{refusal}: its tuples are acked when execute returns", "Derive it from MailboxBolt")
+        if runs_off_loop(instance):
+            raise UsageError(f"{refusal}: it is async or blocking", "Use plain callbacks, and wait in your own thread")
+        if local_task.can_seek:
+            fix = "Read in next_tuple, or confirm rows to the source in ack"
+            raise UsageError(f"{refusal}: its position() would be ahead of the rows that wait there", fix)
+        if local_task.task not in self.deliveries:
+            delivery = self.deliveries[local_task.task] = Delivery(local_task, self.wake)
+            delivery.mailbox = local_task.mailbox = local_task.mailbox or Mailbox(delivery, max(1, size))
+            delivery.mailbox._recipient = delivery
+        return self.deliveries[local_task.task].mailbox
+
+    def take_over(self, local_task: LocalTask, survivor: LocalTask | None) -> None:
+        """A spout that continues from the last generation keeps its mailbox, with all that waits there."""
+        if survivor is not None and survivor.mailbox is not None:
+            local_task.mailbox = survivor.mailbox
+            self.open(local_task, 0)
+
+    def wake(self) -> None:
+        if not self.arrived.is_set():
+            self.arrived.set()
+        self.wake_loop()
+
+    @property
+    def in_flight(self) -> int:
+        return sum([delivery.in_flight for delivery in self.deliveries.values()])
+
+    def look(self) -> None:
+        """Give a turn to the bolts that have mail. Spouts have one in each pass."""
+        for delivery in self.deliveries.values():
+            delivery.mailbox._has_woken = False
+            if delivery.mailbox._mail and (bolt := delivery.local_task.bolt) is not None:
+                bolt.run_queue.mark_ready(bolt)
+
+    def deadline(self) -> float:
+        return min([delivery.due_at() for delivery in self.deliveries.values()]) if self.deliveries else float("inf")
+
+    def wait_outside(self, timeout_s: float) -> bool:
+        """Under a virtual clock, let as much real time pass, until no mail has come for long. True if some came."""
+        if not self.deliveries:
+            return False
+        came = self.arrived.wait(min(timeout_s, self.patience_s))
+        self.arrived.clear()
+        self.patience_s = SILENCE_S if came else max(0.0, self.patience_s - timeout_s)
+        return came
+
+    def close(self, task: int) -> None:
+        if (delivery := self.deliveries.pop(task, None)) is not None:
+            delivery.mailbox.closed = True
+            delivery.mailbox._notify()
+
+    def close_all(self, survivors: Container[int]) -> None:
+        for task in [task for task in self.deliveries if task not in survivors]:
+            self.close(task)
