@@ -32,6 +32,7 @@ LAYERS = (
     ("local", "testing"),
     ("formats",),
     ("windows", "joins", "sinks", "sources"),
+    ("sql",),
     ("streams",),
     ("",),  # the names users import
     ("demo",),
@@ -40,14 +41,16 @@ LAYERS = (
 )
 RANK = {room: rank for rank, line in enumerate(LAYERS) for room in line}
 # Written as a user would: they know the names users import and the formats, and no other room.
-LIBRARIES = {"formats", "streams", "windows", "joins", "sinks", "sources"}
+LIBRARIES = {"formats", "sql", "streams", "windows", "joins", "sinks", "sources"}
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary
 
 # Each folder of the worker may import those before it; "" are the files beside the folders.
 WORKER_FOLDERS = ("letters", "flow", "trees", "tasks", "offloop", "reporting", "storage", "", "process")
 
 HOMES = {
-    "sqlalchemy": {"sinks"},
+    "duckdb": {"sql"},
+    "sqlglot": {"sql"},
+    "sqlalchemy": {"sinks", "sql"},
     "confluent_kafka": {"formats", "sinks", "sources"},
     "zmq": {"messaging", "host"},  # host: the channel between a supervisor and its workers
     "kazoo": {"cluster"},

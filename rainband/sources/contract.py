@@ -30,11 +30,12 @@ class Gap(RainbandError):
 @dataclass
 class SourceContext:
     """`task` has the secrets, settings and metrics. `decoder` makes rows with the spout's fields and format. `now`
-    gives seconds that only grow, and are virtual in tests."""
+    gives seconds that only grow, and are virtual in tests. `is_alone`: this task reads all partitions."""
 
     task: TopologyContext
     decoder: Decoder
     now: Callable[[], float] = lambda: datetime.now(UTC).timestamp()
+    is_alone: bool = False
 
     def settings_in(self, secret: str) -> dict[str, str]:
         """The settings in a secret that has one `name=value` on each line. There are none if `secret` is ""."""
@@ -139,7 +140,7 @@ class Source:
     def is_own(self, partition: str) -> bool:
         """Whether this task reads a partition."""
         task = self.context.task
-        return self.task_of(partition, len(task.tasks())) == task.task_index
+        return self.context.is_alone or self.task_of(partition, len(task.tasks())) == task.task_index
 
     def open(self, partition: str, position: Any) -> Reader:
         """A reader that continues at `position`, which is None for a partition that was never read."""

@@ -1,0 +1,111 @@
+"""DuckDB, as planning and running use it: one thread, UTC, no files and no downloads."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import typing
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from functools import cache
+from itertools import count
+from typing import Any
+
+import duckdb
+
+from rainband import UsageError
+from rainband.sql.plan import SECOND, Columns
+from rainband.sql.syntax import literal, quote
+from rainband.sql.types import is_number, is_optional, sql_type
+
+Connection = duckdb.DuckDBPyConnection
+NO_DOWNLOADS = {"autoinstall_known_extensions": False, "autoload_known_extensions": False}
+FUNCTION_NUMBERS = count()
+
+
+@dataclass(frozen=True)
+class Function:
+    """A Python function for queries. NULL for a parameter whose annotation does not allow None gives NULL."""
+
+    name: str
+    call: Callable[..., object]
+    parameters: tuple[str, ...]
+    result: str
+    required: tuple[int, ...]
+
+    @classmethod
+    def of(cls, name: str, call: Callable[..., object]) -> Function:
+        """Raises UsageError unless annotations give all types."""
+        if inspect.iscoroutinefunction(call):
+            raise UsageError(f"the function {name} is async", "Call it in a bolt before or after the query")
+        try:
+            hints = typing.get_type_hints(call)
+            given = [hints[parameter] for parameter in inspect.signature(call).parameters]
+            parameters, result = tuple(map(sql_type, given)), sql_type(hints["return"])
+        except (KeyError, NameError, TypeError, ValueError) as error:
+            problem = f"{error} has no annotation" if isinstance(error, KeyError) else error
+            raise UsageError(f"the function {name}: {problem}", f"Write it like def {name}(text: str) -> int") from None
+        required = tuple([place for place, hint in enumerate(given) if not is_optional(hint)])
+        return cls(name, call, parameters, result, required)
+
+    def register(self, connection: Any) -> None:
+        def call(*values: object) -> object:
+            for place in self.required:
+                if values[place] is None:
+                    return None
+            return self.call(*values)
+
+        call.__signature__ = inspect.signature(self.call)  # type: ignore[attr-defined]
+        # Unlike a function, a macro belongs to one connection, and may hide a built-in function of its name.
+        inner = f"{self.name}#{next(FUNCTION_NUMBERS)}"
+        names = ", ".join([f"p{place}" for place in range(len(self.parameters))])
+        connection.create_function(inner, call, list(self.parameters), self.result, null_handling="special")
+        connection.execute(f"CREATE OR REPLACE TEMP MACRO {quote(self.name)}({names}) AS {quote(inner)}({names})")
+
+
+@cache
+def _database() -> Connection:
+    database = duckdb.connect(config={"threads": 1, "temp_directory": "", **NO_DOWNLOADS})
+    return database.execute("SET enable_external_access = false; SET GLOBAL TimeZone = 'UTC'")
+
+
+def connect(functions: Iterable[Function] = ()) -> Connection:
+    """A process has one database, which saves memory. So all that a connection creates must be TEMP."""
+    connection = _database().cursor().execute("SET errors_as_json = true; SET enable_progress_bar = false")
+    for function in functions:
+        function.register(connection)
+    return connection
+
+
+def details(error: Exception) -> dict[str, str]:
+    """What DuckDB says about an error: always `exception_message`, often `position` and `name`."""
+    message = str(error)
+    try:
+        return {"exception_message": message, **json.loads(message.partition(" Error: ")[2])}
+    except (ValueError, TypeError):
+        return {"exception_message": message}
+
+
+def reason(error: Exception) -> str:
+    return details(error)["exception_message"].partition("\n")[0]
+
+
+def typed(columns: Columns, *more: str) -> str:
+    """A select list that restores the types that Arrow does not have, such as HUGEINT and JSON."""
+    return ", ".join([*[f"CAST({quote(name)} AS {kind}) AS {quote(name)}" for name, kind in columns.items()], *more])
+
+
+def empty(columns: Columns) -> str:
+    """A query with these columns and no rows."""
+    return f"SELECT {', '.join([f'CAST(NULL AS {kind}) AS {quote(name)}' for name, kind in columns.items()])} LIMIT 0"
+
+
+def not_null(name: str) -> str:
+    """The value of a column. It fails for NULL."""
+    problem = literal(f"{name} is NULL, but is declared NOT NULL")
+    return f"CASE WHEN {quote(name)} IS NULL THEN error({problem}) ELSE {quote(name)} END"
+
+
+def micros(sql: str, kind: str) -> str:
+    """A time of that type in microseconds. Numbers are seconds, as in the event time of a spout."""
+    return f"CAST(CAST({sql} AS DOUBLE) * {SECOND} AS BIGINT)" if is_number(kind) else f"epoch_us({sql})"

@@ -1,0 +1,103 @@
+"""Asks DuckDB what a query means, over tables without rows."""
+
+from __future__ import annotations
+
+import re
+from functools import cache
+from typing import Any
+
+import duckdb
+from sqlglot import exp
+
+from rainband.sql.database import connect, details, empty
+from rainband.sql.plan import SECOND, Columns
+from rainband.sql.syntax import Node, QueryRefused, at, function_name, quote, text, unique, unwrapped
+from rainband.sql.types import is_number
+
+MARK = re.compile(r"/\* @(\d+) \*/")
+
+
+class Binder:
+    def __init__(self) -> None:
+        self.connection = connect()
+
+    def declare(self, name: str, columns: Columns) -> None:
+        self.connection.execute(f"CREATE OR REPLACE TEMP VIEW {quote(name)} AS {empty(columns)}")
+
+    def columns(self, sql: str) -> dict[str, str]:
+        """The columns of a result, with distinct names. Raises duckdb.Error."""
+        relation = self.connection.sql(sql)
+        found: dict[str, str] = {}
+        for name, kind in zip(relation.columns, relation.types, strict=True):
+            found[unique(name, found)] = str(kind)
+        return found
+
+    def checked(self, query: Node) -> dict[str, str]:
+        """The columns of a user's query. Raises QueryRefused, at the place that DuckDB objects to."""
+        try:
+            return self.columns(text(query))
+        except duckdb.Error as error:
+            problem, *advice = details(error)["exception_message"].strip().split("\n")
+            problem = re.sub(r"^[A-Za-z ]+ Error: ", "", problem).rstrip(".!")
+            fix = advice[0].strip() if advice and not advice[0].endswith(":") else ""
+            raise QueryRefused(at(self._culprit(query), problem), fix.replace("Candidate bindings:", "Try")) from None
+
+    def _culprit(self, query: Node) -> Node:
+        """DuckDB gives a position in the text that it got. So it gets one with a numbered comment behind each name."""
+        marked = query.copy()
+        nodes = [node for node in marked.find_all(exp.Identifier, exp.Literal) if "place" in node.meta]
+        for number, node in enumerate(nodes):
+            node.comments = [f"@{number}"]
+        sql = f"DESCRIBE {text(marked, comments=True)}"
+        try:
+            self.connection.execute(sql)
+        except duckdb.Error as error:
+            rest = sql.encode()[int(details(error).get("position", 0)) :].decode(errors="ignore")
+            mark = MARK.search(rest)
+            found: Node = nodes[int(mark[1])] if mark else marked
+            call = found.find_ancestor(exp.Anonymous)
+            return call if call is not None and rest.startswith(f"{function_name(call)}(") else found
+        return query
+
+    def value(self, sql: str) -> Any:
+        return self.connection.execute(f"SELECT {sql}").fetchall()[0][0]
+
+    def common_type(self, one: str, other: str) -> str:
+        """The type in which DuckDB compares values of these two."""
+        if one == other or "VARCHAR" in (one, other):
+            return other if one == "VARCHAR" else one
+        return self.columns(f"SELECT coalesce(CAST(NULL AS {one}), CAST(NULL AS {other})) AS value")["value"]
+
+    def duration(self, node: Node, numbers: bool = False) -> int | None:
+        """The microseconds of a constant interval without months, or else None. With `numbers`, seconds will do."""
+        sql = f"CAST({text(node)} AS INTERVAL)"
+        try:
+            if numbers and is_number(self.value(f"typeof({text(node)})")):
+                return int(self.value(f"round({text(node)} * {SECOND}::BIGINT)"))
+            length = self.value(f"CASE WHEN year({sql}) = 0 AND month({sql}) = 0 THEN epoch_us({sql}) END")
+        except duckdb.Error:
+            return None
+        return None if length is None else int(length)
+
+
+@cache
+def _aggregate_names() -> frozenset[str]:
+    """DuckDB's aggregates, and the macros that call one, such as geomean."""
+    sql = "SELECT DISTINCT function_name, function_type, macro_definition FROM duckdb_functions()"
+    functions = connect().execute(f"{sql} WHERE function_type IN ('aggregate', 'macro')").fetchall()
+    names = {"grouping", "grouping_id", *[name for name, kind, _ in functions if kind == "aggregate"]}
+    calls = {name: set(re.findall(r'(\w+)"?\(', body)) for name, _, body in functions if body and "SELECT" not in body}
+    while more := {name for name, called in calls.items() if called & names} - names:
+        names |= more
+    return frozenset(names)
+
+
+def is_aggregate(node: Node) -> bool:
+    """Whether this is the whole call of an aggregate, with its FILTER, and without OVER."""
+    if node.arg_key == "this" and isinstance(node.parent, exp.Window | exp.Filter | exp.WithinGroup | exp.IgnoreNulls):
+        return False
+    return isinstance(node, exp.Filter | exp.WithinGroup) or function_name(node) in _aggregate_names()
+
+
+def aggregates_in(*nodes: Node) -> list[Node]:
+    return [found for node in nodes for found in unwrapped(node).walk(prune=is_aggregate) if is_aggregate(found)]

@@ -1,0 +1,149 @@
+"""What CREATE TABLE and CREATE FUNCTION declare."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from difflib import get_close_matches
+from pkgutil import resolve_name
+from typing import Any
+
+import duckdb
+from sqlglot import exp
+
+from rainband.sql.connectors import CONNECTORS, OWN_OPTIONS, option_names
+from rainband.sql.database import Function, empty
+from rainband.sql.plan import Table
+from rainband.sql.planning.binder import Binder
+from rainband.sql.syntax import Node, QueryRefused, at, cast, spelling, text, unwrapped, verbatim
+from rainband.sql.types import is_time
+
+
+def suggestion(name: str, known: list[str]) -> str:
+    close = get_close_matches(name.lower(), known, 1)
+    return f"Did you mean {close[0]}?" if close else f"Write one of {', '.join(known)}"
+
+
+def declared_table(create: exp.Create, guess: Callable[[Table], None], binder: Binder) -> Table:
+    """`guess` fills in the columns of a table that has only computed ones, or a watermark. Raises UsageError."""
+    name, parts = create.this.find(exp.Table).name, create.this.expressions
+    table = Table(name, {})
+    _add_options(table, create)
+    definitions = [part for part in parts if isinstance(part, exp.ColumnDef | exp.Identifier)]
+    if any(map(_formula, definitions)) or create.find(exp.WatermarkColumnConstraint):
+        if all(map(_formula, definitions)):
+            guess(table)
+    guessed = list(table.columns)
+    for definition in sorted(definitions, key=lambda part: _formula(part) is not None):
+        _add_column(table, definition, binder)
+    table.columns = {name: table.columns[name] for name in [*guessed, *[part.name for part in definitions]]}
+    for part in parts:
+        if isinstance(part, exp.WatermarkColumnConstraint):
+            _add_watermark(table, part, binder)
+        elif key := part.find(exp.PrimaryKey):
+            table.key = [column_of(table, name) if table.columns else name.name for name in key.expressions]
+        elif part not in definitions:
+            raise QueryRefused(at(part, f"{text(part)} is not supported"), "Leave it out")
+    return table
+
+
+def column_of(table: Table, name: Node) -> str:
+    found = spelling(name.name, table.columns)
+    if found is None:
+        raise QueryRefused(at(name, f"{table.name} has no column {name.name}"), suggestion(name.name, [*table.columns]))
+    return found
+
+
+def _add_options(table: Table, create: exp.Create) -> None:
+    options = {option.name.lower(): option for option in create.find_all(exp.Property) if type(option) is exp.Property}
+    table.options = {name: constant(option.args["value"]) for name, option in options.items()}
+    table.connector = str(table.options.pop("connector", "")).lower()
+    if not table.connector:
+        fix = f"Add WITH (connector = '...'), one of {', '.join(CONNECTORS)}; or name a query with CREATE VIEW"
+        raise QueryRefused(at(create, f"the table {table.name} has no connector"), fix)
+    if table.connector not in CONNECTORS:
+        problem = f"there is no connector {table.connector!r}"
+        raise QueryRefused(at(options["connector"], problem), suggestion(table.connector, list(CONNECTORS)))
+    table.is_database = CONNECTORS[table.connector].is_database
+    known = option_names(table)
+    for name, value in table.options.items():
+        if name not in known:
+            raise QueryRefused(at(options[name], f"'{table.connector}' has no option {name}"), suggestion(name, known))
+        if name in OWN_OPTIONS and not (type(value) in (int, type(OWN_OPTIONS[name])) and value > 0):
+            fix = f"Write a number above 0, such as {OWN_OPTIONS[name]}"
+            raise QueryRefused(at(options[name], f"{name} is {value!r}"), fix)
+    key = table.options.pop("key", [])
+    table.key = [key] if isinstance(key, str) else key
+
+
+def constant(node: Node) -> Any:
+    """The value of an option or a setting."""
+    if isinstance(node, exp.Array | exp.Tuple):
+        return [constant(item) for item in node.expressions]
+    if isinstance(node, exp.Struct):
+        return {pair.name: constant(pair.expression) for pair in node.expressions}
+    if node.is_number:
+        return node.to_py() if node.is_int else float(node.to_py())
+    if isinstance(node, exp.Boolean | exp.Null):
+        return node.to_py()
+    if isinstance(node, exp.Literal | exp.Var):
+        return {"true": True, "false": False, "\\t": "\t"}.get(node.name, node.name)
+    raise QueryRefused(
+        at(node, "an option must be a constant"), "Write 'text', a number, true, [a list] or {'a': 'dict'}"
+    )
+
+
+def _formula(definition: Node) -> Node | None:
+    found = definition.find(exp.ComputedColumnConstraint, exp.GeneratedAsIdentityColumnConstraint)
+    return found and (found.expression or found.this)
+
+
+def _add_column(table: Table, definition: Node, binder: Binder) -> None:
+    name, kind, formula = definition.name, definition.args.get("kind"), _formula(definition)
+    if spelling(name, table.columns):
+        raise QueryRefused(at(definition, f"there are two columns {name}"), "Rename one")
+    if formula is not None:
+        formula = formula if kind is None else cast(formula, text(kind))
+        (table.columns[name],) = binder.checked(
+            exp.select(formula).from_(verbatim(f"({empty(table.columns)})"))
+        ).values()
+        table.computed[name] = text(formula)
+    else:
+        try:
+            table.columns |= binder.columns(empty({name: text(kind) if kind else ""}))
+        except duckdb.Error:
+            fix = "Write a type of DuckDB, such as TEXT, BIGINT, DOUBLE or TIMESTAMPTZ"
+            raise QueryRefused(at(definition, f"the column {name} has no valid type"), fix) from None
+    for constraint in definition.args.get("constraints") or ():
+        if isinstance(constraint.kind, exp.PrimaryKeyColumnConstraint):
+            table.key.append(name)
+        elif isinstance(constraint.kind, exp.NotNullColumnConstraint):
+            table.required += [] if constraint.kind.args.get("allow_null") else [name]
+        elif _formula(constraint) is None:
+            raise QueryRefused(at(definition, f"{text(constraint)} is not supported"), "Leave it out")
+
+
+def _add_watermark(table: Table, watermark: Node, binder: Binder) -> None:
+    name = column_of(table, watermark.this)
+    if not is_time(table.columns[name]):
+        fix = f"Add a column such as moment AS to_timestamp({name}) or moment AS epoch_ms({name}), and use that"
+        raise QueryRefused(at(watermark, f"a watermark needs a timestamp, but {name} is {table.columns[name]}"), fix)
+    formula = unwrapped(watermark.expression or watermark.this)
+    time, delay = (formula.left, binder.duration(formula.right)) if isinstance(formula, exp.Sub) else (formula, 0)
+    if delay is None or delay < 0 or time.name.lower() != name.lower() or table.times:
+        fix = f"Write WATERMARK FOR {name} AS {name} - INTERVAL 5 SECOND"
+        raise QueryRefused(at(formula, "a table has one watermark, which is its column less a fixed interval"), fix)
+    table.times, table.delay = [name], delay
+
+
+def declared_function(create: exp.Create) -> Function:
+    """Imports it. Raises UsageError."""
+    name, language, path = create.this.find(exp.Table).name, create.find(exp.LanguageProperty), create.expression
+    if language is None or language.name.lower() != "python" or path is None or not path.is_string:
+        fix = f"Write CREATE FUNCTION {name} AS 'module.function' LANGUAGE PYTHON"
+        raise QueryRefused(at(create, "only Python functions can be created"), fix)
+    try:
+        call = resolve_name(path.name)
+    except Exception as error:
+        problem = f"{path.name} cannot be imported: {type(error).__name__}: {error}"
+        raise QueryRefused(at(path, problem), "Write 'module.function', and put module.py beside the query") from error
+    return Function.of(name, call)

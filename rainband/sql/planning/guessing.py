@@ -1,0 +1,95 @@
+"""Guesses the types of a file's columns from its first rows."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from typing import Any
+
+import pyarrow as pa
+
+from rainband import UsageError
+from rainband.formats.converting import NULLS
+from rainband.formats.spelling import Spelling
+from rainband.sql.connectors import spout_of
+from rainband.sql.database import Connection
+from rainband.sql.plan import Table
+from rainband.sql.syntax import quote
+from rainband.sql.types import NO_VALUES, SQL_TYPES, TIMESTAMPTZ
+
+SAMPLE_ROWS = 20_000
+WIDENINGS = (("BIGINT", "DOUBLE"), ("DATE", "TIMESTAMP", TIMESTAMPTZ))
+CODE = re.compile(r"0\d+|\+\d+|-?\d{19,}")  # a postal code, a telephone number, an id that a float would round
+SHAPE = str.maketrans("23456789", "11111111")
+LENIENT = Spelling(groups=True)  # what is ambiguous has a type all the same, and reading it says what settles it
+
+
+def guessed_columns(table: Table, connection: Connection, by_majority: Collection[str]) -> dict[str, str]:
+    """The columns `by_majority` get the type of most of their values. Raises UsageError."""
+    spout = spout_of(table)
+    block = spout.sample(SAMPLE_ROWS)
+    if block is None:
+        if not spout.make_source().ends:
+            raise UsageError(f"{table.name} has no rows yet that show its types", "List its columns in CREATE TABLE")
+        return dict.fromkeys(spout.outputs, NO_VALUES)
+    if isinstance(block.records, pa.RecordBatch):
+        relation = connection.from_arrow(block.records)
+        return dict(zip(relation.columns, map(str, relation.types), strict=True))
+    rows = [row for row in block.decode() if isinstance(row, tuple)]
+    guesser = Guesser(bool(block.columns), table.options.get("time_format"))
+    return {
+        name: guesser.type_of([row[place] for row in rows], name.lower() in by_majority)
+        for place, name in enumerate(spout.outputs)
+    }
+
+
+class Guesser:
+    """`is_text`: the format writes numbers as text too."""
+
+    def __init__(self, is_text: bool, time_format: str | None = None) -> None:
+        self.is_text = is_text
+        self.spellings = [Spelling(day_first=first, time_format=time_format) for first in (True, False)]
+        self.by_shape: dict[str, str] = {}
+
+    def type_of(self, values: Sequence[Any], by_majority: bool = False) -> str:
+        values = [value for value in values if value is not None]
+        if values and all(isinstance(value, list) for value in values):
+            return f"{self.type_of([item for value in values for item in value])}[]"
+        if any(values) and all(isinstance(value, dict) for value in values):
+            names = dict.fromkeys([name for value in values for name in value])
+            if len(names) < 200 and len({name.lower() for name in names if name}) == len(names):
+                fields = [f"{quote(name)} {self.type_of([value.get(name) for value in values])}" for name in names]
+                return f"STRUCT({', '.join(fields)})"
+        kinds = Counter(filter(None, map(self._kind, values)))
+        for family in (*WIDENINGS, *[(kind,) for kind in kinds]):
+            share = sum([kinds[kind] for kind in family]) / max(1, kinds.total())
+            if share == 1 or (by_majority and share >= 0.5):
+                return [kind for kind in family if kinds[kind]][-1]
+        return "VARCHAR" if all(isinstance(value, str) for value in values) else "JSON"
+
+    def _kind(self, value: object) -> str:
+        """The type of one value, or "" if it may stand for NULL."""
+        if not isinstance(value, str):
+            return SQL_TYPES.get(type(value), "JSON")
+        shape = value.translate(SHAPE)
+        if shape not in self.by_shape:
+            self.by_shape[shape] = self._kind_of_text(value.strip())
+        return self.by_shape[shape]
+
+    def _kind_of_text(self, text: str) -> str:
+        if self.is_text and text.lower() in NULLS:
+            return ""
+        if self.is_text and text.lower() in ("true", "false"):
+            return "BOOLEAN"
+        if len(text) > 40 or CODE.fullmatch(text):
+            return "VARCHAR"
+        with suppress(ValueError):
+            LENIENT.number(text)
+            return "VARCHAR" if not self.is_text else "BIGINT" if text.lstrip("-").isdecimal() else "DOUBLE"
+        for spelling in self.spellings if re.search(r"\d[-/. ]\w+[-/., ]|\d, \d", text) else ():
+            with suppress(ValueError):
+                moment = spelling.moment(text)
+                return TIMESTAMPTZ if moment.tzinfo else "TIMESTAMP" if ":" in text else "DATE"
+        return "TIME" if self.is_text and re.fullmatch(r"[012]\d:\d\d:\d\d(\.\d+)?", text) else "VARCHAR"

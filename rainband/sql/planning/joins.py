@@ -1,0 +1,226 @@
+"""Joins of two streams. A common window is a time bound of zero, and finite input needs no bound at all."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from itertools import product
+
+from sqlglot import exp
+
+from rainband.sql.plan import DUE, LAST, SECOND, SINCE, TIME, UNTIL, Holding, Side
+from rainband.sql.planning.arguments import Arguments
+from rainband.sql.planning.binder import Binder
+from rainband.sql.planning.clauses import Item
+from rainband.sql.planning.relations import Relation, Schedule, released, staged
+from rainband.sql.planning.times import Time, after_waiting, floored
+from rainband.sql.planning.windows import ADD_WATERMARK, seconds
+from rainband.sql.syntax import (
+    NeedsAllRows,
+    Node,
+    QueryRefused,
+    all_of,
+    at,
+    cast,
+    column,
+    columns_in,
+    listed,
+    unwrapped,
+)
+from rainband.sql.types import is_number
+
+KEEPS_UNMATCHED = {
+    "INNER": (False, False),
+    "LEFT": (True, False),
+    "RIGHT": (False, True),
+    "FULL": (True, True),
+    "SEMI": (False, False),
+    "ANTI": (True, False),
+}
+TICK = SECOND // 10  # pairs become due in steps, since a call of DuckDB for every move of the clock would cost too much
+CONSTANT = ""
+
+
+@dataclass(frozen=True)
+class Bound:
+    """The second of the columns `names`, less the first, is from `low` to `high`."""
+
+    names: tuple[str, str]
+    low: int
+    high: int
+    window: str
+
+
+def joined(left: Relation, right: Relation, item: Item, needed: set[str]) -> Relation:
+    """The `needed` columns of the join. Raises QueryRefused if it would have to keep rows for ever."""
+    if item.kind not in KEEPS_UNMATCHED:
+        fix = "Join within a time bound; for the latest row of a key, write a StatefulBolt"
+        raise NeedsAllRows(at(item.node, f"{item.kind} JOIN of endless streams is not supported"), fix)
+    sides, keys, conditions = _prepared([left, right], item, needed)
+    bound = _bound(sides, conditions)
+    has_key = any(key not in sides[0].times for key in keys[0])
+    if not (left.ends and right.ends) and not (bound and (bound.window or has_key)):
+        raise _refusal(item, [left, right], bound)
+    schedules, lingers, times, meaning = [Schedule(), Schedule()], [0, 0], dict[str, Time](), "all input"
+    if bound is not None:
+        schedules, lingers, times = _timing(sides, bound, item.kind)
+        meaning = (
+            bound.window or f"{bound.names[1]} - {bound.names[0]} in {seconds(bound.low)} to {seconds(bound.high)}"
+        )
+    kept = tuple(
+        [Side(rows.columns, tuple(names), linger) for rows, names, linger in zip(sides, keys, lingers, strict=True)]
+    )
+    holding = Holding("join", f"{item.kind} JOIN, {meaning}", kept, _release(sides, item.kind, conditions, needed))
+    return staged(
+        holding, [rows.scheduled(when, rows.columns) for rows, when in zip(sides, schedules, strict=True)], sides, times
+    )
+
+
+def _prepared(
+    sides: list[Relation], item: Item, needed: set[str]
+) -> tuple[list[Relation], list[list[str]], list[Node]]:
+    """Compute before the join what depends on one side only. Returns the sides, their keys, and the conditions left."""
+    arguments = [Arguments([*sides[0].columns, *sides[1].columns]) for _ in sides]
+    pairs, conditions = set(), list[Node]()
+
+    def side_of(node: Node) -> int | None:
+        used = columns_in(node)
+        return next((number for number in (0, 1) if used and used <= sides[number].columns.keys()), None)
+
+    def lifted(node: Node) -> Node:
+        number = side_of(node) if isinstance(node, exp.Cast | exp.Anonymous | exp.Predicate) else None
+        if number is None or node.find_ancestor(exp.Case, exp.Or, exp.Lambda, exp.Anonymous):
+            return node  # which may keep it from being computed
+        return column(arguments[number].add(node))
+
+    for condition in item.on:
+        number, operands = side_of(condition), [condition.this, condition.expression]
+        if number is not None and not KEEPS_UNMATCHED[item.kind][number]:
+            sides[number] = sides[number].where([condition])
+        elif isinstance(condition, exp.EQ | exp.NullSafeEQ) and set(map(side_of, operands)) == {0, 1}:
+            values = _comparable(sides, operands if side_of(operands[0]) == 0 else operands[::-1])
+            one, other = [own.add(value) for own, value in zip(arguments, values, strict=True)]
+            pairs.add((one, other))
+            conditions.append(type(condition)(this=column(one), expression=column(other)))
+        else:
+            conditions.append(condition.transform(lifted))
+    sides = [
+        rows.keep(needed | columns_in(*conditions), own.values) for rows, own in zip(sides, arguments, strict=True)
+    ]
+    return sides, [[pair[number] for pair in sorted(pairs)] for number in (0, 1)], conditions
+
+
+def _comparable(sides: list[Relation], values: list[Node]) -> list[Node]:
+    """Both values in one type, so that equal ones land in one bucket."""
+    kinds = [rows.type_of(value) for rows, value in zip(sides, values, strict=True)]
+    common = sides[0].binder.common_type(*kinds)
+    return [value if kind == common else cast(value, common) for value, kind in zip(values, kinds, strict=True)]
+
+
+def _bound(sides: list[Relation], conditions: list[Node]) -> Bound | None:
+    """The narrowest bound between times of the two sides."""
+    left, right = [
+        {name: time for name, time in rows.times.items() if time.follows_clock and not time.is_optional}
+        for rows in sides
+    ]
+    numbers = any(is_number(sides[0].columns[name]) for name in left)
+    most: dict[tuple[str, str], int] = {}  # that the first column less the second can be
+    for smaller, larger in _comparisons(conditions):
+        terms = _terms(exp.Sub(this=smaller.copy(), expression=larger.copy()), sides[0].binder, numbers) or Counter()
+        limit = -terms.pop(CONSTANT, 0)
+        if sorted(terms.values()) == [-1, 1]:
+            (plus, _), (minus, _) = terms.most_common()
+            most[plus, minus] = min(limit, most.get((plus, minus), limit))
+    bounds = []
+    # The two limits may name different columns of a side, as in `time >= window_start AND time < window_end`.
+    for (one, other), (other_too, one_too) in product(sorted(most), repeat=2):
+        if {one, one_too} <= left.keys() and {other, other_too} <= right.keys():
+            low, high = -most[one, other], most[other_too, one_too]
+            high += _distance(left, one, one_too) + _distance(right, other_too, other)
+            windows = dict.fromkeys([left[one].window, right[other].window])
+            bounds.append(Bound((one, other), low, high, " and ".join(windows) if all(windows) and low == high else ""))
+    return min(bounds, key=lambda bound: (bound.high - bound.low, not bound.window), default=None)
+
+
+def _distance(times: dict[str, Time], one: str, other: str) -> int:
+    """The most that `other` can be later than `one` in a row."""
+    return 0 if one == other else times[one].lag - times[other].lag + times[other].slack
+
+
+def _comparisons(conditions: list[Node]) -> Iterator[tuple[Node, Node]]:
+    """Pairs of expressions of which the first is at most the second."""
+    for condition in conditions:
+        if isinstance(condition, exp.Between):
+            yield condition.args["low"], condition.this
+            yield condition.this, condition.args["high"]
+        if isinstance(condition, exp.LT | exp.LTE | exp.EQ | exp.NullSafeEQ):
+            yield condition.left, condition.right
+        if isinstance(condition, exp.GT | exp.GTE | exp.EQ | exp.NullSafeEQ):
+            yield condition.right, condition.left
+
+
+def _terms(node: Node, binder: Binder, numbers: bool) -> Counter[str] | None:
+    """A sum of columns and intervals: the factor of each column, and the `CONSTANT`. None for anything else."""
+    node = unwrapped(node)
+    if isinstance(node, exp.Column):
+        return Counter({node.name: 1})
+    if isinstance(node, exp.Add | exp.Sub):
+        terms, more = _terms(node.left, binder, numbers), _terms(node.right, binder, numbers)
+        if terms is None or more is None:
+            return None
+        terms.update({name: factor if isinstance(node, exp.Add) else -factor for name, factor in more.items()})
+        return terms
+    duration = binder.duration(node, numbers)
+    return None if duration is None else Counter({CONSTANT: duration})
+
+
+def _timing(sides: list[Relation], bound: Bound, kind: str) -> tuple[list[Schedule], list[int], dict[str, Time]]:
+    """For each side its schedule and how long it lingers, and the times of the result.
+
+    A pair is due when both of its rows are. `LAST` of a row is when no more partners can come: then it is known to be
+    unmatched. For that verdict, the partners that it did have must still be there, so they linger.
+    """
+    tick = 1 if bound.window else TICK
+    own = [rows.times[name] for rows, name in zip(sides, bound.names, strict=True)]
+    ahead = [bound.high, -bound.low]
+    reach = [max(own[number].lag, ahead[number] + own[1 - number].lag) for number in (0, 1)]
+    schedules, lingers, times = [], [], {}
+    for number, (rows, name) in enumerate(zip(sides, bound.names, strict=True)):
+        due, last = [
+            floored(f"({rows.micros(name)} + {wait + tick})", tick) for wait in (own[number].lag, reach[number])
+        ]
+        schedules.append(Schedule(due, last, rows.due(name)))
+        is_optional = KEEPS_UNMATCHED[kind][1 - number]
+        longer = max(0, ahead[number] + reach[1 - number] - reach[number] + tick - 1)
+        lingers.append(longer if is_optional or kind == "SEMI" else 0)
+        for other, time in after_waiting(rows.times, own[number], reach[number] - own[number].lag + tick - 1).items():
+            times[other] = replace(time, is_optional=time.is_optional or is_optional)
+    return schedules, lingers, times
+
+
+def _release(sides: list[Relation], kind: str, conditions: list[Node], needed: set[str]) -> str:
+    left, right = [released(rows.columns, number, where="true") for number, rows in enumerate(sides)]
+    if kind in ("SEMI", "ANTI"):
+        sides, due, since, until = sides[:1], f"__l.{LAST}", f"__l.{SINCE}", f"__l.{UNTIL}"
+    else:
+        due = f"""CASE WHEN __r.{DUE} IS NULL THEN __l.{LAST} WHEN __l.{DUE} IS NULL THEN __r.{LAST}
+            ELSE greatest(__l.{DUE}, __r.{DUE}) END"""
+        since, until = [f"coalesce(__l.{name}, __r.{name})" for name in (SINCE, UNTIL)]
+    names = [name for rows in sides for name in rows.columns if name in needed]
+    return f"""
+        SELECT {listed(names, f"{due} - 1 AS {TIME}")} FROM {left} AS __l {kind} JOIN {right} AS __r
+        ON {all_of(conditions)} WHERE {due} > {since} AND {due} <= {until}"""
+
+
+def _refusal(item: Item, sides: list[Relation], bound: Bound | None) -> QueryRefused:
+    if not all(rows.times for rows in sides):
+        fix = f"{ADD_WATERMARK}; a subquery must select that time. A static table cannot be the side that is kept whole"
+        return QueryRefused(at(item.node, "a side of this join has no watermark, so rows would be kept for ever"), fix)
+    if bound is not None:
+        return QueryRefused(at(item.node, "this join of streams has no equal key"), "Add one, as in ON a.id = b.id")
+    return QueryRefused(
+        at(item.node, "this join of streams has no time bound and no common window, so rows would be kept for ever"),
+        "Beside an equal key, add b.time BETWEEN a.time AND a.time + INTERVAL 1 MINUTE for the columns with a "
+        "watermark, or a.window_start = b.window_start",
+    )

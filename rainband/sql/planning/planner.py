@@ -1,0 +1,336 @@
+"""Plans an expanded query from its sources upwards, one clause at a time.
+
+What cannot be split into steps still runs over finite input: its sources are kept whole, and DuckDB gets the query as
+it was written.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+import duckdb
+from sqlglot import exp
+
+from rainband.sql.database import reason
+from rainband.sql.plan import TIME, Columns, Holding, Side, Static, Table
+from rainband.sql.planning.arguments import Arguments
+from rainband.sql.planning.binder import Binder, aggregates_in
+from rainband.sql.planning.clauses import Clauses, Item, keys_in
+from rainband.sql.planning.expansion import window_of
+from rainband.sql.planning.grouping import Grouping, refusal_of
+from rainband.sql.planning.joins import joined
+from rainband.sql.planning.ordering import check_unordered, in_order, with_window_functions
+from rainband.sql.planning.relations import Relation, Schedule, released, staged, union
+from rainband.sql.planning.times import Time
+from rainband.sql.planning.windows import BOUNDS, STOP, Window, with_sessions, with_windows
+from rainband.sql.syntax import (
+    NeedsAllRows,
+    Node,
+    QueryRefused,
+    all_of,
+    at,
+    cast,
+    column,
+    columns_in,
+    function_name,
+    listed,
+    spelling,
+    text,
+    verbatim,
+)
+
+QUERIES = (exp.Select, exp.SetOperation)
+BY_BATCH = ("INNER", "LEFT", "SEMI", "ANTI", "ASOF", "ASOF LEFT")  # joins that need all rows of their right side only
+USE_JOIN = "Write it as a JOIN, SEMI JOIN or ANTI JOIN"
+
+
+class Planner:
+    """`tables` are by their name in DuckDB. The static tables that queries need are added to `statics`."""
+
+    def __init__(self, binder: Binder, tables: Mapping[str, Table], statics: list[Static]) -> None:
+        self.binder = binder
+        self.tables = tables
+        self.statics = statics
+        self.known: dict[str, Relation] = {}  # so that a query that occurs twice has its state once
+
+    def plan(self, node: Node) -> Relation:
+        """The rows of a query, or of an item of FROM. Raises QueryRefused."""
+        sql = _as_query(node)
+        if sql not in self.known:
+            columns = self.binder.columns(sql)
+            try:
+                rows = self._in_steps(node.copy(), columns)
+            except NeedsAllRows:
+                if not all(table.ends for table in self._tables_in(node)):
+                    raise
+                rows = self._at_the_end(node.copy())
+            self.known[sql] = rows.renamed(columns)
+        return self.known[sql]
+
+    def _final(self, node: Node) -> Relation:
+        rows = self.plan(node)
+        if rows.running:
+            raise refusal_of(rows.running)
+        return rows
+
+    def _in_steps(self, node: Node, columns: Columns) -> Relation:
+        if self._is_static(node) and all(table.is_database for table in self._tables_in(node)):
+            return Relation.of(self.binder, None, {}, ends=True).wrapped("SELECT * FROM", f", {self._static(node)}")
+        if isinstance(node, exp.Pivot) or node.args.get("pivots") or node.args.get("sample"):
+            fix = "Use aggregates with FILTER, UNNEST, or WHERE random() < 0.1"
+            raise NeedsAllRows(at(node, "PIVOT, UNPIVOT and SAMPLE need finite input"), fix)
+        if isinstance(node, exp.Select):
+            try:
+                return self._select(node, columns)
+            except duckdb.Error as error:
+                problem = f"this query cannot be split into steps ({reason(error)})"
+                raise NeedsAllRows(at(node, problem), "Compute its expressions in a subquery first") from None
+        if any(node.args.get(clause) for clause in ("order", "limit", "offset")):
+            clauses = {clause: node.args.pop(clause, None) for clause in ("order", "limit", "offset")}
+            check_unordered(exp.Select(**clauses), self._final(node))
+            raise NeedsAllRows(at(node, "this query sorts all rows"))
+        if isinstance(node, exp.SetOperation):
+            return self._set_operation(node, columns)
+        if node.args.get("joins"):
+            raise NeedsAllRows(at(node, "joins in brackets need finite input"), "Write them as a subquery")
+        if isinstance(node, exp.Subquery | exp.Lateral):
+            return self.plan(node.this)
+        if node.name not in self.tables:
+            raise NeedsAllRows(at(node, "a table function cannot read an endless stream"), USE_JOIN)
+        table = self.tables[node.name]
+        rows = Relation.of(self.binder, table, table.columns, table.ends)
+        return replace(rows, times={name: Time() for name in table.times})
+
+    def _set_operation(self, node: exp.SetOperation, columns: Columns) -> Relation:
+        by_name = bool(node.args.get("by_name"))
+        left, right = [fitted(self._final(part), columns, by_name) for part in (node.left, node.right)]
+        if isinstance(node, exp.Union):
+            rows = union([left, right])
+        elif node.args.get("distinct"):
+            right = right.renamed([f"other {name}" for name in columns])
+            on: list[Node] = [exp.NullSafeEQ(this=column(name), expression=column(f"other {name}")) for name in columns]
+            kind = "ANTI" if isinstance(node, exp.Except) else "SEMI"
+            rows = joined(left, right, Item(node.right, {}, kind=kind, on=on), set(columns))
+        else:
+            raise NeedsAllRows(at(node.right, f"{node.key.upper()} ALL needs finite input"), "Leave out ALL")
+        return _distinct(rows, node.right) if node.args.get("distinct") else rows
+
+    def _select(self, select: exp.Select, columns: Columns) -> Relation:
+        if windowed := window_of(select):
+            window, source = windowed
+            if window.kind == "session":
+                fix = "Put SESSION first in the FROM of a query with GROUP BY key, window_start"
+                raise QueryRefused(at(window.time, "sessions are per group, but there is none here"), fix)
+            return with_windows(self._final(source), window)
+        self._replace_subqueries(select)
+        if not select.args.get("from_") or any(_matches_columns(part) for part in _own_parts(select)):
+            raise NeedsAllRows(at(select, "patterns of columns need finite input"), "Name the columns")
+        clauses = Clauses(select, self.binder)
+        rows = self._grouped(clauses)
+        is_plain = not any(_repeats_or_ranks(value) for value in clauses.values)
+        if rows.running and (clauses.having or clauses.qualify or clauses.is_distinct or not is_plain):
+            raise refusal_of(rows.running)
+        rows = with_window_functions(rows.where(clauses.having), clauses)
+        return _projected(rows.where(clauses.qualify), clauses, columns)
+
+    def _grouped(self, clauses: Clauses) -> Relation:
+        """FROM, WHERE and GROUP BY."""
+        if clauses.groups is None:
+            return self._from(clauses).where(clauses.where)
+        groups, calls, window = clauses.groups, aggregates_in(*clauses.results), _deferred_window(clauses)
+        rows = self._from(clauses, window)
+        if window and window.kind == "session":
+            rows = _in_sessions(rows, window, clauses)
+            groups = [*groups, column(STOP)] if any(column(name) in groups for name in BOUNDS) else groups
+        grouping = Grouping(
+            rows.where(clauses.where), groups, calls, window if window and window.kind == "hop" else None
+        )
+        rows = grouping.result(clauses.node.args.get("group") or clauses.node)
+        clauses.substitute(grouping.computed)
+        return rows
+
+    def _from(self, clauses: Clauses, deferred: Window | None = None) -> Relation:
+        """The joined items, the first one without its `deferred` window. Conditions of WHERE move into inner joins."""
+        first, *others = self._stream_first(clauses.items)
+        if deferred and (windowed := window_of(first.node)):
+            rows = self._final(windowed[1])
+        else:
+            only_projects = not others and not clauses.where and clauses.groups is None
+            rows = (self.plan if only_projects else self._final)(first.node).renamed(first.names.values())
+        for place, item in enumerate(others):
+            later, names = others[place + 1 :], list(item.names.values())
+            if item.is_lateral:
+                rows = _beside(rows, item, f"LATERAL ({_as_query(item.node)})")
+            elif item.kind in BY_BATCH and self._is_static(item.node) and _looks_up(rows, item):
+                rows = _beside(rows, item, self._static(item.node))
+            else:
+                if item.kind == "INNER" and all(other.kind in BY_BATCH for other in later):
+                    item.on += [part for part in clauses.where if columns_in(part) <= {*rows.columns, *names}]
+                    clauses.where = [part for part in clauses.where if part not in item.on]
+                uses = [
+                    *clauses.results,
+                    *clauses.where,
+                    *(clauses.groups or ()),
+                    *([deferred.time] if deferred else ()),
+                ]
+                uses += [part for other in later for part in [*other.on, *[other.node] * other.is_lateral]]
+                rows = joined(rows, self._final(item.node).renamed(names), item, columns_in(*uses))
+        return rows
+
+    def _stream_first(self, items: list[Item]) -> list[Item]:
+        """`table JOIN stream` as `stream JOIN table`."""
+        place = next((place for place, item in enumerate(items) if not self._is_static(item.node)), 0)
+        kinds = [item.kind for item in items[1 : place + 1]]
+        if (set(kinds) != {"INNER"} and kinds != ["RIGHT"]) or items[place - 1].is_lateral:
+            return items
+        *before, last, stream = items[: place + 1]
+        last = replace(last, kind=stream.kind.replace("RIGHT", "LEFT"), on=[*last.on, *stream.on])
+        return [stream, *before, last, *items[place + 1 :]]
+
+    def _replace_subqueries(self, select: exp.Select) -> None:
+        """Subqueries in expressions become static tables."""
+        for query in [part for part in _own_parts(select) if isinstance(part, QUERIES) and self._tables_in(part)]:
+            if not self._is_static(query):
+                raise NeedsAllRows(at(query, "a subquery in an expression cannot read an endless stream"), USE_JOIN)
+            query.replace(exp.select(verbatim("*")).from_(self._static(query)))
+
+    def check_uncorrelated(self, query: Node) -> None:
+        """Raises QueryRefused if a subquery that reads a table uses columns of the query around it."""
+        for part in query.find_all(*QUERIES):
+            try:
+                if self._tables_in(part):
+                    self.binder.columns(text(part))
+            except duckdb.Error:
+                raise QueryRefused(at(part, "correlated subqueries are not supported"), USE_JOIN) from None
+
+    def _tables_in(self, node: Node) -> list[Table]:
+        names = dict.fromkeys([table.name for table in node.find_all(exp.Table)])
+        return [self.tables[name] for name in names if name in self.tables]
+
+    def _is_static(self, node: Node) -> bool:
+        has_windows = any(window_of(query) for query in node.find_all(exp.Select))
+        return not has_windows and all(table.ends and not table.times for table in self._tables_in(node))
+
+    def _static(self, node: Node) -> str:
+        static = Static(f"__static{len(self.statics)}_", _as_query(node), tuple(self._tables_in(node)))
+        self.statics.append(static)
+        self.binder.declare(static.name, self.binder.columns(static.sql))
+        return static.name
+
+    def _at_the_end(self, node: Node) -> Relation:
+        """Keep all rows that the query reads, and run it over them as it is."""
+        query = node if isinstance(node, QUERIES) else exp.select("*").from_(_as_item(node), copy=False)
+        sides: list[Relation] = []
+        while part := next(self._sources(query), None):
+            rows = self._final(exp.Table(this=part.this.copy()) if isinstance(part, exp.Table) else part)
+            kept = verbatim(f"SELECT {listed(rows.columns)} FROM {released(rows.columns, len(sides))}")
+            part.replace(exp.Subquery(**{**part.args, "this": kept}) if isinstance(part, exp.Table) else kept)
+            sides.append(rows)
+        release = f"SELECT *, NULL::BIGINT AS {TIME} FROM ({text(query)})"
+        holding = Holding(
+            "all", "all input", tuple([Side(rows.columns) for rows in sides]), release, answers_empty=True
+        )
+        return staged(holding, [rows.scheduled(Schedule(), rows.columns) for rows in sides], sides, {})
+
+    def _sources(self, query: Node) -> Iterator[Node]:
+        """The tables of `query`, and its subqueries that read one, the outermost first."""
+        for part in query.walk():
+            if isinstance(part, exp.Table) and part.name in self.tables:
+                yield part
+            elif isinstance(part, QUERIES) and part is not query and self._tables_in(part):
+                yield part
+
+
+def fitted(rows: Relation, columns: Columns, by_name: bool = False) -> Relation:
+    """The rows with these columns, taken by position or by name, and cast to their types."""
+    names = [spelling(name, rows.columns) for name in columns] if by_name else list(rows.columns)
+    values = {}
+    for (name, kind), own in zip(columns.items(), names, strict=True):
+        value = exp.null() if own is None else column(own)
+        values[name] = value if rows.columns.get(own or "") == kind else cast(value, kind)
+    return rows.select(values)
+
+
+def _as_item(node: Node) -> Node:
+    return exp.Subquery(this=node) if isinstance(node, exp.Pivot) else node
+
+
+def _as_query(node: Node) -> str:
+    return text(node) if isinstance(node, QUERIES) else f"SELECT * FROM {text(_as_item(node.copy()))}"
+
+
+def _own_parts(select: exp.Select) -> Iterator[Node]:
+    """The nodes of its expressions, down to subqueries. The items of FROM are not among them."""
+
+    def is_item(node: Node) -> bool:
+        return node.arg_key == "this" and isinstance(node.parent, exp.From | exp.Join)
+
+    for clause in select.iter_expressions():
+        yield from clause.walk(prune=lambda node: is_item(node) or isinstance(node, QUERIES))
+
+
+def _matches_columns(node: Node) -> bool:
+    is_pattern = isinstance(node, exp.Star) and (isinstance(node.parent, exp.Binary) or bool(node.args.get("ilike")))
+    return is_pattern or isinstance(node, exp.Columns | exp.PositionalColumn) or function_name(node) == "columns"
+
+
+def _repeats_or_ranks(value: Node) -> bool:
+    return any(isinstance(part, exp.Window) or function_name(part) == "unnest" for part in value.walk())
+
+
+def _looks_up(rows: Relation, item: Item) -> bool:
+    """Whether to load a static item whole. If all waits for the end anyway, a subquery runs in steps instead."""
+    return not rows.ends or bool(rows.times) or not isinstance(item.node, exp.Subquery)
+
+
+def _beside(rows: Relation, item: Item, source: str) -> Relation:
+    """A join that needs no state."""
+    join = f"{item.kind} JOIN {source} AS __item({listed(item.names.values())}) ON {all_of(item.on)}"
+    return rows.wrapped("SELECT * FROM", join)
+
+
+def _deferred_window(clauses: Clauses) -> Window | None:
+    """The window of the first item, if GROUP BY applies it: sessions always, hopping windows if it can share panes."""
+    first, groups = clauses.items[0], clauses.groups or []
+    window, _ = window_of(first.node) or (None, None)
+    if window is None or window.kind == "tumble" or first.node.alias_column_names:
+        return None
+    others = [group for group in groups if group not in map(column, BOUNDS)]
+    used = columns_in(*others, *clauses.where, *aggregates_in(*clauses.results))
+    shares_panes = len(clauses.items) == 1 and len(others) < len(groups) and used.isdisjoint(BOUNDS)
+    return window if shares_panes or window.kind == "session" else None
+
+
+def _in_sessions(rows: Relation, window: Window, clauses: Clauses) -> Relation:
+    """Rows that WHERE drops do not extend a session, unless it asks for the session's bounds."""
+    early = [condition for condition in clauses.where if columns_in(condition).isdisjoint(BOUNDS)]
+    clauses.where = [condition for condition in clauses.where if condition not in early]
+    groups, keys = keys_in(clauses.groups or []), Arguments(rows.columns)
+    names = sorted([keys.add(key) for key in groups if columns_in(key).isdisjoint(BOUNDS)])
+    needed = columns_in(*groups, *clauses.where, *clauses.results)
+    return with_sessions(rows.where(early), window, {name: keys.values[name] for name in names}, needed)
+
+
+def _distinct(rows: Relation, cause: Node) -> Relation:
+    values = {name: column(name) for name in rows.columns}
+    return Grouping(rows, list(values.values()), []).result(cause).select(values)
+
+
+def _projected(rows: Relation, clauses: Clauses, columns: Columns) -> Relation:
+    """The select list, DISTINCT, ORDER BY and LIMIT."""
+    # UNNEST of a struct makes several columns of one value.
+    names = list(columns) if len(columns) == len(clauses.values) else [f"__{n}" for n in range(len(clauses.values))]
+    values, helpers = dict(zip(names, clauses.values, strict=True)), list[str]()
+    for ordered in clauses.order:
+        name = next((name for name, value in values.items() if value == ordered.this), f"__order{len(helpers)}")
+        if name not in values:
+            helpers.append(name)
+            values[name] = ordered.this
+        ordered.set("this", column(name))
+    rows = rows.select(values)
+    if clauses.is_distinct:
+        if helpers:
+            raise NeedsAllRows(at(clauses.node.args["order"], "ORDER BY needs finite input"), "Leave it out")
+        rows = _distinct(rows, clauses.node)
+    return in_order(rows, clauses.order, clauses.node).keep(rows.columns.keys() - set(helpers))

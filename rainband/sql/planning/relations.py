@@ -1,0 +1,202 @@
+"""`Relation`: the rows at one point of a query, and how they are computed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from sqlglot import exp
+
+from rainband.sql.database import empty, micros, typed
+from rainband.sql.plan import (
+    DEADLINE,
+    DUE,
+    END,
+    INPUT,
+    IS_LATE,
+    LAST,
+    NUMBER,
+    ORIGINS,
+    RELEASED,
+    SINCE,
+    TIME,
+    UNTIL,
+    WATERMARK,
+    Branch,
+    Columns,
+    Holding,
+    Stage,
+    Table,
+    side_name,
+)
+from rainband.sql.planning.binder import Binder
+from rainband.sql.planning.times import Time, either
+from rainband.sql.syntax import Node, all_of, column, columns_in, function_name, listed, quote, text, unwrapped
+from rainband.sql.types import TIMESTAMPTZ
+
+COMPANIONS = dict.fromkeys((NUMBER, WATERMARK, TIME), "BIGINT")
+IS_DUE = f"{DUE} > {SINCE} AND {DUE} <= {UNTIL}"
+
+
+@dataclass(frozen=True)
+class Running:
+    """Rows are replaced by newer ones with the same `keys`, in which the `changing` columns differ.
+
+    A key that is no longer among the columns is "". `cause` is the GROUP BY.
+    """
+
+    cause: Node
+    keys: frozenset[str]
+    changing: frozenset[str]
+
+    def through(self, values: Mapping[str, Node]) -> Running:
+        names = {value.name: name for name, value in reversed(list(values.items())) if isinstance(value, exp.Column)}
+        changing = [name for name, value in values.items() if columns_in(value) & self.changing]
+        return Running(self.cause, frozenset([names.get(key, "") for key in self.keys]), frozenset(changing))
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """SQL for the columns `DUE`, `LAST` and `DEADLINE` of a row. Each defaults to the one before."""
+
+    due: str = str(END)
+    last: str = ""
+    deadline: str = ""
+
+
+@dataclass(frozen=True)
+class Relation:
+    """The rows of all `branches` together. Steps without state wrap their statements, and a stage begins a new one."""
+
+    binder: Binder
+    branches: tuple[Branch, ...]
+    columns: Columns
+    ends: bool
+    times: Mapping[str, Time] = field(default_factory=dict)
+    running: Running | None = None
+
+    @classmethod
+    def of(cls, binder: Binder, feed: Table | Stage | None, columns: Columns, ends: bool) -> Relation:
+        return cls(binder, (Branch(feed, f"SELECT {typed(columns, *COMPANIONS)} FROM {INPUT}"),), columns, ends)
+
+    def wrapped(self, before: str, after: str = "") -> Relation:
+        """The rows of `before (these rows) after`, which must pass the companions on."""
+        found = self.binder.columns(f"{before} ({empty({**self.columns, **COMPANIONS})}) {after}")
+        columns = {name: kind for name, kind in found.items() if name not in COMPANIONS}
+        return replace(self, branches=self._around(before, after), columns=columns)
+
+    def _around(self, before: str, after: str) -> tuple[Branch, ...]:
+        return tuple([Branch(branch.feed, f"{before} ({branch.sql}) {after}") for branch in self.branches])
+
+    def select(self, values: Mapping[str, Node]) -> Relation:
+        if list(values.items()) == [(name, column(name)) for name in self.columns]:
+            return self
+        items = [f"{text(value)} AS {quote(name)}" for name, value in values.items()]
+        times = {name: time for name, value in values.items() if (time := self.time_of(value))}
+        running = self.running and self.running.through(values)
+        return replace(self.wrapped(f"SELECT {listed(COMPANIONS, *items)} FROM"), times=times, running=running)
+
+    def keep(self, names: Iterable[str], added: Mapping[str, Node] | None = None) -> Relation:
+        """Those of the columns that are among `names`, and `added` ones."""
+        wanted = set(names)
+        return self.select({**{name: column(name) for name in self.columns if name in wanted}, **(added or {})})
+
+    def renamed(self, names: Iterable[str]) -> Relation:
+        return self.select({name: column(old) for name, old in zip(names, self.columns, strict=True)})
+
+    def where(self, conditions: Sequence[Node]) -> Relation:
+        return self.wrapped("SELECT * FROM", f"WHERE {all_of(conditions)}") if conditions else self
+
+    def type_of(self, value: Node) -> str:
+        sql = f"SELECT {text(value)} AS __value FROM ({empty({**self.columns, **COMPANIONS})})"
+        return self.binder.columns(sql)["__value"]
+
+    def time_of(self, value: Node) -> Time | None:
+        """What is known about an expression, if it follows the watermark."""
+        value = unwrapped(value)
+        if isinstance(value, exp.Column):
+            return self.times.get(value.name)
+        if isinstance(value, exp.Cast) and text(value.to) in ("TIMESTAMP", "TIMESTAMPTZ", TIMESTAMPTZ):
+            return self.time_of(value.this)
+        if isinstance(value, exp.Add | exp.Sub) and (time := self.time_of(value.left)):
+            duration = self.binder.duration(value.right)
+            return None if duration is None else time.plus(duration if isinstance(value, exp.Add) else -duration)
+        if function_name(value) in ("coalesce", "ifnull", "greatest", "least"):
+            times = [time for part in value.expressions if (time := self.time_of(part))]
+            if len(times) == len(value.expressions) > 1:
+                return replace(either(times), is_optional=False)
+        return None
+
+    def window_among(self, names: Iterable[str]) -> str | None:
+        """Of these columns, the bound of a window that tells soonest when all rows with the same values are there."""
+        bounds = [name for name in names if (time := self.times.get(name)) and time.window and not time.is_optional]
+        return min(bounds, key=lambda name: (not self.times[name].follows_clock, self.times[name].slack), default=None)
+
+    def micros(self, name: str) -> str:
+        return micros(quote(name), self.columns[name])
+
+    def due(self, name: str | None) -> str:
+        """SQL for the clock at which all rows with the same value in this column are there; for None, all rows."""
+        return str(END) if name is None else self.times[name].due(self.micros(name))
+
+    def until(self, name: str | None) -> str:
+        """The same in words."""
+        if name is None:
+            return "all input"
+        time = self.times[name]
+        return time.window if time.follows_clock else f"{time.window} without a watermark"
+
+    def scheduled(
+        self, schedule: Schedule, names: Iterable[str], partials: Mapping[str, str] | None = None
+    ) -> tuple[Branch, ...]:
+        """The branches that fill a side of a stage with the columns `names`, and with `partials` grouped by them."""
+        last = schedule.last or schedule.due
+        deadline = schedule.deadline or last
+        is_late = f"coalesce({WATERMARK} >= {deadline}, false)"
+        items = [
+            f"{schedule.due} AS {DUE}",
+            f"{last} AS {LAST}",
+            f"{deadline} AS {DEADLINE}",
+            f"{is_late} AS {IS_LATE}",
+        ]
+        if partials is None:
+            return self._around(f"SELECT {listed(names, *items)}, [{NUMBER}] AS {ORIGINS} FROM", "")
+        names = list(names)
+        places = ", ".join([str(place + 1) for place in range(len(names) + len(items))])
+        items += [f"{sql} AS {quote(name)}" for name, sql in partials.items()]
+        # Finite input is never silent, so it is known here which of its rows will be needed for letters.
+        only = f" FILTER ({is_late} OR {last} IS NULL)" if self.ends else ""
+        origins = f"coalesce(list({NUMBER}){only}, []) AS {ORIGINS}"
+        return self._around(f"SELECT {listed(names, *items, origins)} FROM", f"GROUP BY {places}")
+
+
+def staged(
+    holding: Holding, inputs: Sequence[tuple[Branch, ...]], above: Sequence[Relation], times: Mapping[str, Time]
+) -> Relation:
+    """The results of a new stage below the relations `above`."""
+    binder = above[0].binder
+    for number, side in enumerate(holding.sides):
+        binder.declare(side_name(number), {**side.columns, **RELEASED})
+    columns = {name: kind for name, kind in binder.columns(holding.release).items() if name != TIME}
+    stage = Stage(replace(holding, columns=columns), tuple(inputs))
+    result = Relation.of(binder, stage, columns, all(relation.ends for relation in above))
+    return replace(result, times={name: time for name, time in times.items() if name in columns})
+
+
+def released(columns: Columns, side: int = 0, where: str = IS_DUE) -> str:
+    """A subquery for the rows that a stage has released."""
+    return f"(SELECT {typed(columns, *RELEASED)} FROM {side_name(side)} WHERE {where})"
+
+
+def compacting(columns: Columns) -> str:
+    """A subquery for the rows that a stage wants compacted."""
+    return f"(SELECT {typed(columns, DUE, LAST)} FROM {INPUT})"
+
+
+def union(parts: Sequence[Relation]) -> Relation:
+    """All rows of relations that have the same columns."""
+    first = parts[0]
+    timed = [name for name in first.times if all(name in part.times for part in parts)]
+    times = {name: either([part.times[name] for part in parts]) for name in timed}
+    branches = tuple([branch for part in parts for branch in part.branches])
+    return Relation(first.binder, branches, first.columns, all(part.ends for part in parts), times)

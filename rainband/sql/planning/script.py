@@ -1,0 +1,197 @@
+"""`Script`: reads statements one by one, and plans those that have results."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import duckdb
+from sqlglot import exp
+
+from rainband import Sink, UsageError
+from rainband.sql.connectors import sink_of, spout_of
+from rainband.sql.database import Function, not_null, reason
+from rainband.sql.plan import Static, Table
+from rainband.sql.planning.binder import Binder
+from rainband.sql.planning.declarations import column_of, constant, declared_function, declared_table, suggestion
+from rainband.sql.planning.expansion import Expansion
+from rainband.sql.planning.grouping import refusal_of
+from rainband.sql.planning.guessing import guessed_columns
+from rainband.sql.planning.planner import Planner, fitted
+from rainband.sql.planning.relations import Relation
+from rainband.sql.syntax import STATEMENTS, Node, QueryRefused, at, parse, verbatim
+
+
+@dataclass(frozen=True)
+class Output:
+    """The rows of an INSERT, with their table and its sink, or those of a SELECT."""
+
+    rows: Relation
+    table: Table | None = None
+    sink: Sink | None = None
+
+
+def planned(text: str, inputs: Sequence[Table] = (), functions: Sequence[Function] = ()) -> Script:
+    """Raises QueryRefused.
+
+    One bad cell makes a column of numbers look like text. If the query makes no sense then, such cells are bad rows.
+    """
+    script = Script(inputs, functions)
+    try:
+        return script.read(text)
+    except QueryRefused:
+        if not any(table.is_guessed for table in script.tables.values()):
+            raise
+    names = {name.name.lower() for statement in parse(text) for name in statement.find_all(exp.Column)}
+    return Script(inputs, functions, frozenset(names)).read(text)
+
+
+@contextmanager
+def located(node: Node) -> Iterator[None]:
+    """Errors of connectors and of DuckDB get the place of `node`."""
+    try:
+        yield
+    except QueryRefused:
+        raise
+    except UsageError as error:
+        raise QueryRefused(at(node, error.message), error.fix) from None
+    except duckdb.Error as error:
+        raise QueryRefused(at(node, reason(error))) from error
+
+
+class Script:
+    """The types of the columns `by_majority` are guessed from most of their values, not from all."""
+
+    def __init__(
+        self, inputs: Sequence[Table], functions: Sequence[Function], by_majority: frozenset[str] = frozenset()
+    ) -> None:
+        self.binder = Binder()
+        self.expansion = Expansion(self.binder, self._source)
+        self.by_majority = by_majority
+        self.tables = {table.name.lower(): table for table in inputs}
+        self.views: dict[str, exp.Subquery] = {}
+        self.functions: list[Function] = []
+        self.statics: list[Static] = []
+        self.settings: dict[str, Any] = {}
+        self.outputs: list[Output] = []
+        for function in functions:
+            self._add_function(function)
+
+    def read(self, text: str) -> Script:
+        for statement in parse(text):
+            with located(statement):
+                self._statement(statement)
+        if not self.outputs:
+            raise QueryRefused(at(None, "there is nothing to run"), "Add a SELECT, or INSERT INTO table SELECT ...")
+        return self
+
+    def _statement(self, statement: Node) -> None:
+        if isinstance(statement, exp.Create) and statement.kind in ("TABLE", "VIEW"):
+            self._create(statement)
+        elif isinstance(statement, exp.Create) and statement.kind == "FUNCTION":
+            self._add_function(declared_function(statement))
+        elif isinstance(statement, exp.Set):
+            for item in statement.find_all(exp.EQ):
+                self.settings[".".join([part.name for part in getattr(item.left, "parts", [item.left])])] = constant(
+                    item.right
+                )
+        elif isinstance(statement, exp.Insert):
+            self._insert(statement)
+        elif isinstance(statement, exp.Query | exp.Values | exp.Pivot):
+            if any(output.table is None for output in self.outputs):
+                raise QueryRefused(at(statement, "only one SELECT can be shown"), "INSERT the others into tables")
+            rows = self._plan(statement)
+            if rows.running:
+                raise refusal_of(rows.running)
+            self.outputs.append(Output(rows))
+        else:
+            raise QueryRefused(at(statement, "this kind of statement is not supported"), STATEMENTS)
+
+    def _add_function(self, function: Function) -> None:
+        function.register(self.binder.connection)
+        self.functions.append(function)
+
+    def _create(self, create: exp.Create) -> None:
+        name = create.this.find(exp.Table).name.lower()
+        if name in self.tables or (name in self.views and not create.args.get("replace")):
+            raise QueryRefused(at(create, f"{name} exists already"), "Choose another name")
+        if create.expression is None or any(option.name == "connector" for option in create.find_all(exp.Property)):
+            self.tables[name] = declared_table(create, self._guess, self.binder)
+            if create.expression is not None:
+                self._insert(exp.Insert(this=create.this.find(exp.Table), expression=create.expression))
+        else:
+            self.views[name] = self.expansion.view(create.expression, create.this.expressions, self.views)
+            self.binder.checked(self.views[name].this)
+
+    def _plan(self, query: Node) -> Relation:
+        if not isinstance(query, exp.Select | exp.SetOperation):
+            query = exp.select("*").from_(exp.Subquery(this=query), copy=False)
+        query = self.expansion.expand(query, self.views)
+        self.binder.checked(query)
+        planner = Planner(self.binder, self.expansion.tables, self.statics)
+        planner.check_uncorrelated(query)
+        return planner.plan(query)
+
+    def _insert(self, insert: exp.Insert) -> None:
+        target, query = insert.this.find(exp.Table), insert.expression
+        table = self.tables.get(target.name.lower())
+        if table is None or not table.connector:
+            fix = f"Declare it before: CREATE TABLE {target.name} (...) WITH (connector = ...)"
+            raise QueryRefused(at(target, f"there is no table {target.name} to write to"), fix)
+        if query is None or any(map(insert.args.get, ("conflict", "returning", "overwrite", "alternative"))):
+            fix = "Write INSERT INTO table SELECT ...; rows with the same PRIMARY KEY replace each other"
+            raise QueryRefused(at(insert, "this form of INSERT is not supported"), fix)
+        if insert.args.get("with_"):
+            query.set("with_", insert.args["with_"])
+        rows = self._plan(query)
+        if not table.columns:
+            table = replace(table, columns=dict(rows.columns))
+        names = map(verbatim, rows.columns) if insert.args.get("by_name") else insert.this.expressions
+        columns = {name: table.columns[name] for name in [column_of(table, name) for name in names]} or table.stored
+        if len(columns) != len(rows.columns):
+            problem = f"{table.name} takes {len(columns)} columns, but the query has {len(rows.columns)}"
+            raise QueryRefused(at(target, problem), f"Select values for {', '.join(columns)}, in this order")
+        rows = fitted(rows, columns)
+        if rows.running and not (
+            table.key and rows.running.keys <= set(table.key) <= columns.keys() - rows.running.changing
+        ):
+            raise refusal_of(rows.running)
+        if not table.is_database:  # which has its own defaults
+            rows = fitted(rows, table.stored, by_name=True)
+        rows = rows.keep(
+            rows.columns, {name: verbatim(not_null(name)) for name in table.required if name in rows.columns}
+        )
+        self.outputs.append(Output(rows, table, sink_of(table, rows.columns)))
+
+    def _source(self, name: str, node: Node) -> Table:
+        """The table of that name, or the file. Its columns are known afterwards."""
+        table = self.tables.get(name) or self.tables.get(name.lower())
+        if table is None:
+            if name.isidentifier() and not Path(name).exists():
+                known = [*self.tables, *self.views]
+                fix = suggestion(name, known) if known else "Declare it with CREATE TABLE, or name a file: 'trips.csv'"
+                raise QueryRefused(at(node, f"there is no table {name}"), fix)
+            table = self.tables[name] = Table(name, {}, "file", {"path": name})
+        with located(node):
+            if not table.columns:
+                self._guess(table)
+            if table.is_database:
+                sink_of(table, table.columns)  # checks the options
+            elif table.connector:
+                table.spout = spout_of(table)
+        table.ends = table.is_database or (table.spout is not None and table.spout.make_source().ends)
+        if table.key and not table.ends:
+            problem = f"{name} has a PRIMARY KEY, but inputs with updates or deletions are not supported"
+            raise QueryRefused(at(node, problem), "Leave the key out to read each message as a new row")
+        if table.is_database and (table.times or table.computed):
+            problem = f"{name} is read once, as a static table, so it has no watermark and no computed columns"
+            raise QueryRefused(at(node, problem), "Leave them out")
+        return table
+
+    def _guess(self, table: Table) -> None:
+        if table.connector != "file":
+            raise UsageError(f"the columns of {table.name} cannot be guessed", "List them in CREATE TABLE")
+        table.columns, table.is_guessed = guessed_columns(table, self.binder.connection, self.by_majority), True

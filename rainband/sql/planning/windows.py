@@ -1,0 +1,146 @@
+"""TUMBLE, HOP and SESSION, which add the columns window_start and window_end."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from sqlglot import exp
+
+from rainband.sql.database import micros
+from rainband.sql.plan import END, GROUP, LAST, SECOND, TIME, WATERMARK, Holding, Side
+from rainband.sql.planning.binder import Binder
+from rainband.sql.planning.relations import Relation, Schedule, released, staged
+from rainband.sql.planning.times import NO_WATERMARK, Time, after_waiting, floored
+from rainband.sql.syntax import Node, QueryRefused, at, function_name, label, listed, text, verbatim
+from rainband.sql.types import TIMESTAMPTZ, is_number
+
+START, STOP = BOUNDS = ("window_start", "window_end")
+FORMS = {"tumble": ("size",), "hop": ("step", "size"), "session": ("gap",)}
+ADD_WATERMARK = "Add WATERMARK FOR time AS time - INTERVAL 5 SECOND to its table, or pass lateness_s to builder.sql"
+
+
+@dataclass(frozen=True)
+class Window:
+    """The windows of the expression `time`. A session has its gap as `step` and `size`."""
+
+    kind: str
+    time: Node
+    time_type: str
+    step: int
+    size: int
+
+    def __str__(self) -> str:
+        lengths = [self.step, self.size][: len(FORMS[self.kind])]
+        return f"{self.kind.upper()}({label(self.time)}, {', '.join([seconds(length) for length in lengths])})"
+
+    @property
+    def micros(self) -> str:
+        return micros(text(self.time), self.time_type)
+
+    @property
+    def first_end(self) -> str:
+        """SQL for the end of a row's first window."""
+        return f"({floored(self.micros, self.step)} + {self.step})"
+
+    @property
+    def ends(self) -> str:
+        """SQL that repeats a row for the end of each of its windows."""
+        ahead = f" + unnest(range(0, {self.size}, {self.step}))" if self.size > self.step else ""
+        return self.first_end + ahead
+
+    def bounds(self, end: str, start: str = "") -> dict[str, str]:
+        """SQL for the two columns, from microseconds."""
+        make = "make_timestamptz" if self.time_type == TIMESTAMPTZ or is_number(self.time_type) else "make_timestamp"
+        return {START: f"{make}({start or f'{end} - {self.size}'})", STOP: f"{make}({end})"}
+
+    def time_in(self, rows: Relation) -> Time:
+        """What is known about `time`. Raises QueryRefused if the windows would never close."""
+        time = rows.time_of(self.time)
+        if time is not None and not time.is_optional and (time.follows_clock or rows.ends):
+            return time
+        if rows.ends:
+            return NO_WATERMARK
+        known = [name for name, time in rows.times.items() if not time.is_optional]
+        problem = f"{label(self.time)} has no watermark, so a window over this endless stream would never close"
+        raise QueryRefused(at(self.time, problem), f"Use {' or '.join(known)}" if known else ADD_WATERMARK)
+
+    def times(self, rows: Relation) -> dict[str, Time]:
+        """The times of `rows` once they have tumbling or hopping windows."""
+        time = self.time_in(rows)
+        grain = time.grain if self.step % time.grain == 0 else 1
+        end = Time(time.lag - grain, grain=self.step, window=str(self))
+        return {**after_waiting(rows.times, time, self.size - grain), START: end.plus(-self.size), STOP: end}
+
+
+def seconds(duration: int) -> str:
+    return f"{duration / SECOND:.15g} s"
+
+
+def lengths_of(call: Node, binder: Binder) -> tuple[int, int]:
+    """The step and the size in a call of TUMBLE, HOP or SESSION. Raises QueryRefused."""
+    kind = function_name(call)
+    if len(call.expressions) != 2 + len(FORMS[kind]):
+        form = f"{kind.upper()}(table, time, {', '.join(FORMS[kind])})"
+        raise QueryRefused(at(call, f"{kind.upper()} has {len(call.expressions)} arguments"), f"Write {form}")
+    lengths = []
+    for name, argument in zip(FORMS[kind], call.expressions[2:], strict=True):
+        length = binder.duration(argument)
+        if length is None or length <= 0:
+            fix = "Write, for example, INTERVAL 10 MINUTE; months and years differ in length"
+            raise QueryRefused(at(argument, f"the {name} of a window must be a fixed interval above 0"), fix)
+        lengths.append(length)
+    step, size = lengths[0], lengths[-1]
+    if size % step:
+        problem = f"the size of this HOP, {seconds(size)}, is no multiple of its step, {seconds(step)}"
+        fix = "Write the step before the size" if size < step else f"Use a size such as {seconds(size // step * step)}"
+        raise QueryRefused(at(call.expressions[3], problem), fix)
+    return step, size
+
+
+def with_windows(rows: Relation, window: Window) -> Relation:
+    """Each row once for each of its tumbling or hopping windows. That needs no state."""
+    times = window.times(rows)
+    others = [name for name in rows.columns if name.lower() not in BOUNDS]
+    bounds = {name: verbatim(sql) for name, sql in window.bounds("__end").items()}
+    return replace(rows.keep(others, {"__end": verbatim(window.ends)}).keep(others, bounds), times=times)
+
+
+def with_sessions(rows: Relation, window: Window, keys: Mapping[str, Node], needed: set[str]) -> Relation:
+    """The `needed` columns of each row, with the bounds of its session among the rows with the same `keys`."""
+    time, gap = window.time_in(rows), window.size
+    rows = rows.keep(needed - set(BOUNDS), {**keys, "__at": verbatim(window.micros)})
+    names = [name for name in rows.columns if name != "__at"]
+    rows = rows.keep(rows.columns, {GROUP: group_text(list(keys))})
+    in_order = f"OVER (PARTITION BY {GROUP} ORDER BY __at)"
+    whole = f"OVER (PARTITION BY {GROUP}, __start)"
+    bounds = [f"{sql} AS {name}" for name, sql in window.bounds(f"max(__at) {whole} + {gap}", "__start").items()]
+    release = f"""
+        SELECT {listed(names, *bounds)}, max({LAST}) {whole} - 1 AS {TIME} FROM (
+            SELECT *, max(__begins) {in_order} AS __start FROM (
+                SELECT *, CASE WHEN __at - lag(__at) {in_order} < {gap} THEN NULL ELSE __at END AS __begins
+                FROM {released(rows.columns, where="true")}))"""
+    holding = Holding("all", str(window), (Side(rows.columns, tuple(keys)),), release)
+    due = time.due(f"__at + {gap - 1}")
+    if not time.follows_clock:
+        return staged(holding, [rows.scheduled(Schedule(due), rows.columns)], [rows], {})
+    # Whether a row is late depends on the sessions that exist. So the stage decides, and gets the watermark for that.
+    inputs = rows.scheduled(Schedule(due, deadline=str(END)), [*rows.columns, WATERMARK])
+    times = {STOP: Time(time.lag - 1, window=str(window))}
+    return staged(replace(holding, kind="session", period=gap), [inputs], [rows], times)
+
+
+def group_text(keys: Sequence[str]) -> Node:
+    return verbatim(f"CAST(json_array({listed(keys)}) AS VARCHAR)")
+
+
+def bound_behind(key: Node) -> Node:
+    """For `epoch(window_end)` and the like, which group exactly as their argument does, that argument."""
+    key = key.unnest()
+    if function_name(key) in ("epoch", "epoch_ms", "epoch_us", "epoch_ns"):
+        return bound_behind(key.expressions[0])
+    if isinstance(key, exp.Cast) and key.to.is_type("text", "varchar", "bigint", "double"):
+        return bound_behind(key.this)
+    if function_name(key) == "strftime" and all(f"%{part}" in key.expressions[1].name for part in "YmdHMS"):
+        return bound_behind(key.expressions[0])
+    return key

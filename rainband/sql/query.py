@@ -1,0 +1,91 @@
+"""What users call: `Query` for a whole topology, `add_query` between bolts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from rainband import Bolt, Topology, TopologyBuilder, UsageError
+from rainband.sinks import PrintSink
+from rainband.sql.database import Function
+from rainband.sql.plan import Table
+from rainband.sql.planning.script import planned
+from rainband.sql.topology import Assembly, component_name
+from rainband.sql.types import columns_of, is_number, is_time
+
+Functions = Sequence[Callable[..., object]]
+RESULT = "result"
+LARGEST_VALUE = {"topology.max.value.bytes": 1023 << 20}  # a bucket is released as one tuple
+
+
+class Query:
+    """A script of SQL statements, checked and planned. Raises QueryRefused, with line, column and the fix.
+
+    `columns` are the names and types of its SELECT, if it has one. `ends` says whether all its input is finite.
+    """
+
+    def __init__(self, text: str, *, functions: Functions = ()) -> None:
+        self._script = planned(text, (), _functions(functions))
+        outputs = self._script.outputs
+        self.columns = next((dict(output.rows.columns) for output in outputs if output.table is None), {})
+        self.ends = all(output.rows.ends for output in outputs)
+
+    def topology(self, name: str = "sql", *, show: Bolt | None = None, parallelism: int | None = None) -> Topology:
+        """The rows of the SELECT come from the bolt `result-rows`, and go to `show`, by default a `PrintSink`."""
+        return self._assembly(name, show, parallelism).builder.create_topology()
+
+    def explain(self) -> dict[str, list[str]]:
+        """For each component, lines that say what it does and what state it has."""
+        return self._assembly("sql", None, None).described
+
+    def _assembly(self, name: str, show: Bolt | None, parallelism: int | None) -> Assembly:
+        settings = {**LARGEST_VALUE, **self._script.settings}
+        tasks = settings.pop("parallelism", 1)
+        assembly = Assembly(TopologyBuilder(component_name(name), settings), self._script, parallelism or tasks)
+        assembly.add(RESULT, show or PrintSink())
+        return assembly
+
+
+class Input(NamedTuple):
+    """A stream of tuples as a table. The model `of` gives the types.
+
+    `time` is the field with the event time. If that is not known, a query may use any timestamp as such.
+    """
+
+    component: str
+    stream: str
+    of: Any
+    time: str = ""
+
+
+def add_query(
+    builder: TopologyBuilder,
+    text: str,
+    *,
+    name: str,
+    inputs: Mapping[str, Input],
+    lateness_s: float | None = None,
+    functions: Functions = (),
+    parallelism: int = 1,
+) -> None:
+    """Add the components of a script. The bolt `name` emits the rows of its SELECT. Raises UsageError."""
+    tables = [_table(table, given, lateness_s is not None) for table, given in inputs.items()]
+    script = planned(text, tables, _functions(functions))
+    if script.settings:
+        raise UsageError("SET is for scripts that are a whole topology", "Pass parallelism=, or config= to the builder")
+    Assembly(builder, script, parallelism, lateness_s or 0).add(name)
+
+
+def _functions(functions: Functions) -> list[Function]:
+    return [Function.of(function.__name__, function) for function in functions]
+
+
+def _table(name: str, given: Input, has_watermark: bool) -> Table:
+    try:
+        columns = columns_of(given.of)
+    except TypeError as error:
+        raise UsageError(f"the table {name}: {error}", "Leave that field out of the class in of=") from None
+    times = [column for column, kind in columns.items() if is_time(kind)]
+    if given.time in times or is_number(columns.get(given.time, "")):
+        times = [given.time]
+    return Table(name, columns, stream=(given.component, given.stream), times=times if has_watermark else [])

@@ -1,0 +1,143 @@
+"""Decodes a block of records into an Arrow table: with pyarrow if it is tidy, and otherwise as the source would."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import reduce
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.csv
+import pyarrow.json
+
+from rainband.formats import Csv, Json
+from rainband.formats.fields import plain_name
+from rainband.sources import Block
+from rainband.sql.database import Function, connect, not_null, typed
+from rainband.sql.plan import INPUT, NUMBER, Table
+from rainband.sql.running.steps import as_table, compute
+from rainband.sql.running.tables import UNFIT, Arrow, TableMaker
+from rainband.sql.syntax import listed, quote
+
+SPELLED_OTHERWISE = ("JSON", "BLOB", "INTERVAL")  # than pyarrow reads them in text
+
+
+class TableDecoder:
+    """`fields` are those of the source's rows."""
+
+    def __init__(self, table: Table, fields: Sequence[str], functions: Sequence[Function] = ()) -> None:
+        self.connection = connect(functions)
+        self.maker = TableMaker(self.connection, table.stored)
+        self.schema = self.maker.schema
+        self.places = [list(fields).index(name) for name in table.stored]
+        kinds = " ".join(table.stored.values())
+        self.is_plain = not any(kind in kinds for kind in SPELLED_OTHERWISE) and "metadata" not in table.options
+        self.statement = _completing(table) if table.computed or table.required else ""
+
+    def decode(self, block: Block) -> tuple[Arrow, dict[int, Exception]]:
+        """The good rows, and the error of each bad record by its index."""
+        table = self._at_once(block)
+        return self.of_rows(block.decode()) if table is None else self._completed(table, range(len(table)), {})
+
+    def of_rows(self, rows: Sequence[Any]) -> tuple[Arrow, dict[int, Exception]]:
+        """The same for what a source has decoded: rows, errors, and None for records to skip."""
+        errors = {index: row for index, row in enumerate(rows) if isinstance(row, Exception)}
+        good = [index for index, row in enumerate(rows) if isinstance(row, tuple)]
+        table, problems = self.maker.table([[rows[index][place] for place in self.places] for index in good])
+        errors.update({good[index]: ValueError(problem) for index, problem in problems.items()})
+        return self._completed(table, [index for index in good if index not in errors], errors)
+
+    def _completed(
+        self, table: Arrow, indexes: Sequence[int], errors: dict[int, Exception]
+    ) -> tuple[Arrow, dict[int, Exception]]:
+        if self.statement:
+            (table,), problems = compute(self.connection, [self.statement], table, as_table)
+            errors.update({indexes[index]: ValueError(problem) for index, problem in problems.items()})
+        return table, errors
+
+    def _at_once(self, block: Block) -> Arrow | None:
+        """None wherever pyarrow might read anything else than the source does."""
+        layout = block.layout
+        with suppress(*UNFIT, KeyError):
+            if isinstance(block.records, pa.RecordBatch):
+                return self._cast(pa.table(block.records))
+            if self.is_plain and isinstance(layout, Csv) and layout.decimal == "." and not layout.time_format:
+                table = self._csv(block, layout)
+            elif self.is_plain and isinstance(layout, Json) and not layout.registry:
+                table = self._json(b"\n".join(block.records))
+            else:
+                return None
+            if len(table) == len(block) and not _has_empty_row(table):
+                return self._cast(table)
+        return None
+
+    def _csv(self, block: Block, layout: Csv) -> Arrow:
+        data = b"\n".join(block.records)
+        if (b'"' in data and b'""' in data) or all(map(pa.types.is_string, self.schema.types)):
+            raise ValueError("only the source knows what an empty text and a repeated header are")
+        names = [name or f"__{place}" for place, name in enumerate(block.columns)]
+        return pyarrow.csv.read_csv(
+            pa.BufferReader(data),
+            pyarrow.csv.ReadOptions(column_names=names, use_threads=False, block_size=len(data) + 1),
+            pyarrow.csv.ParseOptions(delimiter=layout.delimiter or ",", newlines_in_values=True),
+            pyarrow.csv.ConvertOptions(
+                column_types=self._times_as_text(),
+                include_columns=self.schema.names,
+                null_values=[""],
+                strings_can_be_null=True,
+            ),
+        )
+
+    def _json(self, data: bytes) -> Arrow:
+        def read(other_fields: str) -> Arrow:
+            return pyarrow.json.read_json(
+                pa.BufferReader(data),
+                pyarrow.json.ReadOptions(use_threads=False, block_size=len(data) + 1),
+                pyarrow.json.ParseOptions(self._times_as_text(), unexpected_field_behavior=other_fields),
+            )
+
+        if not data.startswith(b"{"):
+            raise ValueError("it is not an object")
+        table = read("ignore")
+        table.validate(full=True)  # that its text is UTF-8
+        if missing := {plain_name(name) for name in table.column_names if table[name].null_count}:
+            if missing.intersection(map(plain_name, read("infer").column_names[table.num_columns :])):
+                raise ValueError("a field is spelled in another way")
+        return table
+
+    def _times_as_text(self) -> Any:
+        return pa.schema([one.with_type(pa.string()) if pa.types.is_temporal(one.type) else one for one in self.schema])
+
+    def _cast(self, table: Arrow) -> Arrow:
+        return pa.table([_cast(table[field.name], field.type) for field in self.schema], schema=self.schema)
+
+
+def _cast(values: Any, kind: Any) -> Any:
+    if pa.types.is_temporal(kind) and pa.types.is_integer(values.type):
+        raise ValueError("Arrow would guess the unit")
+    if pa.types.is_timestamp(kind) and pa.types.is_string(values.type):
+        # Either all have a zone or none, which means UTC. A cast that fails is slow, so one value is asked first.
+        try:
+            zone = values.drop_null()[:1].cast(pa.timestamp(kind.unit, "UTC")).type.tz
+        except pa.ArrowInvalid:
+            zone = None
+        values = values.cast(pa.timestamp(kind.unit, zone))
+    return values.cast(kind)
+
+
+def _has_empty_row(table: Arrow) -> bool:
+    if not all(column.null_count for column in table.columns):
+        return False
+    return bool(pc.any(reduce(pc.and_, [column.is_null() for column in table.columns])).as_py())
+
+
+def _completing(table: Table) -> str:
+    """The statement that adds the computed columns, and fails for NULL where that is not allowed."""
+    names, sql = list(table.stored), f"SELECT {typed(table.stored, NUMBER)} FROM {INPUT}"
+    for name, formula in table.computed.items():
+        sql = f"SELECT {listed(names, NUMBER)}, {formula} AS {quote(name)} FROM ({sql})"
+        names.append(name)
+    checked = [f"{not_null(name) if name in table.required else quote(name)} AS {quote(name)}" for name in names]
+    return f"SELECT {listed(table.columns)} FROM (SELECT {', '.join(checked)}, {NUMBER} FROM ({sql}))"

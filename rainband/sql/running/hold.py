@@ -1,0 +1,179 @@
+"""`Hold` keeps the rows of a stage, by bucket, and releases them when the clock says that results are due."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cached_property
+from math import inf
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from rainband import MapState, Operator, State, StatefulBolt, TopologyContext, Tuple
+from rainband.sql.database import Connection, connect
+from rainband.sql.plan import DEADLINE, DUE, END, INPUT, LAST, ORIGINS, SECOND, Holding
+from rainband.sql.running.bad_rows import ROW_ERRORS
+from rainband.sql.running.streams import MISSED, MISSED_FIELDS, PIECE, RELEASE, visible
+from rainband.sql.running.tables import BUCKETS, Arrow, combined, from_bytes, to_bytes, with_column
+
+FOREVER = 4 * END
+MERGE_PIECES = 8
+COMPACT_ROWS = 1000  # fewer are not worth a call of DuckDB
+
+
+class Piece(NamedTuple):
+    """Stored rows, for results that are due from `first` to `last`. `level` says how often they were merged."""
+
+    side: int
+    level: int
+    first: int
+    last: int
+    data: bytes
+
+
+def moment(due: int) -> float:
+    """The time of the timer for `due`. Half a microsecond absorbs the error of floats."""
+    return (due - 0.5) / SECOND
+
+
+class StageOperator(Operator):
+    """What all stages share."""
+
+    def __init__(self, bolt: StageBolt) -> None:
+        super().__init__(bolt)
+        self.holding = bolt.holding
+
+    def layout(self) -> dict[str, str]:
+        return {**self.holding.layout(), "number of buckets": str(BUCKETS)}
+
+    def release(self, since: int, until: int, sides: Sequence[Sequence[Arrow]]) -> None:
+        self.bolt.emit([*self.bolt.key, since, until, [combined(tables) if tables else None for tables in sides]])
+        self.bolt.context.count_rows(emitted=sum([len(table) for tables in sides for table in tables]) - 1)
+
+
+class StageBolt(StatefulBolt):
+    outputs = {"default": RELEASE, MISSED: MISSED_FIELDS}
+
+    def __init__(self, holding: Holding, lateness_s: float) -> None:
+        self.holding = holding
+        self.lateness_s = lateness_s
+
+    def prepare(self, context: TopologyContext) -> None:
+        self.context = context
+
+
+class HoldOperator(StageOperator):
+    """Pieces stay as they are until their last row is done, so that a checkpoint writes only the new ones."""
+
+    @property
+    def closed(self) -> int:
+        """Results that are due up to here take no more rows."""
+        if abs(self.scope.clock) == inf:
+            return FOREVER if self.scope.clock > 0 else int(self.bolt.done)
+        clock = round(self.scope.clock * SECOND)
+        return max(int(self.bolt.done), clock + (moment(clock + 1) <= self.scope.clock))
+
+    def receive(self, tup: Tuple) -> None:
+        if tup.fields != PIECE:  # the start: count(*) has a result even if no row ever comes
+            self.wake_at(END)
+            return
+        _, side, source, table = tup.values
+        self.bolt.context.count_rows(executed=len(table) - 1)
+        closed = self.closed
+        is_late = self.late_among(table, closed)
+        if is_late.any():
+            self._send_late(source, table.filter(is_late), closed)
+            table = table.filter(~is_late)
+        if len(table):
+            self.keep(side, table.select([*self.holding.sides[side].columns, DUE, LAST]), closed)
+
+    def late_among(self, table: Arrow, closed: int) -> Any:
+        return table[DEADLINE].to_numpy() <= closed
+
+    def keep(self, side: int, table: Arrow, closed: int) -> None:
+        due, step = table[DUE].to_numpy(), self.holding.period
+        if step and due.min() <= closed:  # they still count for those of their hopping windows that are open
+            table = with_column(table, DUE, _next_step(due, step, closed))
+        self.wake_at(self.store(side, table))
+
+    def store(self, side: int, table: Arrow) -> int:
+        """Add rows, and merge pieces as the digits of a counter carry. Returns when the first of the rows is due."""
+        first, pieces, level = int(table[DUE].to_numpy().min()), self.pieces(), 0
+        while True:
+            alike = [number for number, piece in pieces.items() if piece.side == side and piece.level == level]
+            if len(alike) + 1 < MERGE_PIECES:
+                break
+            table = self.compacted(side, combined([*[from_bytes(pieces[number].data) for number in alike], table]))
+            level += 1
+            for number in alike:
+                del self.bolt.pieces[number]
+        self.put(max(pieces, default=0) + 1, side, level, table)
+        return first
+
+    def put(self, number: int, side: int, level: int, table: Arrow) -> None:
+        if len(table):
+            last = int(table[LAST].to_numpy().max()) + self.holding.sides[side].linger
+            self.bolt.pieces[number] = (side, level, int(table[DUE].to_numpy().min()), last, to_bytes(table))
+
+    def pieces(self) -> dict[int, Piece]:
+        return {number: Piece(*piece) for number, piece in sorted(self.bolt.pieces.items())}
+
+    def compacted(self, side: int, table: Arrow) -> Arrow:
+        kept = self.holding.sides[side]
+        table = table.filter(table[LAST].to_numpy() + kept.linger > self.bolt.done)
+        if not kept.compact or len(table) < COMPACT_ROWS:
+            return table
+        try:
+            return self.connection.register(INPUT, table).sql(kept.compact).to_arrow_table()
+        except ROW_ERRORS:
+            return table  # their release will find the key that fails
+
+    @cached_property
+    def connection(self) -> Connection:
+        return connect()
+
+    def wake_at(self, due: int) -> None:
+        self.scope.set_timer_before(moment(due), "due")
+
+    def on_timer(self, at: float, name: object) -> None:
+        since, until, pieces = self.bolt.done, self.closed, self.pieces()
+        sides: list[list[Arrow]] = [[] for _ in self.holding.sides]
+        for number, piece in pieces.items():
+            if piece.first <= until:
+                sides[piece.side].append(from_bytes(piece.data))
+            else:
+                self.wake_at(piece.first)
+            if piece.last <= until:
+                del self.bolt.pieces[number]
+        for tables, side in zip(sides, self.holding.sides, strict=True):
+            if tables:
+                tables[:] = [self._needed(combined(tables), side.linger, since, until)]
+        self.release(since, until, sides)
+        # Not beyond its rows: the clock falls back after a silence, and after the end if a savepoint goes on.
+        self.bolt.done = max(since, min(until, max([piece.last for piece in pieces.values()], default=END)))
+
+    def _needed(self, table: Arrow, linger: int, since: int, until: int) -> Arrow:
+        """The rows for this release. Sets the timer for the next one."""
+        due, last, step = table[DUE].to_numpy(), table[LAST].to_numpy(), self.holding.period
+        moments = np.concatenate([np.minimum(_next_step(due, step, until), last) if step else due, last, last + linger])
+        if moments.max() > until:
+            self.wake_at(int(moments[moments > until].min()))
+        return table.filter((due <= until) & (last + linger > since))
+
+    def _send_late(self, source: str, table: Arrow, closed: int) -> None:
+        rows = pa.Table.from_struct_array(pc.list_flatten(table[ORIGINS])) if ORIGINS in table.column_names else table
+        late_by = max(0, closed + 1 - pc.min(table[DEADLINE]).as_py()) if closed < END else 0
+        self.bolt.emit([source, visible(rows), late_by / SECOND], stream=MISSED)
+
+
+def _next_step(due: Any, step: int, after: int) -> Any:
+    return due + np.maximum(after - due + step, 0) // step * step
+
+
+class Hold(StageBolt, operator=HoldOperator):
+    """`done`: the results that were due up to here have been released."""
+
+    pieces = MapState[int, tuple[int, int, int, int, bytes]]()
+    done = State(-FOREVER)

@@ -1,0 +1,165 @@
+"""`TableSpout` reads any source in large batches, and gives each row its watermark."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from math import inf
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
+from rainband.sql.connectors import own_option
+from rainband.sql.database import Function
+from rainband.sql.plan import END, SECOND, TIME, WATERMARK, Table
+from rainband.sql.running.decoding import TableDecoder
+from rainband.sql.running.streams import BATCH
+from rainband.sql.running.tables import Arrow, combined, with_column
+
+BATCH_BYTES = 2 << 20
+FETCH_S = 0.05  # the pause while records are on their way
+AHEAD_MAX_S = 300  # as for every spout, a time further ahead of the real clock moves no watermark
+
+
+def with_watermarks(rows: Arrow, table: Table, newest: int, latest: int) -> tuple[Arrow, int]:
+    """The rows with their times and watermarks, and the `newest` time after them. Those beyond `latest` are ignored."""
+    times = rows[table.times[0]].cast(pa.timestamp("us"), safe=False).cast(pa.int64())
+    known = times.fill_null(-END).to_numpy()
+    before = np.maximum.accumulate(np.concatenate([[newest], np.where(known <= latest, known, -END)]))
+    return with_column(with_column(rows, TIME, times), WATERMARK, before[:-1] - table.delay), int(before[-1])
+
+
+class TableReader(Reader):
+    """Its position is that of the `inner` reader, and the newest time so far."""
+
+    def __init__(self, source: TableSource, inner: Reader, newest: int) -> None:
+        self.source = source
+        self.table = source.table
+        self.inner = inner
+        self.newest = newest
+        self.has_good_row = False
+        self.pause_until = -inf
+        self._follow()
+
+    def _follow(self) -> None:
+        self.position = None if self.inner.position is None else (self.inner.position, self.newest)
+        self.ended, self.has_unread = self.inner.ended, self.inner.has_unread
+
+    def read(self, limit: int) -> Sequence[Any] | Block:
+        """The bad records, and then one record for all good ones."""
+        if self.source.context.now() < self.pause_until:
+            return ()
+        # A source that has decoded nothing yet may give up only a few records.
+        most = own_option(self.table, "batch_rows")
+        tables, bad = self._collect(most if self.has_good_row else min(most, limit))
+        records: list[Any] = [error for _, _, error in bad]
+        if tables:
+            self.has_good_row = True
+            records.append(self._batch(combined(tables)))
+        self._follow()
+        origins = [block.origin(index) for block, index, _ in bad] + [self.table.name]
+        raws = [block.raw(index) if block.raw else block.records[index] for block, index, _ in bad] + [None]
+        states = [block.state and block.state(index) for block, index, _ in bad] + [None]
+        return Block(records, list, origins.__getitem__, raw=raws.__getitem__, state=states.__getitem__)
+
+    def _collect(self, wanted: int) -> tuple[list[Arrow], list[tuple[Block, int, Exception]]]:
+        """Read what is there. If that is no full batch, the next rows collect in the source for `batch_s`."""
+        now, batch_s = self.source.context.now, own_option(self.table, "batch_s")
+        tables: list[Arrow] = []
+        bad: list[tuple[Block, int, Exception]] = []
+        until = now() + batch_s
+        while wanted > 0 and sum([table.nbytes for table in tables]) < BATCH_BYTES and not self.inner.ended:
+            block = self.source.block_of(self.inner.read(wanted))
+            if not len(block):
+                # All partitions pause until the same moment, so that one call of DuckDB serves them.
+                is_coming = self.inner.has_unread or self.table.ends
+                self.pause_until = now() + FETCH_S if is_coming else (now() // batch_s + 1) * batch_s
+                break
+            table, errors = self.source.decoder.decode(block)
+            tables += [table] if len(table) else []
+            bad += [(block, index, error) for index, error in sorted(errors.items())]
+            wanted = wanted - len(block) if now() < until else 0
+        return tables, bad
+
+    def _batch(self, rows: Arrow) -> tuple[Arrow, float | None]:
+        self.source.context.task.count_rows(emitted=len(rows) - 1)
+        if not self.table.times:
+            return rows, 0.0
+        latest = round((datetime.now(UTC).timestamp() + AHEAD_MAX_S) * SECOND)
+        rows, self.newest = with_watermarks(rows, self.table, self.newest, latest)
+        return rows, None if self.newest == -END else (self.newest - self.table.delay) / SECOND
+
+    def lag(self) -> int | None:
+        return self.inner.lag()
+
+    def commit(self, position: Any) -> None:
+        self.inner.commit(position and position[0])
+
+    def close(self) -> None:
+        self.inner.close()
+
+
+class TableSource(Source):
+    """Wraps the source of the table's own spout."""
+
+    def __init__(self, table: Table, functions: Sequence[Function]) -> None:
+        self.table = table
+        self.spout = table.spout
+        self.functions = functions
+        self.inner: Source = table.spout.make_source()
+        for name in ("ends", "follow_s", "blocking", "sequential", "replays"):
+            setattr(self, name, getattr(self.inner, name))
+
+    def start(self, context: SourceContext) -> None:
+        super().start(context)
+        self.decoder = TableDecoder(self.table, self.spout.outputs, self.functions)
+        self.inner.context = replace(context, decoder=self.spout.source_context(context.task).decoder)
+        self.inner.start(self.inner.context)
+
+    def block_of(self, records: Sequence[Any] | Block) -> Block:
+        if isinstance(records, Block):
+            return records
+        decoder = self.inner.context.decoder
+        return Block(records or (), decoder.decode, lambda index: self.table.name, layout=decoder.format)
+
+    def resume(self, positions: Mapping[str, Any]) -> None:
+        self.inner.resume({name: position[0] for name, position in positions.items()})
+
+    def partitions(self) -> Iterable[str] | None:
+        return self.inner.partitions()
+
+    def task_of(self, partition: str, tasks: int) -> int:
+        return self.inner.task_of(partition, tasks)
+
+    def open(self, partition: str, position: Any) -> Reader:
+        inner, newest = position or (None, -END)
+        return TableReader(self, self.inner.open(partition, inner), newest)
+
+    def decode_again(self, raw: Any, state: Any) -> Any:
+        rows, errors = self.decoder.of_rows([self.inner.decode_again(raw, state)])
+        return errors[0] if errors else (rows, None)
+
+    def close(self) -> None:
+        self.inner.close()
+
+
+class TableSpout(SourceSpout):
+    """A batch is dated by the watermark after it. That is safe, since clocks pass a tuple only when it is processed."""
+
+    def __init__(self, table: Table, functions: Sequence[Function]) -> None:
+        self.table = table
+        self.functions = functions
+        self.idle_s = own_option(table, "idle_s")
+        if table.times or table.ends:
+            self.event_time = _watermark
+        super().__init__(outputs=BATCH)
+
+    def make_source(self) -> TableSource:
+        return TableSource(self.table, self.functions)
+
+
+def _watermark(values: Sequence[Any], stream: str) -> Any:
+    return values[1]

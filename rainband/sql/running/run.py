@@ -1,0 +1,231 @@
+"""The bolts without state: `Prepare` computes what a stage keeps, and `Results` the rows of a query."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from rainband import Operator, StatefulBolt, TopologyContext, Tuple
+from rainband.sql.database import Function, connect
+from rainband.sql.plan import (
+    DEADLINE,
+    END,
+    IS_LATE,
+    ORIGINS,
+    SECOND,
+    SINCE,
+    TIME,
+    UNTIL,
+    WATERMARK,
+    Holding,
+    Static,
+)
+from rainband.sql.running.statics import load_statics
+from rainband.sql.running.steps import Release, Result, as_rows, as_table, compute
+from rainband.sql.running.streams import BATCH, MISSED, MISSED_FIELDS, PIECE, RELEASE, visible
+from rainband.sql.running.tables import Arrow, TableMaker, by_bucket, combined, with_column
+
+Stream = tuple[str, str]
+SMALL_ROWS = 50_000
+NO_TIME = "its time is NULL, so it belongs to no window. Drop such rows with WHERE, or fill the time in with coalesce"
+
+
+@dataclass
+class Feed:
+    """A stream that a bolt reads: the `statements` for its rows, and the side of the next stage that each one fills."""
+
+    columns: dict[str, str]
+    holding: Holding | None
+    statements: list[str] = field(default_factory=list)
+    sides: list[int] = field(default_factory=list)
+
+
+Feeds = Mapping[Stream, Feed]
+
+
+class RunOperator(Operator):
+    """It has no state. But with an operator the topology is exactly once, and has dead letters and late rows."""
+
+    def __init__(self, bolt: Run) -> None:
+        super().__init__(bolt)
+        self.keyed = self.waits = False
+
+    def receive_batch(self, tups: list[Tuple]) -> None:
+        self.bolt.take(tups)
+
+
+class Run(StatefulBolt, operator=RunOperator):
+    """Makes tables of what it is given: batches of a source, releases of a stage, or ordinary tuples."""
+
+    def __init__(self, feeds: Feeds, statics: Sequence[Static], functions: Sequence[Function]) -> None:
+        self.feeds = feeds
+        self.statics = statics
+        self.functions = functions
+
+    def prepare(self, context: TopologyContext) -> None:
+        self.context = context
+        self.connection = connect(self.functions)
+        load_statics(self.connection, self.statics, self.functions, context)
+        feeds = self.feeds.items()
+        self.releases = {stream: Release(self.connection, feed.holding) for stream, feed in feeds if feed.holding}
+        self.makers = {stream: TableMaker(self.connection, feed.columns) for stream, feed in feeds if feed.columns}
+
+    def cleanup(self) -> None:
+        self.connection.close()
+
+    def take(self, tups: Sequence[Tuple]) -> None:
+        alike = defaultdict(list)
+        for tup in tups:
+            alike[(tup.component, tup.stream), tup.fields].append(tup)
+        for (stream, fields), group in alike.items():
+            if fields == BATCH:
+                tables = [(tup[0], tup.time) for tup in group]
+                if sum([len(table) for table, _ in tables]) < SMALL_ROWS:
+                    tables = [(combined([table for table, _ in tables]), group[-1].time)]
+            elif fields == RELEASE:
+                tables = list(self._released(stream, group))
+            else:
+                tables = [(self._collected(stream, group), group[-1].time)]
+            for table, time in tables:
+                if len(table):
+                    self.process(stream, table, time)
+            self.context.count_rows(executed=sum([len(table) for table, _ in tables]) - len(group))
+
+    def process(self, stream: Stream, table: Arrow, time: float) -> None:
+        raise NotImplementedError
+
+    def computed(self, stream: Stream, table: Arrow, fetch: Callable[[Any], Result]) -> list[Result]:
+        results, bad = compute(self.connection, self.feeds[stream].statements, table, fetch)
+        if bad:
+            self.give_up(stream, table.take(list(bad)), list(bad.values()))
+        return results
+
+    def give_up(self, stream: Stream, table: Arrow, reasons: Sequence[str]) -> None:
+        rows = visible(table)
+        where: dict[str, Any] = {"component": stream[0], "stream": stream[1], "fields": tuple(rows.column_names)}
+        for row, reason in zip(rows.to_pylist(), reasons, strict=True):
+            self.context.dead_letter(tuple(row.values()), reason, state=where, **where)
+
+    def rows_of_letter(self, values: Sequence[object], state: Mapping[str, Any]) -> list[Sequence[object]]:
+        """The tuple that brings the row of a dead letter here again."""
+        stream, row = (state["component"], state["stream"]), dict(zip(state["fields"], values, strict=True))
+        fields = self.context.fields(*stream)
+        if fields not in (BATCH, RELEASE):
+            return [[row.get(name) for name in fields]]
+        table, problems = self.makers[stream].table([[row[name] for name in self.feeds[stream].columns]])
+        if problems:
+            raise ValueError(problems[0])
+        return [[table, 0.0] if fields == BATCH else [0, None, None, [table]]]
+
+    def _released(self, stream: Stream, tups: Sequence[Tuple]) -> Iterator[tuple[Arrow, float]]:
+        yield from [(tup["sides"][0], tup.time) for tup in tups if tup["until"] is None]
+        for until in sorted({tup["until"] for tup in tups} - {None}):
+            together = [tup for tup in tups if tup["until"] == until]
+            sides = [_side(together, number) for number in range(len(together[0]["sides"]))]
+            table, failed = self.releases[stream].results(sides)
+            for rows, reason in failed:
+                self.give_up(stream, rows, [reason] * len(rows))
+            yield table, together[-1].time
+
+    def _collected(self, stream: Stream, tups: Sequence[Tuple]) -> Arrow:
+        names = self.feeds[stream].columns
+        if not names:
+            return pa.table({TIME: pa.nulls(len(tups), pa.int64())})
+        table, problems = self.makers[stream].table([[tup[name] for name in names] for tup in tups])
+        for index, reason in problems.items():
+            tup = tups[index]
+            self.context.dead_letter(tup.values, reason, fields=tup.fields, component=tup.component, stream=tup.stream)
+        times = [round(min(tup.time * SECOND, END)) for index, tup in enumerate(tups) if index not in problems]
+        return with_column(table, TIME, np.array(times, np.int64))
+
+
+def _side(releases: Sequence[Tuple], number: int) -> Arrow | None:
+    filled = [tup for tup in releases if tup["sides"][number] is not None]
+    if not filled:
+        return None
+    parts = [tup["sides"][number] for tup in filled]
+    table = combined(parts)
+    for name, bound in ((SINCE, "since"), (UNTIL, "until")):
+        table = with_column(table, name, np.repeat([tup[bound] for tup in filled], list(map(len, parts))))
+    return table
+
+
+class Prepare(Run):
+    """Sends the results of its statements to the buckets of a stage. `keys` are those of each side."""
+
+    outputs = {"default": PIECE, MISSED: MISSED_FIELDS}
+
+    def __init__(
+        self, feeds: Feeds, statics: Sequence[Static], functions: Sequence[Function], keys: Sequence[Sequence[str]]
+    ) -> None:
+        super().__init__(feeds, statics, functions)
+        self.keys = keys
+
+    def process(self, stream: Stream, table: Arrow, time: float) -> None:
+        results = self.computed(stream, table, as_table)
+        if any(result[DEADLINE].null_count or pc.any(result[IS_LATE]).as_py() for result in results):
+            results = self._on_time(stream, table, results, time)
+        for side, result in zip(self.feeds[stream].sides, results, strict=True):
+            for bucket, piece in by_bucket(_with_origins(result.drop_columns(IS_LATE), table), self.keys[side]):
+                self.emit([bucket, side, stream[0], piece], time=time)
+                self.context.count_rows(emitted=len(piece) - 1)
+
+    def _on_time(self, stream: Stream, table: Arrow, results: list[Arrow], time: float) -> list[Arrow]:
+        """Take out the rows that are late or have no time. Each gets one letter, however often it was repeated."""
+        timeless = _origins([result.filter(result[DEADLINE].is_null()) for result in results])
+        self.give_up(stream, table.take(timeless), [NO_TIME] * len(timeless))
+        late = [result.filter(result[IS_LATE]) for result in results]
+        kept = [result.filter(pc.and_not(result[DEADLINE].is_valid(), result[IS_LATE])) for result in results]
+        missed = table.take(np.setdiff1d(_origins(late), _origins(kept)))
+        if len(missed):
+            late_by = pc.max(pc.subtract(missed[WATERMARK], missed[TIME])).as_py()
+            self.emit([stream[0], visible(missed), late_by / SECOND], stream=MISSED, time=time)
+        return kept
+
+
+def _origins(results: Sequence[Arrow]) -> Any:
+    return np.unique(np.concatenate([pc.list_flatten(result[ORIGINS]).to_numpy() for result in results]))
+
+
+def _with_origins(result: Arrow, table: Arrow) -> Arrow:
+    """Put the rows of `table` in place of their numbers: after a silence, only the stage knows that they are late."""
+    numbers, rows = result[ORIGINS].combine_chunks(), visible(table)
+    if not len(numbers.values) or not rows.num_columns:
+        return result.drop_columns(ORIGINS)
+    origins = rows.take(numbers.values).to_struct_array().combine_chunks()
+    return with_column(result, ORIGINS, pa.ListArray.from_arrays(numbers.offsets, origins))
+
+
+class Results(Run):
+    """Emits the rows of a query as ordinary tuples, and on `late` those that any of its stages has missed.
+
+    The last column of its statements is the event time.
+    """
+
+    def __init__(
+        self, feeds: Feeds, statics: Sequence[Static], functions: Sequence[Function], outputs: Sequence[str]
+    ) -> None:
+        super().__init__(feeds, statics, functions)
+        self.outputs = tuple(outputs)
+
+    def take(self, tups: Sequence[Tuple]) -> None:
+        for tup in tups:
+            if tup.fields == MISSED_FIELDS:
+                source, table, late_by_s = tup.values
+                for row in table.to_pylist():
+                    why = "the watermark had passed it"
+                    self.context.late(
+                        tuple(row.values()), why, fields=tuple(row), component=source, late_by_s=late_by_s
+                    )
+        super().take([tup for tup in tups if tup.fields != MISSED_FIELDS])
+
+    def process(self, stream: Stream, table: Arrow, time: float) -> None:
+        for rows in self.computed(stream, table, as_rows):
+            for row in rows:
+                self.emit(row[:-1], time=time if row[-1] is None else row[-1] / SECOND)

@@ -1,0 +1,85 @@
+"""Runs the statements of a plan on Arrow tables, and sets apart the rows on which they fail."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
+
+import numpy as np
+import pyarrow as pa
+
+from rainband.sql.database import Connection, empty
+from rainband.sql.plan import DUE, INPUT, NUMBER, RELEASED, TIME, WATERMARK, Holding, side_name
+from rainband.sql.running.bad_rows import ROW_ERRORS, bad_rows, by_halving
+from rainband.sql.running.tables import Arrow, with_column, without
+
+Result = TypeVar("Result")
+
+
+def as_table(relation: Any) -> Arrow:
+    return relation.to_arrow_table()
+
+
+def as_rows(relation: Any) -> list[tuple[Any, ...]]:
+    rows: list[tuple[Any, ...]] = relation.fetchall()
+    return rows
+
+
+def compute(
+    connection: Connection, statements: Sequence[str], table: Arrow, fetch: Callable[[Any], Result]
+) -> tuple[list[Result], dict[int, str]]:
+    """The result of each statement, and by their index the errors of the rows that were left out of all of them."""
+    table = with_column(table, NUMBER, np.arange(len(table)))
+    for name in {WATERMARK, TIME}.difference(table.column_names):
+        table = table.append_column(name, pa.nulls(len(table), pa.int64()))
+
+    def run(rows: Arrow) -> list[Result]:
+        connection.register(INPUT, rows)
+        return [fetch(connection.sql(statement)) for statement in statements]
+
+    try:
+        return run(table), {}
+    except ROW_ERRORS:
+        bad = bad_rows(connection, statements, lambda indexes: run(table.take(np.array(indexes, int))), len(table))
+    return run(without(table, list(bad))), dict(sorted(bad.items()))
+
+
+class Release:
+    """Makes the results of a stage from the rows that it has released."""
+
+    def __init__(self, connection: Connection, holding: Holding) -> None:
+        self.connection = connection
+        self.holding = holding
+        self.no_rows = [as_table(connection.sql(empty({**side.columns, **RELEASED}))) for side in holding.sides]
+
+    def results(self, sides: Sequence[Arrow | None]) -> tuple[Arrow, list[tuple[Arrow, str]]]:
+        """The results, and the rows of each key that has none, with the error. A sum may overflow, for example."""
+        tables = [nothing if table is None else table for table, nothing in zip(sides, self.no_rows, strict=True)]
+        try:
+            return self._run(tables), []
+        except ROW_ERRORS:
+            if self.holding.answers_empty:  # it would go on to answer as if there had been no rows
+                raise
+        groups, count = self._groups(tables)
+
+        def rows_of(chosen: Sequence[int]) -> list[Arrow]:
+            return [table.filter(np.isin(own, chosen)) for table, own in zip(tables, groups, strict=True)]
+
+        bad = by_halving(lambda chosen: self._run(rows_of(chosen)), range(count))
+        failed = [(table, error) for group, error in bad.items() for table in rows_of([group])]
+        return self._run(rows_of([group for group in range(count) if group not in bad])), failed
+
+    def _run(self, tables: Sequence[Arrow]) -> Arrow:
+        for number, table in enumerate(tables):
+            self.connection.register(side_name(number), table)
+        return as_table(self.connection.sql(self.holding.release))
+
+    def _groups(self, tables: Sequence[Arrow]) -> tuple[list[list[int]], int]:
+        """For each row the number of its group, and how many there are. No result depends on two groups."""
+        window = [DUE] if self.holding.kind == "group" and not self.holding.period else []
+        numbers: dict[str, int] = {}
+        keys = [
+            table.select([*side.keys, *window]).to_pylist()
+            for table, side in zip(tables, self.holding.sides, strict=True)
+        ]
+        return [[numbers.setdefault(repr(key.values()), len(numbers)) for key in own] for own in keys], len(numbers)

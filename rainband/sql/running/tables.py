@@ -1,0 +1,140 @@
+"""Arrow tables: made of Python's values, stored as bytes, and split into buckets."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import date, datetime
+from decimal import ROUND_HALF_UP, Context, Decimal
+from enum import Enum
+from typing import Any
+
+import msgspec
+import numpy as np
+import pyarrow as pa
+
+from rainband import stable_hash
+from rainband.formats.decoding import named_values
+from rainband.sql.database import Connection, empty
+from rainband.sql.plan import Columns
+
+Arrow = Any  # pyarrow.Table, which has no types
+BUCKETS = 32
+EXACT = Context(prec=80, rounding=ROUND_HALF_UP)
+UNFIT = (pa.ArrowException, ValueError, TypeError, ArithmeticError)
+
+
+def to_bytes(table: Arrow) -> bytes:
+    sink = pa.BufferOutputStream()
+    with pa.ipc.new_stream(sink, table.schema) as writer:
+        writer.write_table(table)
+    return bytes(sink.getvalue())
+
+
+def from_bytes(data: bytes) -> Arrow:
+    return pa.ipc.open_stream(data).read_all()
+
+
+def combined(tables: Sequence[Arrow]) -> Arrow:
+    """Columns are matched by name, because a changed query may have them in another order than its state."""
+    return pa.concat_tables(tables, promote_options="default").combine_chunks()
+
+
+def with_column(table: Arrow, name: str, values: Any) -> Arrow:
+    if name in table.column_names:
+        table = table.drop_columns(name)
+    return table.append_column(name, pa.array(values) if isinstance(values, np.ndarray) else values)
+
+
+def by_bucket(table: Arrow, keys: Sequence[str]) -> Iterator[tuple[int, Arrow]]:
+    """The rows of each bucket, in their order."""
+    buckets = np.zeros(len(table), np.uint8)
+    for key in keys:
+        buckets = (buckets * 7 + _hashes(table[key].combine_chunks())) % BUCKETS
+    if keys:
+        table = table.take(np.argsort(buckets, kind="stable"))
+    start = 0
+    for bucket, size in enumerate(np.bincount(buckets).tolist()):
+        if size:
+            yield bucket, table.slice(start, size)
+        start += size
+
+
+def _hashes(values: Any) -> Any:
+    """Not DuckDB's hash, because savepoints outlive its versions. Rare types of keys do not help to spread rows."""
+    if pa.types.is_integer(values.type) or pa.types.is_timestamp(values.type):
+        numbers = values.cast(pa.int64(), safe=False).fill_null(0).to_numpy().view(np.uint64)
+        return ((numbers * np.uint64(0x9E3779B97F4A7C15) >> np.uint64(40)) % BUCKETS).astype(np.uint8)
+    if pa.types.is_string(values.type) or pa.types.is_binary(values.type) or pa.types.is_decimal(values.type):
+        encoded = values.dictionary_encode(null_encoding="encode")
+        hashes = np.array([stable_hash(value) % BUCKETS for value in encoded.dictionary.to_pylist()], np.uint8)
+        return hashes[encoded.indices.to_numpy()]
+    return 0
+
+
+class TableMaker:
+    """Makes tables with these columns of rows of Python's values."""
+
+    def __init__(self, connection: Connection, columns: Columns) -> None:
+        relation = connection.sql(empty(columns))
+        self.kinds = relation.types
+        self.schema = relation.to_arrow_table().schema
+
+    def table(self, rows: Sequence[Sequence[object]]) -> tuple[Arrow, dict[int, str]]:
+        """A table of the rows that fit, and by its index, why each of the others does not."""
+        problems: dict[int, str] = {}
+        columns = list(zip(*rows, strict=True)) or [()] * len(self.kinds)
+        arrays = [self._array(values, place, problems) for place, values in enumerate(columns)]
+        table = pa.Table.from_arrays(arrays, schema=self.schema)
+        return without(table, list(problems)), problems
+
+    def _array(self, values: Sequence[object], place: int, problems: dict[int, str]) -> Any:
+        field, kind = self.schema[place], self.kinds[place]
+        # Arrow would take a number for microseconds, and cut a fraction off.
+        types = set(map(type, values))
+        is_unsafe = (pa.types.is_temporal(field.type) and int in types) or (float in types and kind.id != "double")
+        if "JSON" not in str(kind) and not is_unsafe and not pa.types.is_nested(field.type):
+            with suppress(*UNFIT):
+                return pa.array(values, field.type)
+        plain = []
+        for index, value in enumerate(values):
+            try:
+                plain.append(_plain(value, kind))
+                pa.scalar(plain[-1], field.type)
+            except UNFIT as error:
+                problems[index] = f"column '{field.name}': {value!r:.80} is no {kind} ({error})"
+                plain[index:] = [None]
+        return pa.array(plain, field.type)
+
+
+def without(table: Arrow, indexes: Sequence[int]) -> Arrow:
+    return table.take(np.delete(np.arange(len(table)), indexes)) if indexes else table
+
+
+def _plain(value: Any, kind: Any) -> Any:
+    """The value as Arrow takes it for a type of DuckDB."""
+    if value is None:
+        return None
+    if isinstance(value, Enum):
+        return _plain(value.value, kind)
+    if str(kind) == "JSON":
+        is_encoded = isinstance(value, str) and value.startswith(("{", "["))
+        return msgspec.json.encode(json.loads(value) if is_encoded else value).decode()
+    if kind.id == "struct" and (named := named_values(value)) is not None:
+        return {name: _plain(named.get(name), part) for name, part in kind.children}
+    if kind.id in ("list", "array") and not isinstance(value, str | dict):
+        return [_plain(item, kind.children[0][1]) for item in value]
+    if kind.id == "map":
+        (_, keys), (_, items) = kind.children
+        return [(_plain(key, keys), _plain(item, items)) for key, item in dict(value).items()]
+    if kind.id == "decimal":
+        return EXACT.quantize(Decimal(str(value)), Decimal(1).scaleb(-dict(kind.children)["scale"]))
+    if kind.id.startswith("timestamp") and not isinstance(value, datetime):
+        return datetime.fromisoformat(value)
+    if kind.id == "date" and not isinstance(value, date):
+        return date.fromisoformat(value)
+    if kind.id in ("double", "float", "boolean") or kind.id.endswith(("int", "integer")):
+        wanted = {"double": float, "float": float, "boolean": bool}.get(kind.id, int)
+        return msgspec.convert(float(value) if wanted is float else value, wanted, strict=False)
+    return str(value) if kind.id == "uuid" else value

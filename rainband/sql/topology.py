@@ -1,0 +1,145 @@
+"""Adds the components of a planned script to a topology."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from pathlib import PurePath
+
+from rainband import Bolt, TopologyBuilder
+from rainband.sources import IterableSpout
+from rainband.sql.connectors import own_option
+from rainband.sql.plan import TIME, Branch, Stage, Static, Table
+from rainband.sql.planning.relations import Relation
+from rainband.sql.planning.script import Script
+from rainband.sql.running.hold import Hold, StageBolt
+from rainband.sql.running.reading import TableSpout
+from rainband.sql.running.run import Feed, Prepare, Results, Run, Stream
+from rainband.sql.running.sessions import HoldSessions
+from rainband.sql.running.streams import MISSED
+from rainband.sql.running.totals import Totals
+from rainband.sql.syntax import listed, unique
+
+STAGE_BOLTS: dict[str, type[StageBolt]] = {"session": HoldSessions, "totals": Totals}
+PENDING_BATCHES = 4  # credit counts tuples, so this is what keeps the batches under way from filling the memory
+COLLECTING = {"topology.batch.timeout.ms": 200}
+
+
+def component_name(name: str) -> str:
+    return re.sub(r"[^A-Za-z0-9_.-]+", "-", name).strip("-_.")[:40] or "table"
+
+
+class Assembly:
+    """State is found again by the names of components. So they come from the sink or the query, and from the table.
+
+    `described` has lines about each component, for people to read.
+    """
+
+    def __init__(self, builder: TopologyBuilder, script: Script, parallelism: int, lateness_s: float = 0) -> None:
+        self.builder = builder
+        self.script = script
+        self.parallelism = parallelism
+        self.lateness_s = lateness_s
+        self.described: dict[str, list[str]] = {}
+        self.streams: dict[Table | Stage | None, Stream] = {}
+        self.query = ""
+        self.may_miss: list[str] = []
+
+    def add(self, name: str, show: Bolt | None = None) -> None:
+        """The rows of the script's SELECT come from the bolt `name`, or go to `show`, which then has that name."""
+        for output in self.script.outputs:
+            sink, table = output.sink or show, output.table
+            self.query = name if table is None else component_name(table.name)
+            if sink is None:
+                self._add_results(name, output.rows)
+                continue
+            rows = self._add_results(f"{self.query}-rows", output.rows)
+            component = self._describe(self.query, f"writes {rows} with {type(sink).__name__}")
+            declarer = self.builder.set_bolt(component, sink, own_option(table, "parallelism") if table else 1)
+            if table and table.key:
+                declarer.fields_grouping(rows, table.key)
+            else:
+                declarer.local_or_shuffle_grouping(rows)
+
+    def _describe(self, wanted: str, *lines: str) -> str:
+        name = unique(wanted, self.described)
+        self.described[name] = list(lines)
+        return name
+
+    def _add_results(self, name: str, rows: Relation) -> str:
+        self.may_miss = []
+        branches = [Branch(one.feed, f"SELECT {listed(rows.columns, TIME)} FROM ({one.sql})") for one in rows.branches]
+        feeds = self._feeds([branches])
+        bolt = Results(feeds, self._statics(branches), self.script.functions, list(rows.columns))
+        columns = ", ".join([f"{column} {kind}" for column, kind in rows.columns.items()])
+        return self._add_run(name, bolt, f"emits {columns}", self.may_miss)
+
+    def _add_run(self, wanted: str, bolt: Run, does: str, missing: Sequence[str] = ()) -> str:
+        loads = [f"loads {table.name} at its start" for static in bolt.statics for table in static.tables]
+        name = self._describe(wanted, f"reads {', '.join([source for source, _ in bolt.feeds])}", *loads, does)
+        collects = any(table.stream in bolt.feeds for table in self.script.tables.values())
+        declarer = self.builder.set_bolt(name, bolt, self.parallelism, config=COLLECTING if collects else None)
+        for (source, stream), feed in bolt.feeds.items():
+            if feed.holding and feed.holding.kind == "totals":  # newer totals must not overtake older ones
+                declarer.fields_grouping(source, ["bucket"])
+            elif feed.holding:
+                declarer.local_or_shuffle_grouping(source)
+            else:
+                declarer.shuffle_grouping(source, stream=stream)
+        for source in missing:
+            declarer.local_or_shuffle_grouping(source, stream=MISSED)
+        return name
+
+    def _feeds(self, sides: Sequence[Sequence[Branch]]) -> dict[Stream, Feed]:
+        feeds: dict[Stream, Feed] = {}
+        for side, branches in enumerate(sides):
+            for branch in branches:
+                holding = branch.feed.holding if isinstance(branch.feed, Stage) else None
+                feed = feeds.setdefault(self._stream(branch.feed), Feed({}, holding))
+                feed.columns |= branch.feed.columns if branch.feed else {}
+                feed.statements.append(branch.sql)
+                feed.sides.append(side)
+        return feeds
+
+    def _statics(self, branches: Sequence[Branch]) -> list[Static]:
+        statements = [branch.sql for branch in branches]
+        statements += [branch.feed.holding.release for branch in branches if isinstance(branch.feed, Stage)]
+        statics = [static for static in self.script.statics if any(static.name in sql for sql in statements)]
+        for table in [table for static in statics for table in static.tables if not table.is_database]:
+            self._stream(table)  # nobody subscribes to this spout, but it makes one dead letter of each bad row
+        return statics
+
+    def _stream(self, feed: Table | Stage | None) -> Stream:
+        if isinstance(feed, Table) and feed.stream:
+            return feed.stream
+        if feed not in self.streams:
+            if feed is None:
+                name = self._describe(f"{self.query}-start", "emits one tuple, for results that need no input")
+                self.builder.set_spout(name, IterableSpout([0], outputs=["at"], event_time="at"))
+            else:
+                name = self._add_table(feed) if isinstance(feed, Table) else self._add_stage(feed)
+            self.streams[feed] = (name, "default")
+        return self.streams[feed]
+
+    def _add_table(self, table: Table) -> str:
+        columns = ", ".join([f"{column} {kind}" for column, kind in table.columns.items()])
+        reads = f"reads {'finite' if table.ends else 'endless'} {table.connector} input: {columns}"
+        name = self._describe(component_name(PurePath(table.name).name), reads, "state: its positions")
+        config = {"topology.max.spout.pending": PENDING_BATCHES}
+        spout = TableSpout(table, self.script.functions)
+        self.builder.set_spout(name, spout, own_option(table, "parallelism"), config=config)
+        return name
+
+    def _add_stage(self, stage: Stage) -> str:
+        holding, feeds = stage.holding, self._feeds(stage.inputs)
+        statics = self._statics([branch for branches in stage.inputs for branch in branches])
+        name = unique(f"{self.query}-{holding.kind}", self.described)
+        bolt = Prepare(feeds, statics, self.script.functions, [side.keys for side in holding.sides])
+        above = self._add_run(f"{name}-input", bolt, f"computes what {name} keeps")
+        self._describe(name, "state:", *[f"  {entry}: {text}" for entry, text in holding.layout().items()])
+        keeper = STAGE_BOLTS.get(holding.kind, Hold)(holding, self.lateness_s)
+        declarer = self.builder.set_bolt(name, keeper, self.parallelism).fields_grouping(above, ["bucket"])
+        if holding.answers_empty:
+            declarer.fields_grouping(self._stream(None)[0], ["at"])  # which is also the number of its only bucket
+        self.may_miss += [above, name]
+        return name

@@ -1,0 +1,91 @@
+"""The types of SQL for those of Python, and back."""
+
+from __future__ import annotations
+
+import typing
+from collections.abc import Mapping, Sequence
+from dataclasses import is_dataclass
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from types import NoneType, UnionType
+from typing import Any
+from uuid import UUID
+
+from rainband.formats.fields import Fields
+from rainband.sql.syntax import quote
+
+TIMESTAMPTZ = "TIMESTAMP WITH TIME ZONE"
+NO_VALUES = '"NULL"'  # for a file without rows, because it fits every use
+SIGNED = ("TINYINT", "SMALLINT", "INTEGER", "BIGINT", "HUGEINT")
+INTEGERS = (*SIGNED, *[f"U{kind}" for kind in SIGNED])
+MODEL_MARKS = ("__required_keys__", "__struct_fields__", "__attrs_attrs__", "_fields", "model_fields")
+SQL_TYPES: dict[type, str] = {
+    bool: "BOOLEAN",
+    int: "BIGINT",
+    float: "DOUBLE",
+    str: "VARCHAR",
+    bytes: "BLOB",
+    Decimal: "DECIMAL(38,9)",
+    datetime: TIMESTAMPTZ,
+    date: "DATE",
+    time: "TIME",
+    timedelta: "INTERVAL",
+    UUID: "UUID",
+}
+PYTHON_TYPES: dict[str, type] = {
+    **{kind.partition("(")[0]: python for python, kind in SQL_TYPES.items()},
+    **dict.fromkeys(INTEGERS, int),
+    **dict.fromkeys(("TIMESTAMP", "TIMESTAMP_S", "TIMESTAMP_MS", "TIMESTAMP_NS"), datetime),
+    **dict.fromkeys(("STRUCT", "MAP"), dict),
+    **dict.fromkeys(("JSON", "ENUM"), str),
+    "FLOAT": float,
+}
+
+
+def python_type(kind: str) -> Any:
+    return list if kind.endswith("]") else PYTHON_TYPES.get(kind.partition("(")[0], Any)
+
+
+def is_number(kind: str) -> bool:
+    return python_type(kind) in (int, float, Decimal)
+
+
+def is_time(kind: str) -> bool:
+    return python_type(kind) in (datetime, date)
+
+
+def is_plain(kind: str) -> bool:
+    """Whether Python adds and compares such values as DuckDB does."""
+    return python_type(kind) not in (list, dict, timedelta, Any) and not kind.startswith("ENUM")
+
+
+def is_optional(annotation: object) -> bool:
+    return typing.get_origin(annotation) in (typing.Union, UnionType) and NoneType in typing.get_args(annotation)
+
+
+def sql_type(annotation: Any) -> str:
+    """The type for an annotation. Raises TypeError if SQL has none."""
+    origin = typing.get_origin(annotation)
+    arguments = [argument for argument in typing.get_args(annotation) if argument not in (NoneType, ...)]
+    if annotation in SQL_TYPES:
+        return SQL_TYPES[annotation]
+    if origin is typing.Annotated or (is_optional(annotation) and len(arguments) == 1):
+        return sql_type(arguments[0])
+    if origin is typing.Literal:
+        return sql_type(type(arguments[0]))
+    if annotation in (Any, dict, list) or Any in arguments:
+        return "JSON"
+    if origin in (list, tuple, set, frozenset, Sequence) and len(set(arguments)) == 1:
+        return f"{sql_type(arguments[0])}[]"
+    if origin in (dict, Mapping):
+        return f"MAP({sql_type(arguments[0])}, {sql_type(arguments[1])})"
+    if isinstance(annotation, type) and issubclass(annotation, Enum):
+        return sql_type(type(next(iter(annotation)).value))
+    if is_dataclass(annotation) or any(hasattr(annotation, mark) for mark in MODEL_MARKS):
+        return f"STRUCT({', '.join([f'{quote(name)} {kind}' for name, kind in columns_of(annotation).items()])})"
+    raise TypeError(f"SQL has no type for {getattr(annotation, '__name__', annotation)}")
+
+
+def columns_of(model: Any) -> dict[str, str]:
+    return {name: sql_type(annotation) for name, annotation in Fields(of=model).types.items()}
