@@ -17,6 +17,7 @@ from rainband.errors import RainbandError, UsageError, did_you_mean
 COMMANDS = {
     "demo": ("demo", "Count the words of Python's standard library on a new cluster, and check the result."),
     "local": ("local", "Run a topology in this process, until it is drained or you press Ctrl-C."),
+    "sql": ("sql", "Run a SQL query over files or streams in this process, and print its rows."),
     "up": ("daemons", "Start a whole cluster on this machine; Ctrl-C stops it."),
     "submit": ("submit", "Run a topology on the cluster."),
     "versions": ("versions", "Show the versions of a topology that are kept."),

@@ -16,6 +16,7 @@ from rainband.cli import options
 from rainband.cli.failures import FirstErrors, describe_error
 from rainband.cli.output import one_line, print_error, print_json, print_note, print_text
 from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
+from rainband.cli.sql_files import is_sql_file, load_sql_topology
 from rainband.clock import SystemClock
 from rainband.errors import NotReached, TopologyNotFound, UsageError
 from rainband.topology.streams import DEAD_LETTERS
@@ -46,7 +47,7 @@ UNREAD = "no bolt subscribes to its dead_letters, so each row that it gives up i
 
 
 def load_target(target: str, arguments: tuple[str, ...], settings: dict[str, Any], name: str | None) -> Topology:
-    """Load the topology that FILE[:NAME] or MODULE[:NAME] names, and apply `settings` to it.
+    """Load the topology that FILE[:NAME], MODULE[:NAME] or FILE.sql names, and apply `settings` to it.
 
     The caller must print its `warnings`. Raises what `load_topology` raises.
     """
@@ -58,7 +59,7 @@ def load_target(target: str, arguments: tuple[str, ...], settings: dict[str, Any
     if not file:
         raise UsageError(f"there is no file name in {target!r}", "Write FILE, FILE:NAME or MODULE:NAME")
     with without_log("rainband.topology"):  # it would log the warnings, too
-        topology = load_topology(file, attribute, list(arguments))
+        topology = load_sql_topology(file) if is_sql_file(file) else load_topology(file, attribute, list(arguments))
     if name is not None:
         settings = {**settings, "topology.name": name}
     return topology.with_config(settings) if settings else topology

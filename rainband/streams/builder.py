@@ -74,9 +74,42 @@ class StreamBuilder(TopologyBuilder):
         self.set_spout(name, spout, parallelism)
         return self.stream(name, of=of or self._model_of(name))
 
+    def sql(
+        self,
+        query: str,
+        /,
+        *,
+        name: str = "",
+        lateness_s: float | None = None,
+        functions: Sequence[Callable[..., object]] = (),
+        parallelism: int | None = None,
+        **tables: Stream[Any],
+    ) -> Stream[Tuple]:
+        """Add a query over `tables`, which are streams of dataclasses. The bolt `name` emits its rows.
+
+        Windows and joins need `lateness_s`. Raises UsageError, with line, column and the fix.
+        """
+        from rainband.sql import Input, add_query  # which needs an extra
+
+        name, inputs = name or self.unused_name("sql"), {}
+        for table, stream in tables.items():
+            if not isinstance(stream, Stream) or not fields_of(stream.of):
+                raise InvalidTopology(f"sql(): {table} has no known types", "Pass builder.stream(..., of=Dataclass)")
+            component, output = stream.component()
+            event_time = getattr(self._original(component), "event_time", None)
+            field = event_time if isinstance(event_time, str) else getattr(event_time, "field", "")
+            is_seconds = getattr(event_time, "unit", None) in (None, "s")
+            inputs[table] = Input(component, output, stream.of, field if is_seconds else "")
+        tasks = parallelism or self._parallelism
+        add_query(self, query, name=name, inputs=inputs, lateness_s=lateness_s, functions=functions, parallelism=tasks)
+        return self.stream(name)
+
+    def _original(self, name: str) -> Any:
+        return next((declared.snapshot.original for declared in self._components if declared.id == name), None)
+
     def _model_of(self, name: str) -> Any:
         """The `of=` that a spout was given, if any."""
-        spout = next((declared.snapshot.original for declared in self._components if declared.id == name), None)
+        spout = self._original(name)
         return spout.source_model() if isinstance(spout, SourceSpout) else None
 
     def add_step(self, step: Step) -> Stream[Any]:

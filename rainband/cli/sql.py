@@ -1,0 +1,146 @@
+"""`rainband sql`: run a query in this process, and print its rows."""
+
+from __future__ import annotations
+
+import math
+import sys
+import threading
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from rainband import Tuple
+from rainband.cli import options
+from rainband.cli.daemons import log_to_stderr, stopped_by_signals
+from rainband.cli.exit_deadline import ExitDeadline
+from rainband.cli.failures import FirstErrors, late_rows, rows_lost
+from rainband.cli.local import gave_up, never_ran, watch
+from rainband.cli.output import escape_controls, one_line, print_json, print_note, print_text
+from rainband.cli.sql_files import is_sql_file, load_query, query_in
+from rainband.cli.submit import topology_settings
+from rainband.clock import SystemClock
+from rainband.errors import NotReached, UserCodeFailed
+from rainband.formats.json_writing import text_of
+from rainband.sinks import PrintSink
+
+if TYPE_CHECKING:
+    from rainband.local.cluster import LocalRunning
+
+LETTERS_SHOWN = 5
+OUTPUT_CLOSED = threading.Event()
+
+
+@click.command("sql")
+@click.argument("text", metavar="QUERY|FILE.sql")
+@click.option("--explain", is_flag=True, help="Show the components and their state, and run nothing.")
+@click.option("--parallelism", type=click.IntRange(1, 32), help="Tasks of each step (default: 1).")
+@options.secrets_option
+@options.settings_options
+@options.timeout_option(None, "Stop after this time (default: at the end of the input).")
+@options.json_option
+@options.verbose_option
+def sql_command(
+    text: str,
+    explain: bool,
+    parallelism: int | None,
+    secrets: str | None,
+    config_file: str | None,
+    settings: tuple[str, ...],
+    timeout_s: float | None,
+    as_json: bool,
+    verbose: bool,
+) -> int:
+    """Run SQL statements here, and print the rows of the SELECT: as a table, or with --json one on each line.
+
+    For example: rainband sql "SELECT zone, avg(fare) FROM 'trips.csv' GROUP BY zone". The exit code is 2 if the query
+    is refused, and 1 if rows were given up.
+    """
+    from rainband import LocalCluster
+
+    query = load_query(text) if is_sql_file(text) else query_in(Path.cwd(), sys.stdin.read() if text == "-" else text)
+    if explain:
+        _explain(query.explain(), as_json)
+        return 0
+    topology = query.topology(show=Lines() if as_json else Table(query.columns), parallelism=parallelism)
+    topology = topology.with_config(topology_settings(config_file, settings, None))
+    log_to_stderr(verbose=False)
+    clock, deadline = SystemClock(), ExitDeadline(as_json)
+    with stopped_by_signals(lambda: deadline.due(0.0, 130, "the interrupt")), deadline:
+        with LocalCluster(secrets=secrets) as cluster:
+            running, errors = cluster.submit(topology), FirstErrors(print_note)
+            try:
+                watch(running, errors, False, clock, clock.now() + (timeout_s or math.inf), _stop_if_unread)
+            finally:
+                statistics = running.statistics()
+                errors.update(running, statistics)
+                _report_letters(running)
+    if never_ran(statistics, False):
+        raise UserCodeFailed("the query cannot start")
+    if not statistics.drained and not gave_up(statistics):
+        raise NotReached("the query has not reached the end of its input")
+    return 1 if gave_up(statistics) else 0
+
+
+def _explain(components: Mapping[str, Sequence[str]], as_json: bool) -> None:
+    if as_json:
+        print_json({"components": components})
+    else:
+        print_text("\n".join(["\n    ".join([name, *lines]) for name, lines in components.items()]))
+
+
+def _report_letters(running: LocalRunning) -> None:
+    statistics = running.statistics()
+    if statistics.dead_letters:
+        print_note(f"{rows_lost(statistics)}:")
+        for letter in running.dead_letters(limit=LETTERS_SHOWN).letters:
+            print_note("  " + one_line(f"{letter.origin or letter.values}: {letter.error}"))
+    for line in late_rows(statistics):
+        print_note(line)
+
+
+def _stop_if_unread(progress: str) -> None:
+    if OUTPUT_CLOSED.is_set():
+        raise BrokenPipeError
+
+
+class Lines(PrintSink):
+    """Prints JSON, until the reader, such as `head`, has seen enough."""
+
+    def write(self, tups: Sequence[Tuple], batch: str) -> None:
+        try:
+            self.show(tups, batch)
+        except BrokenPipeError:
+            OUTPUT_CLOSED.set()
+
+    def show(self, tups: Sequence[Tuple], batch: str) -> None:
+        super().write(tups, batch)
+
+
+class Table(Lines):
+    """Prints rows as they come. Its columns are as wide as the widest value so far."""
+
+    def __init__(self, columns: Mapping[str, str]) -> None:
+        from rainband.sql.types import is_number
+
+        super().__init__()
+        self.header = [list(columns)]
+        self.widths = list(map(len, columns))
+        self.alignments = [">" if is_number(kind) else "<" for kind in columns.values()]
+
+    def show(self, tups: Sequence[Tuple], batch: str) -> None:
+        rows, self.header = [*self.header, *[list(map(_cell, tup)) for tup in tups]], []
+        self.widths = [
+            max(width, *map(len, cells)) for width, cells in zip(self.widths, zip(*rows, strict=True), strict=True)
+        ]
+        line = "  ".join([f"{{:{side}{width}}}" for side, width in zip(self.alignments, self.widths, strict=True)])
+        print_text("\n".join([line.format(*row).rstrip() for row in rows]))
+
+    def cleanup(self) -> None:
+        if self.header:
+            self.write([], "")
+
+
+def _cell(value: object) -> str:
+    return "NULL" if value is None else escape_controls(text_of(value)).replace("\n", "\\n").replace("\t", "\\t")

@@ -1,0 +1,55 @@
+"""Loads SQL for the commands `sql`, `local` and `submit`."""
+
+from __future__ import annotations
+
+import codecs
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from rainband.errors import UsageError
+from rainband.packaging import imports
+
+if TYPE_CHECKING:
+    from rainband import Topology
+    from rainband.sql import Query
+
+
+def is_sql_file(target: str) -> bool:
+    """Whether this names one, and not a module such as `shop.sql`."""
+    is_module = "/" not in target and os.path.exists(f"{target.replace('.', '/')}.py")
+    return target.lower().endswith(".sql") and "\n" not in target and not is_module
+
+
+def query_in(folder: Path, text: str) -> Query:
+    """The modules of its functions are looked for in `folder`. Raises UsageError."""
+    from rainband.sql import Query
+
+    imports.add_to_path(str(folder))
+    return Query(text)
+
+
+def load_query(file: str) -> Query:
+    from rainband.sql import QueryRefused
+
+    if not os.path.isfile(file):
+        raise UsageError(f"there is no file {file}")
+    try:
+        return query_in(Path(file).resolve().parent, _decoded(Path(file).read_bytes()))
+    except QueryRefused as error:
+        raise QueryRefused(f"{file}, {error.message}", error.fix) from error
+
+
+def load_sql_topology(file: str) -> Topology:
+    """The topology is named after the file, whose folder is uploaded with it."""
+    topology = load_query(file).topology(Path(file).stem)
+    topology.project = Path(file).resolve().parent
+    return topology
+
+
+def _decoded(data: bytes) -> str:
+    try:
+        text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
+    except UnicodeDecodeError:
+        text = data.decode("cp1252", errors="replace")
+    return text.replace("\r\n", "\n").replace("\r", "\n")

@@ -1,0 +1,82 @@
+"""`rainband sql`, `.sql` files, and the files that they read."""
+
+import json
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from pathlib import Path
+
+import pytest
+
+from kit.queries import run, table
+from rainband.cli.main import run as command
+from rainband.sql import Query
+
+TRIPS = "zone,fare,pickup\nHöhe,2.5,2024-03-13 10:05:00\nHöhe,3.5,2024-03-13 10:45:00\nPier,,2024-03-13 11:00:00\n"
+HOURLY = """SELECT window_start, zone AS zone, avg(fare) AS fare
+    FROM TUMBLE('trips.csv', pickup, INTERVAL 1 HOUR) GROUP BY ALL ORDER BY 1"""
+
+
+@pytest.fixture(autouse=True)
+def trips(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+    Path("trips.csv").write_text(TRIPS, encoding="utf-8")
+
+
+def test_a_table_is_printed_and_a_bad_row_is_named(capsys):
+    Path("trips.csv").write_text(TRIPS + "Pier,free,2024-03-13 11:00:00\n", encoding="utf-8")
+    assert command(["sql", HOURLY]) == 1
+    printed = capsys.readouterr()
+    assert printed.out.splitlines() == [
+        "window_start         zone  fare",
+        "2024-03-13 10:00:00  Höhe   3.0",
+        "2024-03-13 11:00:00  Pier  NULL",
+    ]
+    assert "trips.csv line 5" in printed.err
+
+
+def test_explain_shows_the_state(capsys):
+    assert command(["sql", "--explain", "--json", HOURLY]) == 0
+    assert "  key: zone" in json.loads(capsys.readouterr().out)["components"]["result-group"]
+
+
+def test_a_script_saved_on_windows_with_a_function_and_a_sink():
+    Path("loud.py").write_text("def shout(text: str) -> str:\n    return text.upper()\n")
+    script = """CREATE FUNCTION shout AS 'loud.shout' LANGUAGE PYTHON;
+        CREATE TABLE zones (zone TEXT, cents INT) WITH (connector = 'file', path = 'out');
+        INSERT INTO zones SELECT shout(zone), fare * 100 FROM 'trips.csv' WHERE fare > 3; -- the end"""
+    Path("my job.sql").write_text(script, encoding="utf-16", newline="\r\n")
+    assert command(["local", "my job.sql"]) == 0
+    assert [json.loads(file.read_bytes()) for file in Path("out").glob("*.jsonl")] == [{"zone": "HÖHE", "cents": 350}]
+
+
+def test_a_file_from_a_spreadsheet_gives_the_same_rows():
+    clean = run(HOURLY).rows
+    untidy = TRIPS.replace(",", ";").replace(".", ",").replace("2024-03-13", "13.03.2024").replace("zone", " Zone")
+    Path("trips.csv").write_text(f"Trips in March\n\n{untidy};;\n", encoding="cp1252", newline="\r\n")
+    assert run(HOURLY).rows == clean
+
+
+def test_guessed_types():
+    Path("a.csv").write_text(
+        "zip,n,x,ok,day,at,code\n01234,1,1,true,2024-03-01,2024-03-01T10:00:00Z,7\n5,NA,1.5,,,,B\n"
+    )
+    Path("a.jsonl").write_text('{"n": "1", "user": {"id": 1, "tags": ["a"]}, "any": 1}\n{"any": "x"}\n')
+    assert list(Query("FROM 'a.csv'").columns.values()) == [
+        "VARCHAR", "BIGINT", "DOUBLE", "BOOLEAN", "DATE", "TIMESTAMP WITH TIME ZONE", "VARCHAR",
+    ]  # fmt: skip
+    assert list(Query("FROM 'a.jsonl'").columns.values()) == [
+        "VARCHAR",
+        'STRUCT("id" BIGINT, "tags" VARCHAR[])',
+        "JSON",
+    ]
+
+
+@pytest.mark.parametrize("untidy", [[], [{"n": 1.5}], [{"price": 1}]], ids=["none", "fraction", "null"])
+def test_a_bad_neighbour_changes_no_value(tmp_path, untidy):
+    columns = "n INT NOT NULL, twice AS n * 2, price DECIMAL(6, 2), t TIMESTAMPTZ, s STRUCT(day DATE, parts DOUBLE[])"
+    row = {"n": 2, "price": 19.99, "t": "2024-03-01T10:00:00+02:00", "s": {"day": "2024-03-01", "parts": [1, None]}}
+    result = run(table(tmp_path, "a", [row, *untidy], columns=columns) + "FROM a")
+    nested = {"day": date(2024, 3, 1), "parts": [1.0, None]}
+    assert result.rows == [(2, 4, Decimal("19.99"), datetime(2024, 3, 1, 8, tzinfo=UTC), nested)]
+    assert len(result.dead) == len(untidy)

@@ -1,0 +1,49 @@
+"""What cannot run is refused before the start. In these queries, ^ marks the place that the error must name."""
+
+import pytest
+
+from rainband.sql import Query, QueryRefused
+
+TABLES = """CREATE TABLE a (k TEXT, v INT, t TIMESTAMPTZ, WATERMARK FOR t AS t)
+    WITH (connector = 'kafka', servers = '127.0.0.1:1');
+CREATE TABLE plain (k TEXT, t TIMESTAMPTZ) WITH (connector = 'kafka', servers = '127.0.0.1:1');
+CREATE TABLE totals (k TEXT PRIMARY KEY, v INT) WITH (connector = 'sqlite', url = 'sqlite:///unused.db');
+"""
+REFUSED = {
+    "SELECT 'é', ^vv FROM a": 'Try "v"',
+    "SELECT k, ^lowr(k) FROM a": "lower",
+    "SELECT * FROM ^plan": "Did you mean plain?",
+    "SELECT * FROM ^'missing.csv'": "no file matches",
+    "SELECT k FROM a WHERE k = ^'open": "never closed",
+    "SELECT k FROM a WHERE v = 1 ^2": "syntax error",
+    "SELECT * FROM TABLE(TUMBLE(TABLE a, ^DESCRIPTOR(t), INTERVAL 1 HOUR))": "TUMBLE(table, time, size)",
+    "SELECT * FROM TUMBLE(plain, ^t, INTERVAL 1 HOUR)": "WATERMARK FOR",
+    "SELECT * FROM TUMBLE(a, ^v, INTERVAL 1 HOUR)": "to_timestamp",
+    "SELECT * FROM ^TUMBLE(a, t, INTERVAL 1 MONTH)": "fixed interval",
+    "SELECT * FROM ^HOP(a, t, INTERVAL 2 HOUR, INTERVAL 3 HOUR)": "no multiple",
+    "SELECT * FROM a JOIN ^plain USING (k)": "WATERMARK FOR",
+    "SELECT * FROM a JOIN ^a b ON a.k = b.k AND b.t > a.t": "no time bound",
+    "SELECT * FROM a JOIN ^a b ON b.t BETWEEN a.t AND a.t + INTERVAL 1 HOUR": "no equal key",
+    "SELECT * FROM a ORDER BY ^t": "QUALIFY",
+    "SELECT ^sum(v) OVER (PARTITION BY k ORDER BY t) FROM a": "PARTITION BY",
+    "SELECT k, count(*) FROM a GROUP BY ^k": "PRIMARY KEY is k",
+    "INSERT INTO totals SELECT k, count(*) FROM a GROUP BY ^k HAVING count(*) > 1": "without HAVING",
+    "INSERT INTO totals SELECT k, count(*) FROM a GROUP BY ^k, v": "PRIMARY KEY",
+    "INSERT INTO totals SELECT k, ^median(v) FROM a GROUP BY k": "only count, sum",
+    "INSERT INTO ^totals SELECT k FROM a": "takes 2 columns",
+    "WITH RECURSIVE ^r AS (SELECT 1) FROM r": "recursive",
+    "SELECT (SELECT ^max(v) FROM totals WHERE totals.k = a.k) FROM a": "correlated",
+    "CREATE TABLE x (k TEXT) WITH (connector = 'kafka', server = ^'x')": "Did you mean servers?",
+    "CREATE TABLE ^x (k TEXT) WITH (connector = 'kafka', format = 'debezium_json')": "updates or deletions",
+    "CREATE FUNCTION f AS ^'nowhere.f' LANGUAGE PYTHON": "cannot be imported",
+    "INSTALL ^httpfs": "not supported",
+}
+
+
+@pytest.mark.parametrize("query", REFUSED)
+def test_refused_with_place_and_fix(query):
+    with pytest.raises(QueryRefused) as refused:
+        Query(TABLES + query.replace("^", ""))
+    assert str(refused.value).startswith(f"line 5, column {query.index('^') + 1}: ")
+    assert REFUSED[query] in str(refused.value)
+    assert refused.value.fix
