@@ -17,6 +17,7 @@ from benchmarks.uncompiled import measure_uncompiled
 
 # Benchmarks that start what they compare, by module. Each has `compare(rounds)`, which returns its figures.
 COMPARISONS = {
+    "sql": "benchmarks.nexmark.sql_costs",
     "streams": "benchmarks.streams.measure",
     "kafka-job": "benchmarks.kafka_job.measure",
     "large-state": "benchmarks.large_state",

@@ -1,0 +1,30 @@
+-- Queries that run on the endless tables a and b. d is a static table.
+SELECT upper(k), v // 2, k.lower(), [x || k FOR x IN tags], {'N': v}.N, to_json(tags)->>0 FROM a WHERE v > 1 OR k IS NULL;
+SELECT * EXCLUDE (tags) REPLACE (v + 1 AS v), v * 2 AS twice, twice + 1 FROM a WHERE twice > 2;
+SELECT id, tag, n FROM a, UNNEST(tags) WITH ORDINALITY AS u(tag, n) UNION ALL SELECT id, unnest(tags), 0.5 FROM b;
+SELECT s.*, id FROM (SELECT id, {'x': v, 'y': k} AS s FROM a) WHERE s.x IN (SELECT v FROM d);
+SELECT a.id, d.id FROM d RIGHT JOIN a USING (k, v);
+SELECT window_start, k, count(*), sum(v), avg(v), min(t), count(v) FILTER (v > 2) FROM TUMBLE(a, t, INTERVAL 10 SECOND) GROUP BY ALL;
+SELECT window_end, median(v), count(DISTINCT k), list(id ORDER BY v, id), geomean(id + 1) FROM HOP(a, t, INTERVAL 5 SECOND, INTERVAL 15 SECOND) GROUP BY 1;
+SELECT epoch(window_end), v % 2 AS odd, sum(v) AS v FROM HOP(a, t, INTERVAL 2 SECOND, INTERVAL 6 SECOND) GROUP BY 1, odd HAVING v > 3;
+SELECT window_start, k, grouping(k), count(*) FROM TUMBLE(a, t, INTERVAL 20 SECOND) GROUP BY window_start, ROLLUP (k);
+SELECT DISTINCT window_start, k FROM TUMBLE(a, t, INTERVAL 10 SECOND);
+SELECT window_end, k, count(*) AS n FROM HOP(a, t, INTERVAL 5 SECOND, INTERVAL 10 SECOND) GROUP BY window_end, k
+QUALIFY rank() OVER (PARTITION BY window_end ORDER BY n DESC) <= 2;
+SELECT id, lag(v IGNORE NULLS) OVER w, sum(v) OVER (PARTITION BY window_end) FROM TUMBLE(a, t, INTERVAL 20 SECOND)
+WINDOW w AS (PARTITION BY k, window_start ORDER BY id);
+WITH small AS (SELECT window_start AS began, k, sum(v) AS total FROM TUMBLE(a, t, INTERVAL 5 SECOND) GROUP BY ALL)
+SELECT window_start, max(total), count(*) FROM TUMBLE(small, began, INTERVAL 20 SECOND) GROUP BY ALL;
+WITH both_ AS (FROM a UNION ALL FROM b)
+SELECT window_start, d.v, count(*) FROM TUMBLE(both_, t, INTERVAL 10 SECOND) AS x LEFT JOIN d ON x.k = d.k GROUP BY ALL;
+SELECT a.id, b.id FROM a, b WHERE a.v = b.v::INT AND b.t - a.t < INTERVAL 8 SECOND AND b.t >= a.t AND a.k <> 'a';
+SELECT a.id, b.id, c.id FROM a LEFT JOIN b ON a.k = b.k AND b.t BETWEEN a.t AND a.t + INTERVAL 5 SECOND AND a.v > 0
+JOIN a AS c ON c.v = a.v AND c.t BETWEEN a.t - INTERVAL 9 SECOND AND a.t;
+WITH pairs AS (SELECT a.t, b.v FROM a JOIN b ON a.k = b.k AND b.t BETWEEN a.t - INTERVAL 2 SECOND AND a.t + INTERVAL 9 SECOND)
+SELECT window_start, sum(v) FROM TUMBLE(pairs, t, INTERVAL 10 SECOND) GROUP BY ALL;
+WITH x AS (SELECT window_start, k, count(*) AS n FROM TUMBLE(a, t, INTERVAL 10 SECOND) GROUP BY ALL),
+y AS (SELECT window_start, k, max(v) AS m FROM TUMBLE(b, t, INTERVAL 10 SECOND) GROUP BY ALL)
+SELECT window_start, sum(n), count(m), count(*) FROM x FULL JOIN y USING (window_start, k) GROUP BY ALL;
+SELECT x.id FROM a AS x JOIN (SELECT window_start, window_end, max(v) AS top FROM TUMBLE(a, t, INTERVAL 10 SECOND) GROUP BY ALL) AS m
+ON x.v = m.top AND x.t >= m.window_start AND x.t < m.window_end;
+SELECT window_end, k FROM TUMBLE(a, t, INTERVAL 10 SECOND) EXCEPT SELECT window_end, k FROM TUMBLE(b, t, INTERVAL 10 SECOND);

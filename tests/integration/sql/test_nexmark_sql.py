@@ -1,0 +1,41 @@
+"""The queries of Nexmark in SQL give what DuckDB gives."""
+
+import pytest
+
+from benchmarks.nexmark import events
+from benchmarks.nexmark.in_sql import QUERIES
+from kit.queries import bag, in_duckdb, moment, run, table
+from rainband.sql import Query
+
+COLUMNS = {
+    "persons": "id BIGINT, name TEXT, city TEXT, state TEXT, t TIMESTAMPTZ",
+    "auctions": "id BIGINT, seller BIGINT, category BIGINT, expires DOUBLE, t TIMESTAMPTZ",
+    "bids": "auction BIGINT, bidder BIGINT, price BIGINT, channel TEXT, t TIMESTAMPTZ",
+    "side": "key BIGINT, value TEXT",
+}
+WITHOUT_TIME_BOUND = (3, 20)
+SESSIONS = """SELECT bidder, count(*), min(t), max(t) + INTERVAL 10 SECOND FROM (
+    SELECT *, count_if(pause >= INTERVAL 10 SECOND) OVER (PARTITION BY bidder ORDER BY t) AS number
+    FROM (SELECT *, t - lag(t, 1, t) OVER (PARTITION BY bidder ORDER BY t) AS pause FROM bids))
+    GROUP BY bidder, number"""
+
+
+@pytest.fixture(scope="module")
+def files(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("nexmark")
+    made = [events.event(number, per_second=40, late_share=0.1) for number in range(2200)]
+    script = table(folder, "side", [{"key": 1, "value": "one"}], columns=COLUMNS["side"], delay_s=None)
+    for name, kind in {"persons": events.Person, "auctions": events.Auction, "bids": events.Bid}.items():
+        rows = [{**event._asdict(), "t": moment(event.date_time)} for event in made if isinstance(event, kind)]
+        script += table(folder, name, rows, columns=COLUMNS[name], batch_rows=800)
+    return folder, script
+
+
+@pytest.mark.parametrize("number", QUERIES)
+def test_equal_to_duckdb(files, number):
+    (folder, script), query = files, QUERIES[number].replace("moment", "t")
+    expected = in_duckdb(folder, SESSIONS if number == 11 else query, COLUMNS)
+    assert expected
+    assert bag(run(script + query).rows) == bag(expected)
+    if number not in WITHOUT_TIME_BOUND:
+        assert not Query(script.replace("batch_rows", "follow = true, batch_rows") + query).ends
