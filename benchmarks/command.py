@@ -19,6 +19,7 @@ from benchmarks.uncompiled import measure_uncompiled
 COMPARISONS = {
     "sql": "benchmarks.nexmark.sql_costs",
     "streams": "benchmarks.streams.measure",
+    "drpc": "benchmarks.drpc",
     "kafka-job": "benchmarks.kafka_job.measure",
     "large-state": "benchmarks.large_state",
     "sharing": "benchmarks.sharing",

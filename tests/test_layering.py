@@ -36,7 +36,7 @@ LAYERS = (
     ("streams",),
     ("",),  # the names users import
     ("demo",),
-    ("cli", "ui"),
+    ("cli", "ui", "drpc"),
     ("__main__",),
 )
 RANK = {room: rank for rank, line in enumerate(LAYERS) for room in line}
@@ -62,7 +62,7 @@ HOMES = {
     "multiprocessing": {"supervisor"},
     "click": {"cli"},
     "rich": {"cli"},
-    "starlette": {"ui"},
+    "starlette": {"ui", "drpc"},
     "uvicorn": {"ui"},
     "time": {"clock"},
 }

@@ -43,6 +43,8 @@ COMMANDS = {
     "checkpoints": ("savepoints", "Show the latest checkpoints of a topology."),
     "savepoint": ("savepoints", "Write the whole state of a topology to a file."),
     "kill": ("topologies", "Stop a topology and remove it."),
+    "drpc": ("drpc", "Serve the functions that topologies compute, over HTTP."),
+    "drpc-client": ("drpc", "Call such a function, and print its result."),
     "nimbus": ("daemons", "Run the master of a cluster."),
     "supervisor": ("daemons", "Run this machine's workers for a cluster."),
     "keygen": ("keygen", "Create the key that a cluster of several machines needs."),

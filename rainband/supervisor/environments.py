@@ -19,6 +19,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from importlib import import_module
 from pathlib import Path
 
+from rainband.config.settings import Config
 from rainband.errors import Refused
 from rainband.extras import missing_extra, requirements_of
 from rainband.host.directories import CODE, write_file
@@ -73,7 +74,7 @@ def packages_of(environment: Path) -> Path:
 
 def prepare_environment(home: Path, plan: Plan) -> None:
     """Build what the workers of `home` need, and delete environments that have long been unused."""
-    lines = plan.config.get("topology.requirements")
+    lines = Config.layer(plan.config)["topology.requirements"]
     if not lines:
         return
     built = build(lines, home / CODE, _cache_of(home))

@@ -1,0 +1,18 @@
+"""Distributed RPC: a topology computes a function, and clients call it through a server.
+
+    client --HTTP--> server --> RequestSpout -> the user's bolts -> ReturnResult --> server --> client
+
+The spout leads each request through phases, one tuple tree each: "begin" to every task of every batch bolt, then the
+request, then "finish" to one batch bolt after the other. An ack says that a phase is complete. A task that was
+restarted in between has not seen "begin" and fails the request, so a partial result never becomes an answer.
+"""
+
+from rainband.drpc.builder import LinearDRPCTopologyBuilder
+from rainband.drpc.client import AsyncDRPCClient, DRPCClient, LocalDRPC
+from rainband.drpc.components import BatchBolt
+from rainband.drpc.requests import DRPCBusy, DRPCError, DRPCTimeout
+
+__all__ = [
+    "AsyncDRPCClient", "BatchBolt", "DRPCBusy", "DRPCClient", "DRPCError", "DRPCTimeout", "LinearDRPCTopologyBuilder",
+    "LocalDRPC",
+]  # fmt: skip

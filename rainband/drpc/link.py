@@ -1,0 +1,100 @@
+"""The connections of one task to the DRPC servers. Each has a thread that reads requests, and reconnects."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import threading
+from collections.abc import Callable
+from urllib.parse import quote
+
+import msgspec
+
+from rainband import TopologyContext
+from rainband.drpc.client import Server, result_of
+from rainband.errors import RainbandError, UsageError
+
+SECRET = "drpc-token"
+CONNECT_S = 5.0
+RETRY_S = 0.25
+KEEPALIVE_S = 5
+
+
+class ServerLinks:
+    """With a `function`, its requests go to `take(id, args)`, on any thread. An id starts with its server's number."""
+
+    def __init__(
+        self, context: TopologyContext, function: str = "", take: Callable[[str, str], object] = lambda *_: None
+    ) -> None:
+        self._context = context
+        self._path = f"/tasks/{quote(function, safe='')}"
+        self._take = take
+        self._closed = threading.Event()
+        self._changed = threading.Condition()
+        self._sockets: dict[int, socket.socket] = {}
+        self._lost: set[int] = set()
+        for number, address in enumerate(context.config["topology.drpc.servers"]):
+            threading.Thread(target=self._stay_connected, args=(number, address), name="drpc", daemon=True).start()
+
+    def report(self, kind: str, request_id: str, text: str) -> bool:
+        """Tell a request's server its "result", an "error", or that a try has "failed". Returns whether it was sent."""
+        prefix, _, own_id = request_id.partition("-")
+        number, line = int(prefix), msgspec.json.encode((kind, own_id, text)) + b"\n"
+        with self._changed:
+            # The spout may have connected before us. Wait only once, because the whole worker waits too.
+            if not self._changed.wait_for(lambda: number in self._sockets, 0 if number in self._lost else 4 * RETRY_S):
+                self._lost.add(number)
+                return False
+            with contextlib.suppress(OSError):
+                self._sockets[number].sendall(b"%x\r\n%b\r\n" % (len(line), line))
+                return True
+        return False
+
+    def close(self) -> None:
+        with self._changed:
+            self._closed.set()
+            for connected in self._sockets.values():
+                with contextlib.suppress(OSError):
+                    connected.shutdown(socket.SHUT_RDWR)
+
+    def _stay_connected(self, number: int, address: str) -> None:
+        while not self._closed.is_set():
+            token = None
+            try:
+                with contextlib.suppress(UsageError):  # loopback needs none
+                    token = self._context.secret(SECRET)
+                self._read(number, Server.at(address, token))
+            except RainbandError as error:
+                if not self._sockets and not self._closed.is_set():
+                    self._context.report_outage(str(error))
+            self._closed.wait(RETRY_S)
+
+    def _read(self, number: int, server: Server) -> None:
+        headers = {**server.headers, "content-type": "application/json", "transfer-encoding": "chunked"}
+        with server.named_in_errors(), contextlib.closing(server.connection(CONNECT_S)) as connection:
+            connection.request("POST", self._path, headers=headers)
+            response = connection.getresponse()
+            if response.status != 200:
+                result_of(response.status, response.read())
+            _keep_alive(connection.sock)
+            with self._changed:
+                self._sockets[number] = connection.sock
+                self._lost.discard(number)
+                self._changed.notify_all()
+            self._context.report_outage(None)
+            try:
+                while not self._closed.is_set() and (line := response.readline()).endswith(b"\n"):
+                    request_id, args = msgspec.json.decode(line)
+                    self._take(f"{number}-{request_id}", args)
+            finally:
+                with self._changed:
+                    del self._sockets[number]
+
+
+def _keep_alive(connected: socket.socket) -> None:
+    """Wait for requests without limit, but notice when the server's host is gone."""
+    connected.settimeout(None)
+    connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for option in ("TCP_KEEPIDLE", "TCP_KEEPINTVL"):
+        if hasattr(socket, option):
+            connected.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), KEEPALIVE_S)

@@ -1,0 +1,92 @@
+"""The requests that a server holds: which wait for a spout, which run, and when one is tried again. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from rainband.errors import NotReached, RainbandError, Refused
+
+TRIES = 3
+
+
+class DRPCError(RainbandError):
+    """A call has no result, for example because a bolt raised in each try."""
+
+    code = "drpc_failed"
+
+
+class DRPCTimeout(DRPCError, NotReached):
+    """No answer came before the deadline."""
+
+    code = "drpc_timeout"
+
+
+class DRPCBusy(DRPCError, Refused):
+    """The server holds as many requests as it may."""
+
+    code = "drpc_busy"
+
+
+@dataclass(eq=False)
+class Request:
+    """`id` is that of the current try, which runs at `spout`."""
+
+    function: str
+    args: str
+    answer: Callable[[str | DRPCError], None]
+    tries: int = 0
+    id: str = ""
+    spout: object = None
+
+
+class Requests:
+    """Ids start with `name`, which must be new at each start. `wake` is told the function for which a request waits."""
+
+    def __init__(self, name: str, limit: int, wake: Callable[[str], None]) -> None:
+        self._name = name
+        self._limit = limit
+        self._wake = wake
+        self._count = 0
+        self._waiting: list[Request] = []
+        self._running: dict[str, Request] = {}
+
+    def add(self, request: Request) -> None:
+        """Raises DRPCBusy."""
+        if len(self._waiting) + len(self._running) >= self._limit:
+            raise DRPCBusy(f"{self._limit} requests are waiting", "Try again later, or raise --max-waiting")
+        self._waiting.append(request)
+        self._wake(request.function)
+
+    def take(self, function: str, spout: object) -> Request | None:
+        """The oldest waiting request, with a new id, so that what is left of an earlier try cannot mix with it."""
+        request = next((one for one in self._waiting if one.function == function), None)
+        if request is not None:
+            self._waiting.remove(request)
+            self._count += 1
+            request.id, request.spout, request.tries = f"{self._name}-{self._count}", spout, request.tries + 1
+            self._running[request.id] = request
+        return request
+
+    def finish(self, request_id: str, outcome: str | DRPCError) -> None:
+        if request := self._running.pop(request_id, None):
+            request.answer(outcome)
+
+    def retry(self, request_id: str, fix: str = "") -> None:
+        request = self._running.pop(request_id, None)
+        if request is not None and request.tries < TRIES:
+            self.add(request)
+        elif request is not None:
+            request.answer(DRPCError(f"{request.function} failed in {TRIES} tries", fix))
+
+    def lose(self, spout: object) -> None:
+        for request in [one for one in self._running.values() if one.spout is spout]:
+            self.retry(request.id, "The worker of its spout has ended; try again")
+
+    def expire(self, request: Request) -> None:
+        if request in self._waiting:
+            self._waiting.remove(request)
+            fix = "Check the name, and that its topology is active and has this server in topology.drpc.servers"
+            request.answer(DRPCTimeout(f"no topology took the call of {request.function!r:.80} in time", fix))
+        else:
+            self.finish(request.id, DRPCTimeout(f"{request.function} did not answer in time", "Raise the timeout"))

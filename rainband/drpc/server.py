@@ -1,0 +1,139 @@
+"""The HTTP server between clients and topologies. It has the access rules of the web page."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections import defaultdict
+from urllib.parse import parse_qs
+
+import msgspec
+from starlette.datastructures import Headers
+from starlette.responses import PlainTextResponse, Response
+from starlette.types import Receive, Scope, Send
+
+from rainband.drpc.requests import DRPCBusy, DRPCError, Request, Requests
+from rainband.errors import RainbandError, UsageError
+from rainband.ui.access import Role, check_role, check_site
+from rainband.ui.app import Gate, refusal
+from rainband.ui.server import WebServer
+
+ARGS_BYTES_MAX = 1 << 20
+TIMEOUT_S, TIMEOUT_MAX_S = 30.0, 3600.0
+REPORT = msgspec.json.Decoder(tuple[str, str, str])
+
+
+class DRPCServer(WebServer):
+    """Serves on a thread, inside `with`. Raises Refused (port in use), NotAllowed (exposed without a token)."""
+
+    def __init__(self, host: str, port: int, tokens_file: str, max_waiting: int) -> None:
+        super().__init__(host, port, tokens_file)
+        self._relay = Relay(max_waiting)
+        self.app = Gate(self._relay, self.tokens.find, self.exposed)
+
+    def __exit__(self, *_: object) -> None:
+        self._relay.close()
+        super().__exit__()
+
+
+class Relay:
+    """The application. Tasks of topologies keep one request to /tasks open, with lines of JSON in both directions."""
+
+    def __init__(self, max_waiting: int) -> None:
+        self._idle: defaultdict[str, list[asyncio.Future[None]]] = defaultdict(list)
+        self._requests = Requests(secrets.token_hex(8), max_waiting, self._wake)
+        self._listening: set[asyncio.Task[None]] = set()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        door, function, args = [*scope["path"].split("/", 3), "", "", ""][1:4]
+        headers = Headers(scope=scope)
+        response: Response
+        try:
+            check_site(headers)
+            if door == "tasks":
+                check_role(scope["caller"], Role.OPERATE, headers)
+                return await self._serve_task(function, receive, send)
+            if door == "drpc" and function and scope["method"] in ("GET", "POST"):
+                args = (await _body(receive) if scope["method"] == "POST" else "") or args
+                response = PlainTextResponse(await self._call(function, args, _timeout_in(scope["query_string"])))
+            else:
+                response = PlainTextResponse("Use GET /drpc/FUNCTION/ARGS, or POST /drpc/FUNCTION\n", 404)
+        except RainbandError as error:
+            response = refusal(error)
+            if isinstance(error, DRPCBusy):
+                response.status_code, response.headers["retry-after"] = 429, "1"
+        await response(scope, receive, send)
+
+    def close(self) -> None:
+        """End the connections of tasks, for which the server would wait. Any thread may call this."""
+        for listening in list(self._listening):
+            listening.get_loop().call_soon_threadsafe(listening.cancel)
+
+    async def _call(self, function: str, args: str, timeout_s: float) -> str:
+        loop = asyncio.get_running_loop()
+        answered: asyncio.Future[str | DRPCError] = loop.create_future()
+        request = Request(function, args, answered.set_result)
+        self._requests.add(request)
+        deadline = loop.call_later(timeout_s, self._requests.expire, request)
+        outcome = await answered
+        deadline.cancel()
+        if isinstance(outcome, DRPCError):
+            raise outcome
+        return outcome
+
+    async def _serve_task(self, function: str, receive: Receive, send: Send) -> None:
+        await send({"type": "http.response.start", "status": 200, "headers": []})
+        feeding, listening = asyncio.create_task(self._feed(function, send)), asyncio.create_task(self._listen(receive))
+        self._listening.add(listening)
+        await asyncio.wait([listening])
+        self._listening.discard(listening)
+        feeding.cancel()
+        self._requests.lose(send)
+        await send({"type": "http.response.body"})
+
+    async def _feed(self, function: str, send: Send) -> None:
+        while function:
+            if request := self._requests.take(function, send):
+                line = msgspec.json.encode((request.id, request.args)) + b"\n"
+                await send({"type": "http.response.body", "body": line, "more_body": True})
+            else:
+                self._idle[function].append(asyncio.get_running_loop().create_future())
+                await self._idle[function][-1]
+
+    def _wake(self, function: str) -> None:
+        """Wake the spout that has been idle the longest."""
+        while idle := self._idle.get(function):
+            if not (spout := idle.pop(0)).cancelled():
+                return spout.set_result(None)
+
+    async def _listen(self, receive: Receive) -> None:
+        rest = b""
+        while (message := await receive()).get("more_body"):
+            *lines, rest = (rest + message["body"]).split(b"\n")
+            for kind, request_id, text in map(REPORT.decode, lines):
+                if kind == "failed":
+                    self._requests.retry(request_id, text)
+                else:
+                    self._requests.finish(request_id, text if kind == "result" else DRPCError(text))
+
+
+async def _body(receive: Receive) -> str:
+    body, more = b"", True
+    while more:
+        message = await receive()
+        if message["type"] == "http.disconnect":
+            raise UsageError("the request ended before its body did")
+        body, more = body + message["body"], message["more_body"]
+        if len(body) > ARGS_BYTES_MAX:
+            raise UsageError(f"the arguments have more than {ARGS_BYTES_MAX:,} bytes", "Pass where the data is instead")
+    try:
+        return body.decode()
+    except UnicodeDecodeError as error:
+        raise UsageError(f"the arguments are not UTF-8, at byte {error.start}", "Send bytes as base64") from None
+
+
+def _timeout_in(query: bytes) -> float:
+    given = parse_qs(query.decode("latin-1")).get("timeout_s", [str(TIMEOUT_S)])[0]
+    if not (given.replace(".", "", 1).isdecimal() and 0 < float(given) <= TIMEOUT_MAX_S):
+        raise UsageError(f"timeout_s is {given!r:.40}", f"Use seconds above 0, at most {TIMEOUT_MAX_S:g}")
+    return float(given)

@@ -1,0 +1,79 @@
+"""Calls through a real server: an answer is right, or it is an error."""
+
+import asyncio
+import contextlib
+import http.client
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from kit.chaos import wait
+from rainband import LocalCluster
+from rainband.cli.main import run
+from rainband.drpc import AsyncDRPCClient, DRPCBusy, DRPCError, DRPCTimeout, LocalDRPC
+from rainband.packaging.bundle import load_topology
+
+
+def distinct(drpc):
+    return load_topology(Path(__file__).parent / "project" / "distinct.py", "topology", [drpc.address])
+
+
+def get(drpc, path, **headers):
+    with contextlib.closing(http.client.HTTPConnection(drpc.address.removeprefix("http://"))) as connection:
+        connection.request("GET", path, headers=headers)
+        response = connection.getresponse()
+        return response.status, response.read()
+
+
+def test_every_client_gets_the_answer_or_the_reason(capsys):
+    with LocalDRPC() as drpc, LocalCluster() as cluster:
+        running = cluster.submit(distinct(drpc))
+        assert drpc.execute("distinct", "a b a ü\n雨") == "4"
+        assert asyncio.run(AsyncDRPCClient(drpc.address).execute("distinct", "x y")) == "2"
+        assert get(drpc, "/drpc/distinct/a/b%20c") == (200, b"2")
+        assert get(drpc, "/drpc/distinct") == (200, b"0")
+        assert run(["drpc-client", "distinct", "a", "--server", drpc.address]) == 0
+        assert capsys.readouterr().out == "1\n"
+        with pytest.raises(DRPCError, match=r"failed in 3 tries.*rainband errors distinct"):
+            drpc.execute("distinct", "a poison b")
+        assert "poison" in wait(running.errors)[0].error
+        with pytest.raises(DRPCTimeout, match="no topology took"):
+            drpc.execute("distnict", "", timeout_s=0.01)
+    with pytest.raises(DRPCError, match="cannot reach"):
+        drpc.execute("distinct", "")
+
+
+def test_strangers_and_crowds_are_refused():
+    async def three_calls():
+        calls = [AsyncDRPCClient(drpc.address).execute("nobody", "", timeout_s=2) for _ in range(3)]
+        return [type(error) for error in await asyncio.gather(*calls, return_exceptions=True)]
+
+    with LocalDRPC(max_waiting=2) as drpc:
+        assert get(drpc, "/drpc/f", host="elsewhere.example")[0] == 401
+        assert get(drpc, "/drpc/f", origin="https://elsewhere.example")[0] == 403
+        assert get(drpc, "/drpc/f?timeout_s=nan")[0] == 400
+        assert asyncio.run(three_calls()).count(DRPCBusy) == 1
+
+
+def test_no_answer_is_wrong_while_workers_are_killed():
+    answers, done = [], []
+
+    def call(words):
+        while not done:
+            with contextlib.suppress(DRPCError):
+                answers.append((str(words), drpc.execute("distinct", " ".join(map(str, range(words))), timeout_s=5)))
+
+    with LocalDRPC() as drpc, LocalCluster(processes=True) as cluster, ThreadPoolExecutor() as threads:
+        running = cluster.submit(distinct(drpc), config={"topology.workers": 3})
+        callers = [threads.submit(call, words) for words in (20, 30, 40, 50)]
+        try:
+            for worker in [None, *running.wait_running(120).workers]:
+                if worker is not None:
+                    cluster.kill_worker(port=worker.port)
+                goal = len(answers) + 40
+                wait(lambda goal=goal: len(answers) >= goal, 60)
+        finally:
+            done.append(True)
+        assert [caller.exception() for caller in callers] == [None] * 4
+    assert [pair for pair in answers if pair[0] != pair[1]] == []
