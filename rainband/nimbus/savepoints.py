@@ -137,7 +137,7 @@ class Savepoints:
         if not upload.has_chosen(assignment.generation):
             if last is None or last.number <= upload.after or last.generation != assignment.generation:
                 return False
-            if not last.is_still and now < upload.still_by:
+            if not (last.is_still or last.is_stuck) and now < upload.still_by:
                 return False
             upload.choose(last, assignment, now)
         return not upload.is_complete

@@ -48,6 +48,7 @@ class CheckpointPart(Record, frozen=True):
     format: int = 1
     tallies: dict[str, Tally] = {}
     disk: DiskPart | None = None
+    is_stuck: bool = False  # a task here is out, so its tuples stay in flight
 
 
 class CheckpointSummary(Record, frozen=True):
@@ -89,6 +90,11 @@ class Checkpoint(Record, frozen=True):
     def is_still(self) -> bool:
         """Whether no tuples were in flight at that moment, and none were emitted after it."""
         return all(part.paused and part.under_way == 0 for part in self.parts)
+
+    @property
+    def is_stuck(self) -> bool:
+        """Whether the spouts have paused, but waiting would not make it still."""
+        return all(part.paused for part in self.parts) and any(part.is_stuck for part in self.parts)
 
     @property
     def is_readable(self) -> bool:

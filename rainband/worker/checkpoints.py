@@ -18,9 +18,10 @@ from typing import Final
 from rainband.errors import StoreError, WireError
 from rainband.records.checkpoints import FORMAT, CheckpointPart
 from rainband.records.placement import Assignment, Slot, TopologyStatus
-from rainband.records.tallies import Tally, tallies_of
-from rainband.state.files import StateFiles
+from rainband.records.tallies import Tally, summed, tallies_of
+from rainband.state.files import LETTERS, StateFiles
 from rainband.worker.flow.flush import Flusher
+from rainband.worker.letters.letter import Letter
 from rainband.worker.storage.file_chain import FileChain, Step
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.local_task import LocalTask
@@ -73,6 +74,7 @@ class WorkerCheckpoints:
         self.is_cut = False
         self.was_delayed = False  # at the cut, a task allowed no checkpoint
         self.is_paused = False
+        self.is_stuck = False
         self.paused_in = -1  # the version of the assignment at the last cut during a pause
         self.writing = ""
         self.began_at = 0.0
@@ -106,7 +108,9 @@ class WorkerCheckpoints:
             local_task.cut(self.saved)
         bolts = [local_task.bolt for local_task in self.tasks.values()]
         self.sinks = [bolt for bolt in bolts if bolt is not None and bolt.wants_checkpoint is not None]
-        self.tallies = tallies_of(local_task.report(now) for local_task in self.tasks.values())
+        counts = [local_task.report(now) for local_task in self.tasks.values()]
+        self.tallies = tallies_of(counts)
+        self.is_stuck = any(count.outage and count.retrying for count in counts)
 
     @property
     def unmarked(self) -> set[str]:
@@ -133,6 +137,11 @@ class WorkerCheckpoints:
         """Save the tuples from a worker that had not cut yet when it sent them."""
         for task, stream, source, row in rows:
             self.saved.inputs.setdefault(task, []).append((stream, source, row))
+
+    def save_unreadable(self, local_task: LocalTask, letter: Letter) -> None:
+        """Save the letter of a tuple that was in flight, because the tuple itself cannot be saved."""
+        self.saved.save(local_task.task, LETTERS, [local_task.letters.keep_before_cut(letter)])
+        self.tallies = summed([self.tallies, {local_task.component: Tally(dead_letters=1)}])
 
     # Writing
 
@@ -231,6 +240,7 @@ class WorkerCheckpoints:
             self.saved.positions,
             FORMAT,
             self.tallies,
+            is_stuck=self.is_stuck,
             disk=self.chain.disk,
         )
 

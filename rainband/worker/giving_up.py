@@ -1,14 +1,16 @@
-"""Letters that come from no failed call: rows that a component gives up itself, and rows that cannot be sent."""
+"""Letters that come from no failed call: rows that a component gives up itself, and rows that cannot travel."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
 from rainband.acker.tree import Tree
-from rainband.errors import EmitRefused
+from rainband.errors import EmitRefused, RainbandError, describe_error
 from rainband.topology.streams import DEAD_LETTERS, LATE
 from rainband.topology.tuples import Tuple
+from rainband.worker.checkpoints import WorkerCheckpoints
 from rainband.worker.flow.targets import Target
 from rainband.worker.letters.kept import short, shortened
 from rainband.worker.letters.letter import Letter, letter_of
@@ -43,18 +45,15 @@ def give_up_on_loop(letters: DeadLetters, letter: Letter, message_id: object) ->
 def give_up_unsent(local_task: LocalTask, tup: Tuple, target: Target, consumer: str, reason: str) -> None:
     """Make a dead letter of a tuple that could not be sent to a task of `consumer` in another worker.
 
-    The call that emitted it has taken effect long ago. A subscriber gets its values as text, or it could not be sent
-    either.
+    The call that emitted it has taken effect long ago. If the tuple is a letter itself, send its values as text.
     """
-    emitter, tree = local_task.runner.emitter, tup._anchor
+    tree = tup._anchor
     assert tree is None or isinstance(tree, Tree)
     if tup.stream not in (DEAD_LETTERS, LATE):
         letter = letter_of(tup, reason)
         letter.consumer = consumer
         local_task.letters.add(letter)
-        out = emitter.output(DEAD_LETTERS)
-        row = (tup.component, tup.stream, shortened(tup.values), 0, short(reason), *tup._values[len(tup) :])
-        emitter.route(out, row, tree)
+        announce(local_task, letter, tree)
         return
     source, stream, values, retries, why = tup.values
     row = (source, stream, shortened(values), retries, short(why), *tup._values[len(tup) :])
@@ -62,3 +61,33 @@ def give_up_unsent(local_task: LocalTask, tup: Tuple, target: Target, consumer: 
         local_task.letters.keep(Letter(source, stream, (), values, why, late_by_s=0.0 if tup.stream == LATE else None))
     else:
         target.deliver(row, tup._source, tree, False)
+
+
+def give_up_received(
+    tasks: Mapping[int, LocalTask],
+    checkpoints: WorkerCheckpoints,
+    task: int,
+    tup: Tuple,
+    error: RainbandError,
+    unreadable_from: str,
+) -> None:
+    """Make a dead letter of a tuple from another worker that cannot be read, or finds no room on a cycle."""
+    local_task, tree = tasks[task], tup._anchor
+    assert tree is None or isinstance(tree, Tree)
+    letter = letter_of(tup, describe_error(error))
+    letter.is_whole = not unreadable_from
+    if unreadable_from in checkpoints.unmarked:
+        checkpoints.save_unreadable(local_task, letter)
+    else:
+        local_task.letters.add(letter)
+    announce(local_task, letter, tree)
+    if tree is not None:
+        local_task.runner.emitter.run_queue.release(tree)
+
+
+def announce(local_task: LocalTask, letter: Letter, tree: Tree | None) -> None:
+    """Emit the letter of a row that could not travel. Its values become text, or the letter could not either."""
+    emitter = local_task.runner.emitter
+    out = emitter.output(DEAD_LETTERS)
+    row = letter.source, letter.stream, shortened(letter.values), 0, short(letter.reason)
+    emitter.route(out, (*row, letter.time or 0.0) if out.timed else row, tree)

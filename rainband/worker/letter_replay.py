@@ -88,7 +88,7 @@ class LetterReplays:
         if kept.component != local_task.component:
             raise Refused("the topology no longer has this component")
         if not kept.is_whole:
-            raise Refused("the values were too large to store, or cannot be pickled")
+            raise Refused("the values were too large to store, or could not be read or pickled")
         if not local_task.opened:
             raise Refused("the spout is not open", "Activate the topology")
         letter = kept.opened()

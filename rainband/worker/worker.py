@@ -35,7 +35,7 @@ from rainband.worker.flow.outbound import Outbound
 from rainband.worker.flow.outbox import Outbox, TupleBatch
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.wire import UnconfirmedAcks, roots_of
-from rainband.worker.giving_up import give_up_unsent
+from rainband.worker.giving_up import give_up_received, give_up_unsent
 from rainband.worker.letter_replay import LetterReplays
 from rainband.worker.lifecycle import ComponentLifecycle
 from rainband.worker.offloop.calls import OffLoopCalls
@@ -141,6 +141,7 @@ class Worker:
                 interval_s=float(self.config["topology.checkpoint.interval.secs"]), wall=clock.wall,
                 report=self.user_errors.report,
             )  # fmt: skip
+            self.inbound.give_up = partial(give_up_received, self.wiring.tasks, self.checkpoints)
         self.install_assignment(assignment)
 
     def connect(self, pickle_types: frozenset[str]) -> None:

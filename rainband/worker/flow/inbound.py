@@ -9,9 +9,9 @@ import msgspec
 from mypy_extensions import i32, i64
 
 from rainband.acker.tree import Tree, TreeGroup
-from rainband.errors import EmitRefused, ValueRefused, WireError
+from rainband.errors import EmitRefused, RainbandError, ValueRefused, WireError
 from rainband.messaging.values import decode_apart, decode_rows
-from rainband.topology.tuples import Source, make_tuple
+from rainband.topology.tuples import Source, Tuple, make_tuple
 from rainband.worker.flow.outbox import Outbox
 from rainband.worker.flow.receive_credit import ReceiveCredit
 from rainband.worker.flow.run_queue import RunQueue
@@ -61,6 +61,8 @@ class Inbound:
         on_error: OnError,
     ) -> None:
         self.on_error = on_error
+        # With state, no spout replays a failed tuple, so it goes here. An unreadable one comes with its sender.
+        self.give_up: Callable[[int, Tuple, RainbandError, str], None] | None = None
         self.run_queue = run_queue
         self.tracker = tracker
         self.runners = runners
@@ -97,12 +99,7 @@ class Inbound:
         """Process one batch of one stream. Refuse it as a whole if a task that emitted it has moved to another worker.
         """
         number, credited, targets, source_spans, roots, edge_state, run_lengths, further_roots, data = parts
-        unread: dict[int, ValueRefused] = {}
-        try:
-            rows: list[tuple[object, ...]] = decode_rows(data, self.pickle_types)
-        except WireError:
-            # One bad value must not fail the whole batch. So decode each value separately, and keep the good rows.
-            rows, unread = decode_apart(bytes(data), self.pickle_types)
+        rows, unread = self.decode(data)
         count = len(rows)
         if count == 0 or len(rows[0]) != self.width_of(number):
             raise WireError(f"bad tuples: rows do not fit stream number {number}")
@@ -139,13 +136,21 @@ class Inbound:
             rows, targets, anchors = self.leave_out(unread, sender, credited, rows, targets, sources, spans, anchors)
         self.deliver(sender, credited, rows, targets, sources, spans, anchors)
 
+    def decode(self, data: bytes | memoryview) -> tuple[list[tuple[object, ...]], dict[int, ValueRefused]]:
+        """The rows, and by position the errors of those that cannot be read."""
+        try:
+            return decode_rows(data, self.pickle_types), {}
+        except WireError:
+            # One bad value must not fail the whole batch. So decode each value separately, and keep the good rows.
+            return decode_apart(bytes(data), self.pickle_types)
+
     def read(self, payload: bytes) -> list[tuple[int, int, int, tuple[object, ...]]]:
-        """The (task, stream number, emitting task, values) of each tuple in a message. Delivers nothing."""
+        """The (task, stream number, emitting task, values) of each readable tuple in a message. Delivers nothing."""
         number, _, targets, source_spans, _, _, _, _, data = decode_data(payload)
-        rows = decode_rows(data, self.pickle_types)
+        rows, unread = self.decode(data)
         tasks = [targets] * len(rows) if isinstance(targets, int) else targets
         emitters = [task for task, span in zip(source_spans[::2], source_spans[1::2], strict=True) for _ in range(span)]
-        return [(task, number, source, row) for task, source, row in zip(tasks, emitters, rows, strict=True)]
+        return [(tasks[at], number, emitters[at], rows[at]) for at in range(len(rows)) if at not in unread]
 
     def leave_out(
         self,
@@ -166,8 +171,11 @@ class Inbound:
             spans[emitters[position]] -= 1
             field = "" if error.field is None else f", field '{source.fields[error.field]}'"
             where = f"'{source.component}' emitted on stream '{source.stream}'{field}: "
-            self.on_error(task, ValueRefused(where + error.reason, error.fix))
-            if anchor is not None:
+            refused = ValueRefused(where + error.reason, error.fix)
+            self.on_error(task, refused)
+            if self.give_up is not None:
+                self.give_up(task, make_tuple(rows[position], source, anchor), refused, sender)
+            elif anchor is not None:
                 self.run_queue.fail_tuple(anchor, (0, 0, f"{type(error).__name__}: {error.reason}"))
             if credited:
                 self.return_credit(sender, task)
@@ -267,7 +275,7 @@ class Inbound:
                         self.return_credit(sender, task)
                 # Cycles have no credit, because their tasks would wait for each other. So their inboxes have a limit.
                 elif not credited and len(runner.inbox) >= CYCLE_MAX:
-                    self.refuse_overrun(task, source, anchors[position])
+                    self.refuse_overrun(task, rows[position], source, anchors[position])
                 else:
                     runner.inbox.append(make_tuple(rows[position], source, anchors[position]))
                     assert credit is not None
@@ -275,11 +283,13 @@ class Inbound:
                     credit.delivered += 1
                 position += 1
 
-    def refuse_overrun(self, task: int, source: Source, tree: Tree | None) -> None:
+    def refuse_overrun(self, task: int, row: tuple[object, ...], source: Source, tree: Tree | None) -> None:
         """Fail the roots of a tuple for which a task on a cycle has no room, and report the error."""
         error = cycle_is_full(source, task)
         self.refused += 1
-        if tree is not None:
+        if self.give_up is not None:
+            self.give_up(task, make_tuple(row, source, tree), error, "")
+        elif tree is not None:
             self.run_queue.fail_tuple(tree, (0, 0, str(error)))
         self.on_error(source.task, error)
 

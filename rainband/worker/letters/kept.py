@@ -65,7 +65,7 @@ def kept_form(
         content = dumps((letter.values, letter.timer, letter.state, letter.key))
     except Exception:  # users' classes may raise anything
         content = b""
-    is_whole = 0 < len(content) <= bytes_max
+    is_whole = letter.is_whole and 0 < len(content) <= bytes_max
     if not is_whole:
         content = dumps((shortened(letter.values), None, None, None))
     reason, origin = without_surrogates(letter.reason[:REASON_MAX]), without_surrogates(letter.origin)

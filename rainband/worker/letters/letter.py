@@ -31,6 +31,7 @@ class Letter:
     state: Any = None
     key: object = None
     consumer: str = ""
+    is_whole: bool = True  # False if some of its values could not be read
 
     @property
     def kind(self) -> str:

@@ -49,15 +49,18 @@ class LetterStore:
         self._last_cut = (0, 0)  # its number, and the version then
 
     def add(self, letter: Letter) -> None:
+        self.count(letter)
+        if self.keeping is not None and letter.kind in self.keeping.kinds:
+            self.keep(letter)
+
+    def count(self, letter: Letter) -> None:
         if letter.late_by_s is None:
             self.dead_letters += 1
         else:
             self.late += 1
             self.late_by_s = max(self.late_by_s, letter.late_by_s)
-        if self.keeping is not None and letter.kind in self.keeping.kinds:
-            self.keep(letter)
 
-    def keep(self, letter: Letter) -> None:
+    def keep(self, letter: Letter) -> Change:
         """Store a letter, and evict the oldest ones to make room."""
         keeping, kind = self.keeping, letter.kind
         assert keeping is not None
@@ -70,6 +73,7 @@ class LetterStore:
         self._unsaved[letter_id] = data
         self.version += 1
         self._make_room(kind, keeping.bytes_max)
+        return letter_id, data
 
     def remove(self, letter_id: str) -> None:
         self._drop(letter_id)
@@ -101,6 +105,14 @@ class LetterStore:
         if whole:
             return [change for kept in self.kept.values() for change in kept.items()]
         return list(self._unconfirmed.items())
+
+    def keep_before_cut(self, letter: Letter) -> Change:
+        """Add a letter that the caller saves with the last cut. Its subscribers have been cut already, so store it."""
+        self.count(letter)
+        letter_id, data = self.keep(letter)
+        self._unconfirmed[letter_id] = data
+        self._unsaved.pop(letter_id, None)
+        return letter_id, data
 
     def confirm(self, number: int) -> None:
         if number == self._last_cut[0]:

@@ -1,11 +1,13 @@
 """Dead letters and late rows are stored and replayed, and broken code stops the line."""
 
+import msgspec
 import pytest
 
 from kit import careless
 from kit.careless import Counting, Delaying, Feed, Joining, Plain, Rows, Store, Windows
 from rainband import LocalCluster, Refused, TopologyBuilder, UsageError
 from rainband.cli.dead_letters import lines
+from rainband.cli.stopped_line import StoppedLine
 from rainband.client import letters
 
 LIMIT = "topology.dead.letters.max.bytes"
@@ -217,3 +219,49 @@ def test_the_letter_of_a_spout_that_cannot_seek_outlives_a_return_to_a_checkpoin
     assert [(letter.origin, letter.values) for letter in running.dead_letters().letters] == [("line 1", {"raw": "7"})]
     running.replay_dead_letters()
     assert Feed.results() == [0, 7]
+
+
+class Fragile(msgspec.Struct):
+    is_made: bool = False
+
+    def __post_init__(self):
+        assert not self.is_made, "broken on the way"
+        self.is_made = True
+
+
+class FragileRows(Rows):
+    def next_tuple(self):
+        if self.next % 2 and self.next < len(self.rows):
+            self.rows[self.next][2] = Fragile()
+        super().next_tuple()
+
+
+def test_a_row_that_its_receiver_cannot_read_is_a_dead_letter_also_during_a_checkpoint():
+    Feed.reset(1000)
+    builder = TopologyBuilder("job", config={"topology.workers": 2, "topology.checkpoint.interval.secs": 0.001})
+    builder.set_spout("rows", FragileRows(numbered(40)))
+    builder.set_bolt("a-store", Store()).shuffle_grouping("rows")
+    with LocalCluster(virtual_clock=True, check_values=False) as cluster:
+        running = run(cluster, builder)
+        cluster.kill_worker()
+        running.wait_running(60)
+        assert running.wait_drained(60).dead_letters == 20
+        assert [letter.values["id"] for letter in running.dead_letters().letters] == list(range(1, 40, 2))
+    assert Feed.results() == list(range(0, 40, 2))
+
+
+@pytest.mark.parametrize(("error", "ends"), [(KeyError("cents"), True), (ConnectionRefusedError("db"), False)])
+@pytest.mark.parametrize("has_state", [True, False])
+def test_a_local_run_ends_for_broken_code_but_waits_for_a_service(cluster, has_state, error, ends):
+    class Broken(Counting if has_state else Plain):
+        def execute(self, tup):
+            raise error
+
+    builder = TopologyBuilder("job")
+    builder.set_spout("rows", Rows(numbered(12)))
+    builder.set_bolt("work", Broken()).fields_grouping("rows", ["id"])
+    running, stopped = cluster.submit(builder.create_topology()), StoppedLine()
+    for _ in range(7):
+        cluster.advance(1)
+        stopped.update(running.statistics(), running.errors(), cluster.now)
+    assert ("KeyError: 'cents'" in stopped.reason) if ends else not stopped.reason
