@@ -38,7 +38,8 @@ SavedColumns = tuple[int, str, list[object], list[object], list[object]]
 
 INPUTS, ORDERED, TIMERS, CLOCK, SPOUT, SINK = "<inputs>", "<ordered>", "<timers>", "<clock>", "<spout>", "<sink>"
 LETTERS = "<letters>"
-WHOLE: Final = frozenset((INPUTS, ORDERED, CLOCK, SPOUT, SINK))
+UNREAD = "<unread>"  # the letters of tuples that were in flight, but could not be read
+WHOLE: Final = frozenset((INPUTS, UNREAD, ORDERED, CLOCK, SPOUT, SINK))
 """Parts that are complete in each file. Of other parts, a file has only what changed since the previous file."""
 
 

@@ -19,7 +19,7 @@ from rainband.errors import StoreError, WireError
 from rainband.records.checkpoints import FORMAT, CheckpointPart
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.records.tallies import Tally, summed, tallies_of
-from rainband.state.files import LETTERS, StateFiles
+from rainband.state.files import UNREAD, StateFiles
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.letters.letter import Letter
 from rainband.worker.storage.file_chain import FileChain, Step
@@ -140,7 +140,9 @@ class WorkerCheckpoints:
 
     def save_unreadable(self, local_task: LocalTask, letter: Letter) -> None:
         """Save the letter of a tuple that was in flight, because the tuple itself cannot be saved."""
-        self.saved.save(local_task.task, LETTERS, [local_task.letters.keep_before_cut(letter)])
+        local_task.letters.count(letter)
+        # Store it even if it has subscribers, because they get it only after their cut.
+        self.saved.save(local_task.task, UNREAD, [local_task.letters.keep(letter)])
         self.tallies = summed([self.tallies, {local_task.component: Tally(dead_letters=1)}])
 
     # Writing

@@ -27,6 +27,7 @@ from rainband.state.files import (
     SINK,
     SPOUT,
     TIMERS,
+    UNREAD,
     WHOLE,
     SavedRows,
     read_chain,
@@ -115,7 +116,7 @@ class Moves:
         """The records that a component takes over. It does not matter whether the others can be loaded."""
         for task, table, rows in records:
             before = self.old.component_of[task]
-            if table == LETTERS:
+            if table in (LETTERS, UNREAD):
                 self.letters.add(task, rows)
             elif self._place(before, table)[0]:
                 yield losses.sift((task, table, rows), self.old)

@@ -106,14 +106,6 @@ class LetterStore:
             return [change for kept in self.kept.values() for change in kept.items()]
         return list(self._unconfirmed.items())
 
-    def keep_before_cut(self, letter: Letter) -> Change:
-        """Add a letter that the caller saves with the last cut. Its subscribers have been cut already, so store it."""
-        self.count(letter)
-        letter_id, data = self.keep(letter)
-        self._unconfirmed[letter_id] = data
-        self._unsaved.pop(letter_id, None)
-        return letter_id, data
-
     def confirm(self, number: int) -> None:
         if number == self._last_cut[0]:
             self._unconfirmed = {}
@@ -125,6 +117,11 @@ class LetterStore:
                 self._drop(letter_id)
             else:
                 self._put(DEAD_LETTERS if decode_letter(data).late_by_s is None else LATE, letter_id, data)
+
+    def restore_unsaved(self, changes: list[Change]) -> None:
+        """Restore letters that the next checkpoint must save again."""
+        self.restore(changes)
+        self._unsaved.update(changes)
 
     # Without checkpoints
 

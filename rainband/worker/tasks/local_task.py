@@ -6,7 +6,7 @@ from typing import Any
 
 from rainband.groupings.choosers import LocalOrShuffle
 from rainband.records.heartbeats import TaskCount
-from rainband.state.files import LETTERS, SPOUT
+from rainband.state.files import LETTERS, SPOUT, UNREAD
 from rainband.topology.context import TopologyContext
 from rainband.topology.mailbox import Mailbox
 from rainband.worker.flow.outputs import OutputStream
@@ -183,6 +183,8 @@ class LocalTask:
     def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
         if part == LETTERS:
             self.letters.restore(rows)
+        elif part == UNREAD:
+            self.letters.restore_unsaved(rows)
         elif self.bolt is not None:
             self.bolt.restore(part, rows, restoring)
         elif self.spout is not None:

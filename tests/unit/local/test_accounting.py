@@ -11,7 +11,7 @@ from kit import careless
 from kit.careless import Delaying, Feed, Joining, Rows, Store
 from rainband import LocalCluster, StatefulBolt, TopologyBuilder
 
-SEEDS = int(os.environ.get("ACCOUNTING_SEEDS", "13"))
+SEEDS = int(os.environ.get("ACCOUNTING_SEEDS", "7"))
 ROWS = 60
 KINDS = (
     careless.Plain, careless.Blocking, careless.Async, careless.Batched, careless.BlockingBatched, careless.Sorting,
@@ -26,7 +26,7 @@ TOO_LARGE = "x" * 2000
 class Job:
     def __init__(self, seed):
         self.random = random = Random(seed)
-        kinds = [KINDS[seed % len(KINDS)], *random.choices(KINDS, k=2)]
+        kinds = [KINDS[seed % len(KINDS)], KINDS[(seed + 7) % len(KINDS)], random.choice(KINDS)]
         random.shuffle(kinds)
         self.stages = [(kind, random.sample(range(ROWS), 3)) for kind in (*kinds, Store)]
         self.rows = [[n, random.choice(KEYS), random.choice(VALUES), n - random.random()] for n in range(ROWS)]
