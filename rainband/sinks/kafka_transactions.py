@@ -99,8 +99,7 @@ class TopicWriter:
         producer = self.producer
         try:
             self._send(tups, encode)
-            done = TopicPartition(self.topic, 0, number)
-            producer.send_offsets_to_transaction([done], self.group.consumer_group_metadata(), TIMEOUT_S)
+            self._send_number(number)
             producer.commit_transaction(TIMEOUT_S)
         except KafkaException as error:
             if _reason_of(error) is None:
@@ -122,8 +121,16 @@ class TopicWriter:
 
     def _raise_failure(self) -> None:
         """Raise the error that has spoilt the transaction, if there is one. Only calls about transactions do."""
-        unchanged = TopicPartition(self.topic, 0, max(0, self.written))
-        self.producer.send_offsets_to_transaction([unchanged], self.group.consumer_group_metadata(), TIMEOUT_S)
+        self._send_number(max(0, self.written))
+
+    def _send_number(self, number: int) -> None:
+        arguments = [TopicPartition(self.topic, 0, number)], self.group.consumer_group_metadata(), TIMEOUT_S
+        try:
+            self.producer.send_offsets_to_transaction(*arguments)
+        except KafkaException as error:
+            if error.args[0].code() != KafkaError._STATE:
+                raise
+            self.producer.send_offsets_to_transaction(*arguments)  # it was spoilt during the call: now it says why
 
     def _send(self, tups: Sequence[Tuple], encode: Encode) -> None:
         """Begin a transaction with these messages. Raises FailTuple for those that the client itself refuses."""

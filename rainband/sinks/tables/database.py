@@ -35,6 +35,7 @@ class Table:
         sql.DateTime: kinds.TimestampColumn, sql.Date: kinds.DateColumn, sql.Time: kinds.TimeColumn,
         sql.JSON: kinds.JsonColumn, object: Column,
     }  # fmt: skip
+    LOCKING: ClassVar[str] = ""
 
     def __init__(self, engine: Engine, name: str, schema: str | None, key: Sequence[str]) -> None:
         self.dialect = engine.dialect
@@ -74,7 +75,7 @@ class Table:
 
     def current_version(self, connection: Connection) -> object:
         """Something that changes with the columns. The query also keeps them as they are until the transaction ends."""
-        with connection.exec_driver_sql(f"SELECT * FROM {self.quoted} WHERE 1 = 0") as result:
+        with connection.exec_driver_sql(f"SELECT * FROM {self.quoted} WHERE 1 = 0 {self.LOCKING}") as result:
             return [tuple(column) for column in result.cursor.description]
 
     def reflected_columns(self, connection: Connection) -> list[Any]:

@@ -55,6 +55,7 @@ class MariaTable(Table):
         sql.Float: MariaFloat, mysql.TINYINT: MariaTinyInteger, mysql.BIT: kinds.IntegerColumn, sql.Time: MariaTime,
         mysql.SET: MariaSet,
     }  # fmt: skip
+    LOCKING = "FOR UPDATE"  # a lock for reading could not be raised while another task waits to alter the table
 
     def sql_type(self, name: str, kind: Kind, has_zones: bool) -> Any:
         if kind is Kind.BYTES and name in self.key:
@@ -68,8 +69,9 @@ class MariaTable(Table):
         return mysql.VARCHAR(KEY_BYTES_MAX // 4 // len(self.key), charset="utf8mb4", collation=exact)
 
     def reflected_columns(self, connection: Connection) -> list[Any]:
-        # SQLAlchemy doubles each % in the names that it reads here.
-        return [each | {"name": each["name"].replace("%%", "%")} for each in super().reflected_columns(connection)]
+        # SQLAlchemy leaves the escapes in names with special characters.
+        names = connection.exec_driver_sql(f"SHOW COLUMNS FROM {self.quoted}").scalars().all()
+        return [each | {"name": name} for each, name in zip(super().reflected_columns(connection), names, strict=True)]
 
     def reflect(self, connection: Connection) -> None:
         super().reflect(connection)
