@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import math
+import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -16,6 +17,7 @@ from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, describe_error, evictions, group_errors, late_rows, rows_lost
 from rainband.cli.output import format_table, print_json, print_note, print_text
+from rainband.cli.progress import has_end, status_line, with_bar
 from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
 from rainband.cli.stopped_line import StoppedLine
 from rainband.cli.submit import (
@@ -38,6 +40,7 @@ if TYPE_CHECKING:
 
 POLL_S = 0.05
 REPORT_S = 2.0
+REDRAW_S = 0.25
 SAVE_S = 2.0  # less than the time that ExitDeadline grants
 
 
@@ -109,7 +112,8 @@ def local_command(
         first_errors = FirstErrors(note)
         interrupted, broken = False, ""
         try:
-            broken = watch(running, first_errors, processes, clock, until, note)
+            with progress_report(topology, as_json) as (report, every_s):
+                broken = watch(running, first_errors, processes, clock, until, report, every_s)
         except KeyboardInterrupt:
             interrupted = True
         if state is not None:
@@ -135,11 +139,12 @@ def local_command(
 
 def describe_start(topology: Topology, state: Path) -> str:
     from rainband.local.storage import has_run
+    from rainband.topology.components import can_seek
 
     if not has_run(state, topology.plan):
         return f"{topology.name} starts from the beginning, and keeps its state in {state}"
     spouts = [name for name, component in topology.plan.components.items() if component.kind == "spout"]
-    again = [name for name in spouts if not hasattr(topology.components[name], "position")]
+    again = [name for name in spouts if not can_seek(topology.components[name])]
     repeats = [f"spout {name} starts over, because it has no position()" for name in again]
     return "; ".join([f"{topology.name} continues from {state}", *repeats])
 
@@ -151,13 +156,26 @@ def save_last_rows(cluster: LocalCluster, running: LocalRunning) -> None:
         running.wait_until(lambda now: not now.pending and cluster.do(lambda engine: engine.is_saved()), SAVE_S)
 
 
+@contextlib.contextmanager
+def progress_report(topology: Topology, as_json: bool) -> Iterator[tuple[Callable[[Statistics], None], float]]:
+    """How to show progress, and how often. Input that ends has a bar, which stays in place on a terminal."""
+    if as_json or not has_end(topology):
+        yield lambda now: (print_nothing if as_json else print_note)(progress(now)), REPORT_S
+    elif not sys.stderr.isatty():
+        yield lambda now: print_note(with_bar(now, progress(now))), REPORT_S
+    else:
+        with status_line() as show:
+            yield lambda now: show(with_bar(now, progress(now))), REDRAW_S
+
+
 def watch(
     running: LocalRunning,
     first_errors: FirstErrors,
     processes: bool,
     clock: Clock,
     until: float,
-    report: Callable[[str], None],
+    report: Callable[[Statistics], None],
+    every_s: float,
 ) -> str:
     """Report errors and progress until the topology is drained, a worker cannot start, or it is `until`.
 
@@ -171,9 +189,9 @@ def watch(
         stopped.update(statistics, first_errors.notices, now)
         if stopped.reason or now >= until or never_ran(statistics, processes):
             return stopped.reason
-        if now >= reported + REPORT_S:
+        if now >= reported + every_s:
             reported = now
-            report(progress(statistics))
+            report(statistics)
         threading.Event().wait(POLL_S)
     return ""
 

@@ -1,5 +1,6 @@
 """Files in an object store, with moto for S3."""
 
+import gzip
 import json
 
 import fsspec
@@ -12,7 +13,8 @@ from rainband.cluster.remote_bundles import RemoteBundles
 from rainband.cluster.state_files import RemoteStateFiles
 from rainband.errors import StoreError
 from rainband.sinks import FileSink
-from rainband.testing import check_sink
+from rainband.sources import FileSpout
+from rainband.testing import check_sink, check_source
 
 
 @pytest.fixture(scope="module")
@@ -49,3 +51,13 @@ def test_a_mistyped_bucket_is_an_error(s3):
     with pytest.raises(FileNotFoundError, match="bucket does not exist"):
         state._put(f"{state.root}1", b"")
     assert not s3.exists("typo")
+
+
+def test_file_spout_conforms(s3):
+    s3.pipe("results/in/1.csv.gz", gzip.compress(b"n\n1\n2\n3\n"))
+    s3.pipe("results/in/deep/2.jsonl", b'{"n": "4"}\n{"n": "5"}')
+    s3.pipe("results/in/.staged/3.csv", b"n\n6\n")
+    check_source(FileSpout("s3://results/in"), [[n] for n in "12345"])
+    check_source(FileSpout("s3://results/in/*/*.jsonl", follow=True), [["4"], ["5"]])
+    with pytest.raises(UsageError, match="no file matches"):
+        FileSpout("s3://resutls/in/*.csv")

@@ -1,0 +1,40 @@
+"""The progress bar of `rainband local`, for topologies whose sources end and know how much is left."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from rainband.records.statistics import Statistics
+    from rainband.topology.graph import Topology
+
+WIDTH = 30
+
+
+def has_end(topology: Topology) -> bool:
+    """Whether all its spouts read sources that end."""
+    spouts = [topology.components[name] for name, each in topology.plan.components.items() if each.kind == "spout"]
+    return all(hasattr(spout, "make_source") and spout.make_source().ends for spout in spouts)
+
+
+def with_bar(statistics: Statistics, text: str) -> str:
+    """`text` behind a bar, if the sources say how many rows wait."""
+    if statistics.lag is None:
+        return text
+    share = statistics.emitted / max(1, statistics.emitted + statistics.lag)
+    return f"[{'#' * int(share * WIDTH):-<{WIDTH}}] {int(share * 100):3}%  {text}"
+
+
+@contextmanager
+def status_line() -> Iterator[Callable[[str], None]]:
+    """A function that replaces the last line of the terminal. What is printed meanwhile appears above it."""
+    from rich.console import Console
+    from rich.live import Live
+    from rich.text import Text
+
+    console = Console(stderr=True, soft_wrap=True)
+    with Live(console=console, auto_refresh=False, transient=True, redirect_stdout=sys.stdout.isatty()) as live:
+        yield lambda text: live.update(Text(text[: console.width - 1]), refresh=True)
