@@ -29,5 +29,11 @@ class SamplingInstruments(RecordingInstruments):
 
         return sampled
 
+    def added(self, local_task: Any) -> None:
+        super().added(local_task)
+        reliable = local_task.reliable
+        if reliable is not None and not reliable.runs_off_loop and not local_task.context.config["topology.debug"]:
+            reliable.plain_emit = local_task.instance.emit  # so the batches of a source stay whole
+
     def settled(self, component: str, task: int, message_id: object, done: bool) -> None:
         pass

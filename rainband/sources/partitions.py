@@ -19,6 +19,7 @@ from rainband.sources.dating import Dating
 from rainband.sources.probation import Probation
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.5, 10.0
+EMPTY_READS_PER_S = 5000  # so that a folder full of quiet files does not keep the worker busy
 UNLISTED = "the list of partitions"
 
 
@@ -47,6 +48,8 @@ class Partition:
         self.waiting: deque[tuple[SourceBatch, Any]] = deque()
         self.sent: deque[tuple[int, Any]] = deque()
         self.time = -inf
+        self.is_new = True
+        self.rests_until = -inf
 
 
 class Partitions:
@@ -86,7 +89,8 @@ class Partitions:
         self._list(now)
         self._commit()
         for partition in self._in_order():
-            if now >= partition.trouble.until and not self.feed.is_ahead(partition.name) and self._advance(partition):
+            is_due = now >= partition.rests_until and now >= partition.trouble.until
+            if is_due and not self.feed.is_ahead(partition.name) and self._advance(partition):
                 return
         if self.probation.holds and not self.stuck:
             self.stuck = f"it has decoded no row, and holds its position. {self.first_error}"
@@ -151,7 +155,7 @@ class Partitions:
 
     def _advance(self, partition: Partition) -> bool:
         """Read or send a batch of it. Returns whether anything happened."""
-        is_new = self.dating.is_dated and self.source.sequential and partition.time == -inf and len(self.active) > 1
+        is_new = self.dating.is_dated and self.source.sequential and partition.is_new and len(self.active) > 1
         if self.probation.holds or not partition.waiting:
             limit = self.probation.limit(1 if is_new else self.feed.room(), not partition.waiting)
             has_read = limit > 0 and bool(self._guarded(partition, self._fetch, partition, limit))
@@ -171,6 +175,7 @@ class Partitions:
         reader = partition.reader or self._open(partition)
         records = () if reader.ended else reader.read(limit) or ()
         if records:
+            partition.is_new = False
             partition.waiting.append((self._decoded(partition, records), reader.position))
         elif reader.position != partition.read_to:
             partition.waiting.append((SourceBatch("", []), reader.position))
@@ -179,6 +184,8 @@ class Partitions:
             self.unread.add(partition.name)
         else:
             self.unread.discard(partition.name)
+            if self.source.sequential:
+                partition.rests_until = self.feed.now() + (len(self.active) - 1) / EMPTY_READS_PER_S
         return bool(records)
 
     def _decoded(self, partition: Partition, records: Any) -> SourceBatch:

@@ -24,7 +24,9 @@ from rainband.worker.flow.emitters import EMITS_MAX, SpoutEmitter
 from rainband.worker.offloop.call import CURRENT_CALL, CallsInFlight, OffLoopCall
 from rainband.worker.offloop.emits import DelayedEmit, has_async_callbacks
 from rainband.worker.offloop.runners import CallRunner
+from rainband.worker.tasks.binding import bind_methods
 from rainband.worker.tasks.dead_letters import Unsent
+from rainband.worker.tasks.instruments import instrumented
 from rainband.worker.tasks.replay import ReplayingSpout
 from rainband.worker.tasks.spouts import SpoutTask
 
@@ -93,6 +95,21 @@ class OffLoopSpoutTask(SpoutTask):
         self.calls_in_flight.calls += 1
         self.verdict_calls += 1
         self.runner.submit(OffLoopCall(self, lambda: callback(message_id), self.emitter.component, name))
+
+    def serve_feed(self, step: Callable[[float], None]) -> None:
+        """A feed emits on the loop. It must still use the spout's own `emit`, because that is what taps watch."""
+        self.before_turn, reliable = step, self.reliable
+        assert reliable is not None
+        in_call = reliable.instance.emit
+        on_loop = instrumented({"emit": reliable.plain_emit}, self.emitter, reliable.instruments)["emit"]
+
+        def emit(*arguments: Any, **options: Any) -> Any:
+            is_on_loop = CURRENT_CALL.get() is None and self.emitter.active
+            return (on_loop if is_on_loop else in_call)(*arguments, **options)
+
+        bind_methods(reliable.instance, {"emit": emit})
+        if on_loop is reliable.plain_emit:
+            reliable.plain_emit = emit
 
     def call_aside(self, function: Callable[[], None]) -> None:
         self.call_back("tend", lambda _: function(), None)

@@ -49,7 +49,7 @@ class SpoutFeed:
         """Serve this task from now on."""
         self.spout, self.context = spout, context
         spout.feed = self
-        self.task.before_turn = self.step
+        self.task.serve_feed(self.step)
 
     @property
     def task(self) -> SpoutTask:
@@ -142,7 +142,7 @@ class SpoutFeed:
                 message_id = (message_id, self.delivered)
             spout.emitter.given_time = None if batch.times is None else batch.times[index]
             try:
-                spout.emit_as_spout(result, message_id, batch.partition)
+                spout.instance.emit(result, message_id=message_id, partition=batch.partition)
                 return
             except Exception as error:
                 result = error

@@ -79,7 +79,6 @@ class ReplayingSpout:
         self.replay_emits = instrumented(again, emitter, instruments)
         self.letters = DeadLetters(instance, emitter, self.replay_emits["emit"], self.unfinished)
         self.plain_emit: Callable[..., Any] = self.emit
-        self.tested_emit = instrumented({"emit": self.plain_emit}, emitter, instruments)["emit"]
 
     def bind(self, wait_s: float) -> SpoutTask:
         emits: dict[str, Callable[..., Any]] = {
@@ -148,13 +147,7 @@ class ReplayingSpout:
     @property
     def takes_batches(self) -> bool:
         """Whether nobody needs to see single rows: no replay, no `ack`, no test and no tap."""
-        emit = self.tested_emit if self.runs_off_loop else self.instance.emit
-        return self.checkpoints_replay and not self.hears_acks and emit is self.plain_emit
-
-    def emit_as_spout(self, row: object, message_id: object, partition: str) -> None:
-        """Emit a row of a batch, on the loop, so that whoever watches the spout sees it."""
-        emit = self.tested_emit if self.runs_off_loop else self.instance.emit
-        emit(row, message_id=message_id, partition=partition)
+        return self.checkpoints_replay and not self.hears_acks and self.instance.emit is self.plain_emit
 
     def remember(self, message_id: object, values: object, stream: str, direct: int, partition: str | int) -> None:
         """Note a row that is about to be emitted. Raises EmitRefused for a message id that is still pending."""

@@ -85,6 +85,9 @@ class SpoutTask(GatedTask):
         self.before_turn: Callable[[float], None] | None = None  # also of a turn in which it may not emit
         self.moves = 0  # of its position, which a checkpoint must save even if no row came with them
 
+    def serve_feed(self, step: Callable[[float], None]) -> None:
+        self.before_turn = step
+
     def on_loop(self, action: Callable[[], None]) -> None:
         """For a callback of the spout: do this on the worker's loop, in order with its emits."""
         action()
