@@ -648,6 +648,7 @@ class NimbusCore:
             slot = Slot(beat.supervisor, worker.port)
             if worker.topology_id == entry.topology_id and slot in own:
                 statistics.hear(slot, worker, now)
+                self._savepoints.hear(worker, now)
                 self._reported_positions.setdefault(entry.topology_id, {}).update(worker.positions)
                 reported.add(slot)
             if entry.plan.has_state and worker.topology_id == entry.topology_id and slot in own:

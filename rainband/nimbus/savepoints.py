@@ -25,11 +25,15 @@ from rainband.errors import Refused
 from rainband.nimbus import admission
 from rainband.nimbus.entries import TopologyEntry
 from rainband.records.checkpoints import Checkpoint
+from rainband.records.heartbeats import WorkerHeartbeat
 from rainband.records.placement import Assignment, TopologyStatus
 from rainband.records.requests import Done, Savepoint, StateCopied
 
 PAUSE_S = 30.0
 """How long the spouts stay paused after the client's last request for the savepoint."""
+
+OUT_S = 2.0
+"""How long the other tuples get to finish while a bolt is out."""
 
 
 @dataclass
@@ -94,6 +98,12 @@ class Savepoints:
             fix = f"See: rainband checkpoints {entry.name}, rainband errors {entry.name}"
             raise Refused(f"no savepoint of {entry.name}: its workers complete no checkpoint, or cannot send it", fix)
         return Savepoint(entry.topology_id, found)
+
+    def hear(self, beat: WorkerHeartbeat, now: float) -> None:
+        """Do not wait for tuples in front of a bolt that is out. Perhaps only the new code can execute them."""
+        upload = self._uploads.get(beat.topology_id)
+        if upload is not None and any(count.outage and count.retrying for count in beat.tasks):
+            upload.still_by = min(upload.still_by, now + OUT_S)
 
     def is_stuck(self, topology_id: str, now: float) -> bool:
         """Whether there has been no progress for too long."""

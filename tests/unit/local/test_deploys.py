@@ -8,7 +8,9 @@ from rainband import (
     Bolt,
     JoinBolt,
     Last,
+    ListState,
     LocalCluster,
+    MapState,
     Refused,
     ReliableSpout,
     Sessions,
@@ -196,3 +198,74 @@ def test_classes_that_do_not_fit_the_state_are_refused(deploy, monkeypatch):
     monkeypatch.setattr("rainband.state.pickles.reducer_of", lambda kind: lambda value: (member, (kind, value.name)))
     assert_refused(running, deploy, job(Pay(), "a"), "'bolt.status' for the key 'a' .* no member PAID")
     assert deploy(job(Pay(), "a"), drop_state=["bolt.status"]).state("bolt", "a") == {}
+
+
+class Fragile:
+    loads = True
+
+    def __setstate__(self, state):
+        if not Fragile.loads:
+            raise ValueError("not today")
+
+    def __getstate__(self):
+        return 1
+
+
+class Keeps(StatefulBolt):
+    one, many, named = State(None), ListState(), MapState()
+
+    def execute(self, tup):
+        self.one = Fragile() if tup["key"] else "fine"
+        self.many += [self.one, 2]
+        self.named.update(a=self.one, b=2)
+
+
+@pytest.mark.parametrize("config", [{}, {"topology.state.memory.mb": 1}])
+def test_a_value_that_cannot_be_loaded_is_left_out(deploy, monkeypatch, config):
+    deploy(job(Keeps(), [0, 1]), config=config)
+    monkeypatch.setattr(Fragile, "loads", False)
+    running = deploy(job(Keeps(), [0, 1], tasks=2), config=config)
+    assert (running.state("bolt", 0)["one"], running.state("bolt", 1)) == ("fine", {"many": [2], "named": {"b": 2}})
+    assert "for the key 1 cannot be loaded: ValueError: not today" in running.errors("bolt")[0].error
+
+
+def test_many_such_values_refuse_the_deploy(deploy, monkeypatch):
+    running = deploy(job(Keeps(), range(40)))
+    monkeypatch.setattr(Fragile, "loads", False)
+    assert_refused(running, deploy, job(Keeps(), range(40)), "nor can 116 others")
+
+
+class BrokenWindow(Sizes):
+    def execute_window(self, window):
+        raise NameError("typo")
+
+
+def test_windows_that_are_out_fire_in_the_corrected_version(deploy):
+    deploy(job(BrokenWindow(Tumbling(60)), [*range(30)] * 2, ends=True))
+    running = deploy(job(Sizes(Tumbling(60)), [*range(30)] * 2, tasks=2, ends=True))
+    assert sorted(running.emitted("bolt")) == [(key, 2) for key in range(30)]
+
+
+def test_rows_in_front_of_a_bolt_that_is_out_go_over_at_once(cluster, deploy):
+    deploy(job(Add("typo"), range(30)))
+    running = deploy(job(Add(1), range(30), tasks=2))
+    assert [running.state("bolt", key) for key in range(30)] == [{"total": 1}] * 30
+    assert cluster.now < 10
+
+
+class Broken(Bolt):
+    def execute(self, tup):
+        raise NameError("typo")
+
+
+def test_waiting_rows_need_a_successor(deploy):
+    def with_branch(name, bolt):
+        builder = TopologyBuilder("job")
+        builder.set_spout("rows", Rows(range(30)))
+        builder.set_bolt("add", Add()).global_grouping("rows")
+        builder.set_bolt(name, bolt).shuffle_grouping("rows")
+        return builder.create_topology()
+
+    running = deploy(with_branch("old", Broken()))
+    assert_refused(running, deploy, with_branch("new", Plain()), "30 row.* wait in 'old'")
+    assert len(deploy(with_branch("new", Plain()), rename_state={"old": "new"}).executed("new")) == 30
