@@ -16,7 +16,7 @@ from rainband.cluster.store import EPOCH_MAX
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.given_up import tallies_at
 from rainband.nimbus.registry import SupervisorRegistry
-from rainband.nimbus.scheduler import Schedule, place
+from rainband.nimbus.scheduler import Schedule, flow_of, place
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.placement import Assignment, Placement, Slot
 
@@ -71,7 +71,8 @@ def place_executors(entry: TopologyEntry, usable: Set[Slot], *, rebalance: bool)
     """Place the executors of a topology on `usable` slots. Spouts prefer to stay: see `place`."""
     spouts = {name for name, component in entry.plan.components.items() if component.kind == "spout"}
     executors, workers = entry.plan.executors(), entry.plan.workers
-    return place(executors, workers, entry.where, usable, rebalance=rebalance, reluctant=spouts)
+    flow = flow_of({name: [one.component for one in found.inputs] for name, found in entry.plan.components.items()})
+    return place(executors, workers, entry.where, usable, rebalance=rebalance, reluctant=spouts, flow=flow)
 
 
 def place_pinned(entry: TopologyEntry, usable: Set[Slot]) -> Schedule:

@@ -6,6 +6,8 @@
 `place` leaves executors where they run, and moves only those that have lost their slot. It first spreads the executors
 of each component over the workers, then all executors evenly. `choose_slots` chooses the workers, on as many
 supervisors as possible. With `rebalance`, executors that could stay may move too, but no more than an even load needs.
+
+Within these rules, components that feed each other share a worker, because a tuple costs more if it leaves its worker.
 """
 
 from __future__ import annotations
@@ -42,12 +44,14 @@ def place(
     *,
     rebalance: bool = False,
     reluctant: Collection[str] = (),
+    flow: Sequence[str] = (),
 ) -> Schedule:
     """Place all `executors` on up to `workers` of the `usable` slots (free ones, and those of this topology).
 
     `current` says where executors run now. Those whose slot is no longer usable move. Others move only with
     `rebalance`, or if the topology gets more workers than it has now. If there is a choice, executors of `reluctant`
-    components stay. These are spouts, because some start from the beginning when they move.
+    components stay. These are spouts, because some start from the beginning when they move. `flow` has all components,
+    each next to those that it exchanges tuples with.
     """
     todo = sorted(executors)
     available = set(usable)
@@ -63,13 +67,33 @@ def place(
     chosen = set(slots)
     placed = {executor: slot for executor, slot in kept.items() if slot in chosen}
     board = PlacementBoard(slots, placed)
-    unplaced = (executor for executor in todo if executor not in placed)
+    if flow and not placed:
+        board.add_along(flow, todo)
+    unplaced = [executor for executor in todo if executor not in board.where]
     for component, group in groupby(unplaced, lambda executor: executor.component):
         board.add_all(component, group)
     if rebalance or (placed and len(slots) > len(set(current.values()))):
         board.spread_components()
-        board.even_out(reluctant)
+        board.even_out(reluctant, flow)
     return Schedule({executor: board.where[executor] for executor in todo}, wanted - len(slots))
+
+
+def flow_of(sources: Mapping[str, Collection[str]]) -> list[str]:
+    """The components in an order that follows each branch to its end, from the `sources` of each."""
+    targets: defaultdict[str, list[str]] = defaultdict(list)
+    names = sorted(sources, reverse=True)
+    for name in names:
+        for source in sources[name]:
+            targets[source].append(name)
+    # A stack. The spouts are on top; below them is whatever they do not reach.
+    todo = names + [name for name in names if targets[name] and not sources[name]]
+    found: dict[str, None] = {}
+    while todo:
+        name = todo.pop()
+        if name not in found:
+            found[name] = None
+            todo += targets[name]
+    return list(found)
 
 
 def choose_slots(
@@ -179,6 +203,21 @@ class PlacementBoard:
             self.add(executor, slot)
             heapreplace(ranking, self.rank(component, slot))
 
+    def add_along(self, flow: Sequence[str], executors: Sequence[Executor]) -> None:
+        """Fill an empty board. Executors that cannot be divided evenly fill one slot after the other along the flow."""
+        count = len(self.slots)
+        groups = {name: list(group) for name, group in groupby(executors, lambda executor: executor.component)}
+        odd = sum(len(group) % count for group in groups.values())
+        room = {slot: odd // count + (at < odd % count) for at, slot in enumerate(self.slots)}
+        for component in flow:
+            group = groups[component]
+            further = sorted(self.slots, key=lambda slot: room[slot] <= 0)[: len(group) % count]
+            for slot in further:
+                room[slot] -= 1
+            for executor, slot in zip(group, [*self.slots] * (len(group) // count) + further, strict=True):
+                self.add(executor, slot)
+        self.even_out((), flow)
+
     def move_one(self, component: str, source: Slot, target: Slot) -> None:
         """Move the last executor from `source` to `target`. If another one that used to run in `target` is elsewhere,
         return it to `target`, and put this one in its place.
@@ -205,15 +244,15 @@ class PlacementBoard:
                 insort(ranking, self.rank(component, source))
                 insort(ranking, self.rank(component, target))
 
-    def even_out(self, reluctant: Collection[str]) -> None:
+    def even_out(self, reluctant: Collection[str], flow: Sequence[str]) -> None:
         """Move executors until no slot has more than one executor more than another slot, keeping components spread.
 
         The fuller slot has one executor more of some component, and moving that one only mirrors the difference. Prefer
         a component of which the emptier slot has lost an executor before, and among equally empty slots one that was
-        not used before.
+        not used before. The end of the flow moves first, so that it stays together.
         """
         old = set(self.before.values())
-        components = sorted(self.of, key=lambda name: (name in reluctant, name))
+        components = sorted(reversed(flow) if flow else sorted(self.of), key=lambda name: name in reluctant)
         ranking = sorted((self.total[slot], slot in old, slot) for slot in self.slots)
         while ranking[-1][0] - ranking[0][0] > 1:
             source, target = ranking.pop()[-1], ranking.pop(0)[-1]

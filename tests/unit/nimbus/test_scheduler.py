@@ -8,7 +8,7 @@ from collections import Counter
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rainband.nimbus.scheduler import Schedule, choose_slots, place
+from rainband.nimbus.scheduler import Schedule, choose_slots, flow_of, place
 from rainband.records.placement import Executor, Slot
 
 SUPERVISORS = ("a", "b", "c", "d")
@@ -241,3 +241,24 @@ def test_changed_executors_are_placed_and_the_others_stay() -> None:
 
 def test_nothing_usable_means_nothing_placed() -> None:
     assert place(executors_of([3]), 2, {}, []) == Schedule({}, 2)
+
+
+@given(shapes, workers, st.randoms())
+def test_placement_along_the_flow_is_even(shape, wanted, dice):
+    flow = [f"component-{index}" for index in dice.sample(range(len(shape)), len(shape))]
+    schedule = place(executors_of(shape), wanted, {}, EVERY_SLOT, flow=flow)
+    used = set(schedule.slots.values())
+    assert len(used) == min(wanted, sum(shape))
+    assert is_even(per_slot(schedule), used)
+    for name in flow:
+        assert is_even(Counter(slot for one, slot in schedule.slots.items() if one.component == name), used)
+
+
+def test_a_chain_is_cut_once_also_by_a_rebalance():
+    chain = [f"component-{index}" for index in (3, 0, 5, 2, 1, 4)]
+    flow = flow_of({name: chain[:at][-1:] for at, name in enumerate(chain)})
+    executors = executors_of([1] * 6)
+    for before in ({}, dict.fromkeys(executors, EVERY_SLOT[0])):
+        schedule = place(executors, 2, before, EVERY_SLOT, rebalance=bool(before), flow=flow)
+        where = {executor.component: slot for executor, slot in schedule.slots.items()}
+        assert [where[name] == where[chain[0]] for name in chain] == [True] * 3 + [False] * 3
