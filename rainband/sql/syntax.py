@@ -52,6 +52,9 @@ class Streaming(DuckDB):
         def ignorenulls_sql(self, expression: exp.IgnoreNulls) -> str:
             return f"{self.sql(expression, 'this')} IGNORE NULLS"
 
+        def withingroup_sql(self, expression: exp.WithinGroup) -> str:
+            return f"{self.sql(expression, 'this')} WITHIN GROUP ({self.sql(expression, 'expression')})"
+
     def to_json_path(self, path: Node | None) -> Node | None:
         return path
 

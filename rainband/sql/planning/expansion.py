@@ -51,6 +51,10 @@ class Expansion:
         if function_name(node) in FORMS:
             fix = f"Write FROM {WINDOW_FORMS}, and GROUP BY window_start"
             raise QueryRefused(at(node, f"{node.name.upper()} belongs into FROM"), fix)
+        if isinstance(node, exp.Pivot) and not node.unpivot and node.this:
+            if not all(isinstance(on, exp.In) and on.expressions for on in node.expressions):
+                problem = "the columns of this PIVOT depend on the rows, but must be known at the start"
+                raise QueryRefused(at(node, problem), "List them: ON column IN ('a', 'b')")
         for child in list(node.iter_expressions()):
             if (expanded := self.expand(child, views)) is not child:
                 child.replace(expanded)
@@ -125,7 +129,9 @@ class Expansion:
         query.meta["window"] = window
         # The comment keeps a SESSION apart from the TUMBLE that stands in for it, wherever queries are compared.
         query.set("where", exp.Where(this=verbatim(f"true /* {window.kind} */")))
-        return exp.Subquery(this=query, alias=_alias(source.alias or window.kind))
+        # Unless it is needed, the table's name would only hide a result such as `count(*) AS views`.
+        used = [name.table for name in (call.parent_select or call).find_all(exp.Column)]
+        return exp.Subquery(this=query, alias=_alias(spelling(source.alias, used) or f"__{source.alias}"))
 
 
 def _alias(name: str) -> Node:

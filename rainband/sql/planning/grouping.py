@@ -16,7 +16,7 @@ from rainband.sql.planning.arguments import Arguments
 from rainband.sql.planning.clauses import GROUPING_SETS, keys_in, substituted
 from rainband.sql.planning.relations import Relation, Running, Schedule, compacting, released, staged
 from rainband.sql.planning.times import Time, after_waiting
-from rainband.sql.planning.windows import BOUNDS, STOP, Window, bound_behind, group_text
+from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, group_text
 from rainband.sql.syntax import Node, QueryRefused, at, function_name, label, listed, quote, text, verbatim
 from rainband.sql.types import is_number, is_plain
 
@@ -47,8 +47,7 @@ class Grouping:
         self.panes = panes
         self.times = panes.times(rows) if panes else {}
         self.arguments = Arguments(rows.columns)
-        bounds = [bound for group in groups if (time := rows.time_of(bound := bound_behind(group))) and time.window]
-        groups = [*groups, *bounds]
+        groups = [*groups, *[bound for group in groups for bound in bounds_behind(group, rows.times)]]
         self.computed = {key: self.arguments.add(key) for key in keys_in(groups)}
         self.keys = sorted(set(self.computed.values()))
         self.sets = [text(substituted(group, self.computed)) for group in groups if isinstance(group, GROUPING_SETS)]

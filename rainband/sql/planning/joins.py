@@ -25,8 +25,10 @@ from rainband.sql.syntax import (
     cast,
     column,
     columns_in,
+    function_name,
     listed,
     unwrapped,
+    verbatim,
 )
 from rainband.sql.types import is_number
 
@@ -38,6 +40,8 @@ KEEPS_UNMATCHED = {
     "SEMI": (False, False),
     "ANTI": (True, False),
 }
+ONLY_LEFT = ("SEMI", "ANTI")
+VOLATILE = ("random", "uuid", "error")
 TICK = SECOND // 10  # pairs become due in steps, since a call of DuckDB for every move of the clock would cost too much
 CONSTANT = ""
 
@@ -71,10 +75,20 @@ def joined(left: Relation, right: Relation, item: Item, needed: set[str]) -> Rel
     kept = tuple(
         [Side(rows.columns, tuple(names), linger) for rows, names, linger in zip(sides, keys, lingers, strict=True)]
     )
-    holding = Holding("join", f"{item.kind} JOIN, {meaning}", kept, _release(sides, item.kind, conditions, needed))
-    return staged(
-        holding, [rows.scheduled(when, rows.columns) for rows, when in zip(sides, schedules, strict=True)], sides, times
-    )
+    risky = [] if item.kind in ONLY_LEFT else list(filter(_may_fail, conditions))
+    release = _release(sides, item.kind, conditions, risky, needed | columns_in(*risky))
+    inputs = [rows.scheduled(when, rows.columns) for rows, when in zip(sides, schedules, strict=True)]
+    pairs = staged(Holding("join", f"{item.kind} JOIN, {meaning}", kept, release), inputs, sides, times)
+    if not risky:
+        return pairs
+    # A pair for which a condition fails has passed the join, so that it fails alone here.
+    return pairs.where([verbatim(f"CASE WHEN is_matched_pair THEN {all_of(risky)} ELSE true END")]).keep(needed)
+
+
+def _may_fail(condition: Node) -> bool:
+    """Whether it may, and TRY can be put around it."""
+    is_refused = any(isinstance(part, exp.Select) or function_name(part) in VOLATILE for part in condition.walk())
+    return not is_refused and bool(condition.find(exp.Anonymous, exp.Cast, exp.Mul, exp.Div, exp.IntDiv, exp.Mod))
 
 
 def _prepared(
@@ -199,18 +213,22 @@ def _timing(sides: list[Relation], bound: Bound, kind: str) -> tuple[list[Schedu
     return schedules, lingers, times
 
 
-def _release(sides: list[Relation], kind: str, conditions: list[Node], needed: set[str]) -> str:
+def _release(sides: list[Relation], kind: str, conditions: list[Node], risky: list[Node], needed: set[str]) -> str:
     left, right = [released(rows.columns, number, where="true") for number, rows in enumerate(sides)]
-    if kind in ("SEMI", "ANTI"):
+    if kind in ONLY_LEFT:
         sides, due, since, until = sides[:1], f"__l.{LAST}", f"__l.{SINCE}", f"__l.{UNTIL}"
     else:
         due = f"""CASE WHEN __r.{DUE} IS NULL THEN __l.{LAST} WHEN __l.{DUE} IS NULL THEN __r.{LAST}
             ELSE greatest(__l.{DUE}, __r.{DUE}) END"""
         since, until = [f"coalesce(__l.{name}, __r.{name})" for name in (SINCE, UNTIL)]
     names = [name for rows in sides for name in rows.columns if name in needed]
+    more, on = [f"{due} - 1 AS {TIME}"], all_of([condition for condition in conditions if condition not in risky])
+    if risky:
+        more.append(f"__l.{DUE} IS NOT NULL AND __r.{DUE} IS NOT NULL AS is_matched_pair")
+        on += f" AND TRY(({all_of(risky)}) IS TRUE) IS NOT FALSE"
     return f"""
-        SELECT {listed(names, f"{due} - 1 AS {TIME}")} FROM {left} AS __l {kind} JOIN {right} AS __r
-        ON {all_of(conditions)} WHERE {due} > {since} AND {due} <= {until}"""
+        SELECT {listed(names, *more)} FROM {left} AS __l {kind} JOIN {right} AS __r
+        ON {on} WHERE {due} > {since} AND {due} <= {until}"""
 
 
 def _refusal(item: Item, sides: list[Relation], bound: Bound | None) -> QueryRefused:

@@ -23,7 +23,7 @@ from rainband.sql.planning.joins import joined
 from rainband.sql.planning.ordering import check_unordered, in_order, with_window_functions
 from rainband.sql.planning.relations import Relation, Schedule, released, staged, union
 from rainband.sql.planning.times import Time
-from rainband.sql.planning.windows import BOUNDS, STOP, Window, with_sessions, with_windows
+from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, with_sessions, with_windows
 from rainband.sql.syntax import (
     NeedsAllRows,
     Node,
@@ -142,7 +142,9 @@ class Planner:
         rows = self._from(clauses, window)
         if window and window.kind == "session":
             rows = _in_sessions(rows, window, clauses)
-            groups = [*groups, column(STOP)] if any(column(name) in groups for name in BOUNDS) else groups
+            # Sessions of one group are a gap apart, so either bound tells them apart. But only the end is ever due.
+            apart = dict.fromkeys(BOUNDS, Time(grain=window.size, window=str(window)))
+            groups = [*groups, column(STOP)] if any(bounds_behind(group, apart) for group in groups) else groups
         grouping = Grouping(
             rows.where(clauses.where), groups, calls, window if window and window.kind == "hop" else None
         )

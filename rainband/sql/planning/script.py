@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -22,7 +23,7 @@ from rainband.sql.planning.grouping import refusal_of
 from rainband.sql.planning.guessing import guessed_columns
 from rainband.sql.planning.planner import Planner, fitted
 from rainband.sql.planning.relations import Relation
-from rainband.sql.syntax import STATEMENTS, Node, QueryRefused, at, parse, verbatim
+from rainband.sql.syntax import STATEMENTS, Node, QueryRefused, at, parse, unique, verbatim
 
 
 @dataclass(frozen=True)
@@ -60,6 +61,14 @@ def located(node: Node) -> Iterator[None]:
         raise QueryRefused(at(node, error.message), error.fix) from None
     except duckdb.Error as error:
         raise QueryRefused(at(node, reason(error))) from error
+
+
+def _field_names(columns: Iterable[str]) -> list[str]:
+    """Names that tuples can have. A column without an alias is named after its expression, which may be long."""
+    names: list[str] = []
+    for name in columns:
+        names.append(unique(re.sub("^__+", "_", " ".join(name.split()))[:200], names))
+    return names
 
 
 class Script:
@@ -106,7 +115,7 @@ class Script:
             rows = self._plan(statement)
             if rows.running:
                 raise refusal_of(rows.running)
-            self.outputs.append(Output(rows))
+            self.outputs.append(Output(rows.renamed(_field_names(rows.columns))))
         else:
             raise QueryRefused(at(statement, "this kind of statement is not supported"), STATEMENTS)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import takewhile
 
 from sqlglot import exp
 
@@ -12,11 +13,19 @@ from rainband.sql.plan import END, GROUP, LAST, SECOND, TIME, WATERMARK, Holding
 from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.relations import Relation, Schedule, released, staged
 from rainband.sql.planning.times import NO_WATERMARK, Time, after_waiting, floored
-from rainband.sql.syntax import Node, QueryRefused, at, function_name, label, listed, text, verbatim
+from rainband.sql.syntax import Node, QueryRefused, at, function_name, label, listed, text, unwrapped, verbatim
 from rainband.sql.types import TIMESTAMPTZ, is_number
 
 START, STOP = BOUNDS = ("window_start", "window_end")
 FORMS = {"tumble": ("size",), "hop": ("step", "size"), "session": ("gap",)}
+UNITS = {  # to which these types, functions and parts of a format show a time
+    **dict.fromkeys(("text", "double", "epoch", "epoch_us", "epoch_ns"), 1),
+    **dict.fromkeys(("int", "bigint", "%S"), SECOND),
+    **dict.fromkeys(("date", "%d"), 86_400 * SECOND),
+    "epoch_ms": 1000,
+    "%M": 60 * SECOND,
+    "%H": 3600 * SECOND,
+}
 ADD_WATERMARK = "Add WATERMARK FOR time AS time - INTERVAL 5 SECOND to its table, or pass lateness_s to builder.sql"
 
 
@@ -134,13 +143,19 @@ def group_text(keys: Sequence[str]) -> Node:
     return verbatim(f"CAST(json_array({listed(keys)}) AS VARCHAR)")
 
 
-def bound_behind(key: Node) -> Node:
-    """For `epoch(window_end)` and the like, which group exactly as their argument does, that argument."""
-    key = key.unnest()
-    if function_name(key) in ("epoch", "epoch_ms", "epoch_us", "epoch_ns"):
-        return bound_behind(key.expressions[0])
-    if isinstance(key, exp.Cast) and key.to.is_type("text", "varchar", "bigint", "double"):
-        return bound_behind(key.this)
-    if function_name(key) == "strftime" and all(f"%{part}" in key.expressions[1].name for part in "YmdHMS"):
-        return bound_behind(key.expressions[0])
-    return key
+def bounds_behind(key: Node, times: Mapping[str, Time], unit: int = 1) -> list[Node]:
+    """The bounds of windows that a key such as `epoch(window_end)` tells apart, if it shows times to this `unit`."""
+    key = unwrapped(key)
+    if isinstance(key, exp.Column):
+        time = times.get(key.name)
+        return [key] if time and time.window and time.grain % unit == 0 else []
+    if isinstance(key, exp.Struct):
+        return [bound for pair in key.expressions for bound in bounds_behind(pair.expression, times, unit)]
+    if isinstance(key, exp.Cast):
+        inner, shown = key.this, UNITS.get(text(key.to).lower())
+    elif function_name(key) == "strftime":
+        parts = list(takewhile(lambda part: part in key.expressions[1].name, ("%Y", "%m", "%d", "%H", "%M", "%S")))
+        inner, shown = key.expressions[0], UNITS.get("".join(parts[-1:]))
+    else:
+        inner, shown = next(iter(key.expressions), key), UNITS.get(function_name(key))
+    return bounds_behind(inner, times, max(unit, shown)) if shown else []

@@ -5,12 +5,14 @@ SELECT id, tag, n FROM a, UNNEST(tags) WITH ORDINALITY AS u(tag, n) UNION ALL SE
 SELECT s.*, id FROM (SELECT id, {'x': v, 'y': k} AS s FROM a) WHERE s.x IN (SELECT v FROM d);
 SELECT a.id, d.id FROM d RIGHT JOIN a USING (k, v);
 SELECT window_start, k, count(*), sum(v), avg(v), min(t), count(v) FILTER (v > 2) FROM TUMBLE(a, t, INTERVAL 10 SECOND) GROUP BY ALL;
-SELECT window_end, median(v), count(DISTINCT k), list(id ORDER BY v, id), geomean(id + 1) FROM HOP(a, t, INTERVAL 5 SECOND, INTERVAL 15 SECOND) GROUP BY 1;
+SELECT window_end, median(v), count(DISTINCT k), list(id ORDER BY v, id), geomean(id + 1),
+percentile_cont(0.3) WITHIN GROUP (ORDER BY v) FROM HOP(a, t, INTERVAL 5 SECOND, INTERVAL 15 SECOND) GROUP BY 1;
 SELECT epoch(window_end), v % 2 AS odd, sum(v) AS v FROM HOP(a, t, INTERVAL 2 SECOND, INTERVAL 6 SECOND) GROUP BY 1, odd HAVING v > 3;
 SELECT window_start, k, grouping(k), count(*) FROM TUMBLE(a, t, INTERVAL 20 SECOND) GROUP BY window_start, ROLLUP (k);
+SELECT {'minute': strftime(window_start, '%Y-%m-%d %H:%M')} AS w, count(*) FROM TUMBLE(a, t, INTERVAL 1 MINUTE) GROUP BY w;
 SELECT DISTINCT window_start, k FROM TUMBLE(a, t, INTERVAL 10 SECOND);
-SELECT window_end, k, count(*) AS n FROM HOP(a, t, INTERVAL 5 SECOND, INTERVAL 10 SECOND) GROUP BY window_end, k
-QUALIFY rank() OVER (PARTITION BY window_end ORDER BY n DESC) <= 2;
+SELECT window_end, k, count(*) AS a FROM HOP(a, t, INTERVAL 5 SECOND, INTERVAL 10 SECOND) GROUP BY window_end, k
+QUALIFY rank() OVER (PARTITION BY window_end ORDER BY a DESC) <= 2;
 SELECT id, lag(v IGNORE NULLS) OVER w, sum(v) OVER (PARTITION BY window_end) FROM TUMBLE(a, t, INTERVAL 20 SECOND)
 WINDOW w AS (PARTITION BY k, window_start ORDER BY id);
 WITH small AS (SELECT window_start AS began, k, sum(v) AS total FROM TUMBLE(a, t, INTERVAL 5 SECOND) GROUP BY ALL)

@@ -36,6 +36,7 @@ REFUSED = {
     "CREATE TABLE x (k TEXT) WITH (connector = 'kafka', server = ^'x')": "Did you mean servers?",
     "CREATE TABLE ^x (k TEXT) WITH (connector = 'kafka', format = 'debezium_json')": "updates or deletions",
     "CREATE FUNCTION f AS ^'nowhere.f' LANGUAGE PYTHON": "cannot be imported",
+    "PIVOT ^totals ON k USING sum(v)": "ON column IN",
     "INSTALL ^httpfs": "not supported",
 }
 
