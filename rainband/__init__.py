@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from rainband.state.list_editor import ListEditor
     from rainband.state.operator import Operator
     from rainband.state.scope import Scope
+    from rainband.storm import ShellBolt, ShellSpout, load_flux, load_streamparse
     from rainband.testing import complete_topology, run_bolt
     from rainband.topology.batches import Batch
     from rainband.topology.builder import TopologyBuilder
@@ -96,6 +97,7 @@ _HOMES = {
     "rainband.state.list_editor": ("ListEditor",),
     "rainband.state.operator": ("Operator",),
     "rainband.state.scope": ("Scope",),
+    "rainband.storm": ("ShellBolt", "ShellSpout", "load_flux", "load_streamparse"),
     "rainband.testing": ("complete_topology", "run_bolt"),
     "rainband.topology.batches": ("Batch",),
     "rainband.topology.builder": ("TopologyBuilder",),
@@ -166,6 +168,8 @@ __all__ = [
     "Running",
     "Scope",
     "Sessions",
+    "ShellBolt",
+    "ShellSpout",
     "Sink",
     "Sliding",
     "SourceBatch",
@@ -190,6 +194,8 @@ __all__ = [
     "__version__",
     "complete_topology",
     "declarations_of",
+    "load_flux",
+    "load_streamparse",
     "run_bolt",
     "stable_hash",
 ]

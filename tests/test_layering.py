@@ -34,7 +34,7 @@ LAYERS = (
     ("windows", "joins", "sinks", "sources"),
     ("sql",),
     ("streams",),
-    ("",),  # the names users import
+    ("", "storm"),  # the names users import
     ("demo",),
     ("cli", "ui", "drpc"),
     ("__main__",),
@@ -57,8 +57,8 @@ HOMES = {
     "fsspec": {"cluster", "sinks", "sources"},
     "pathspec": {"packaging"},
     "sqlite3": {"cluster", "demo"},  # demo: its bolts stand for a user's own, with the user's own database
-    "psutil": {"supervisor"},
-    "subprocess": {"supervisor"},
+    "psutil": {"supervisor", "storm"},
+    "subprocess": {"supervisor", "storm"},
     "multiprocessing": {"supervisor"},
     "click": {"cli"},
     "rich": {"cli"},

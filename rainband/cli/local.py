@@ -16,6 +16,7 @@ from rainband.cli import options
 from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, describe_error, evictions, group_errors, late_rows, rows_lost
+from rainband.cli.from_storm import StormTarget, storm_options
 from rainband.cli.output import format_table, print_json, print_note, print_text
 from rainband.cli.progress import has_end, status_line, with_bar
 from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
@@ -55,8 +56,10 @@ SAVE_S = 2.0  # less than the time that ExitDeadline grants
 @options.secrets_option
 @options.settings_options
 @options.timeout_option(None, "Stop after this time (default: when drained).")
+@options.for_option
 @options.json_option
 @options.verbose_option
+@storm_options
 def local_command(
     target: str,
     arguments: tuple[str, ...],
@@ -73,21 +76,27 @@ def local_command(
     timeout_s: float | None,
     as_json: bool,
     verbose: bool,
+    for_s: float | None = None,
+    storm: StormTarget | None = None,
 ) -> int:
     """Run the topology NAME (default: topology) of FILE here, until every spout has finished and nothing is pending.
 
     FILE may be a module, such as myapp.web. Ctrl-C stops it earlier. The exit code is 1 if rows were given up, or if
     there were errors and the rows are not tracked. It is 6 if the topology was not drained in time.
 
+    FILE may also be a topology of a streamparse project, or a Flux file (.yaml).
+
     With --state, the next run continues after Ctrl-C or a crash. Its code may differ, as with submit --replace.
     """
     from rainband import LocalCluster
 
     clock = SystemClock()
+    if is_for_a_time := for_s is not None and (timeout_s is None or for_s <= timeout_s):
+        timeout_s = for_s
     with contextlib.ExitStack() as stack:
         stack.enter_context(silence_user_code(as_json))
         pinned = install_requirements(target, requirements, wheels, submitting=False)
-        topology = load_target(target, arguments, topology_settings(config_file, settings, workers), None)
+        topology = load_target(target, arguments, topology_settings(config_file, settings, workers), None, storm)
         topology = with_requirements(topology, pinned)
         if not as_json:
             print_warnings(topology)
@@ -129,8 +138,10 @@ def local_command(
         raise UserCodeFailed(f"{topology.name} cannot start, because open or prepare raised an error")
     if broken:
         raise UserCodeFailed(f"{topology.name} has stopped at {broken.rstrip('.')}", "Correct it, and run it again")
+    if is_for_a_time and not statistics.drained:
+        return 1 if rows_lost(statistics) else 0
     if not statistics.drained:
-        fix = "Spouts must call finish() when they have no more rows"
+        fix = "Spouts must call finish() when they have no more rows. If they never do, use --for"
         if statistics.retrying:
             fix = f"{statistics.retrying:,} rows failed and wait for a retry"
         raise NotReached(f"{topology.name} was not drained after {timeout_s} s", fix)

@@ -20,6 +20,7 @@ COMMANDS = {
     "sql": ("sql", "Run a SQL query over files or streams in this process, and print its rows."),
     "up": ("daemons", "Start a whole cluster on this machine; Ctrl-C stops it."),
     "submit": ("submit", "Run a topology on the cluster."),
+    "export": ("export", "Pack a topology without state for a Storm cluster."),
     "versions": ("versions", "Show the versions of a topology that are kept."),
     "rollback": ("versions", "Undo a deploy: run an earlier version of a topology again."),
     "list": ("topologies", "Show the topologies of the cluster."),

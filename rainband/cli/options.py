@@ -56,6 +56,10 @@ def timeout_option(default: float | None, text: str) -> Callable[[F], F]:
     )  # fmt: skip
 
 
+for_option = click.option(
+    "--for", "for_s", type=float, metavar="SECONDS", callback=_seconds,
+    help="Stop after this time, and count that as success: for spouts that never finish.",
+)  # fmt: skip
 wait_option = click.option(
     "-w", "--wait", "wait_s", type=float, metavar="SECONDS", callback=_seconds,
     help="How long pending tuples may take to finish (default: the message timeout).",

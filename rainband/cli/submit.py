@@ -14,6 +14,7 @@ import click
 
 from rainband.cli import options
 from rainband.cli.failures import FirstErrors, describe_error
+from rainband.cli.from_storm import StormTarget, storm_options
 from rainband.cli.output import one_line, print_error, print_json, print_note, print_text
 from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
 from rainband.cli.sql_files import is_sql_file, load_sql_topology
@@ -46,7 +47,13 @@ WITH_STATE = {
 UNREAD = "no bolt subscribes to its dead_letters, so each row that it gives up is an error"
 
 
-def load_target(target: str, arguments: tuple[str, ...], settings: dict[str, Any], name: str | None) -> Topology:
+def load_target(
+    target: str,
+    arguments: tuple[str, ...],
+    settings: dict[str, Any],
+    name: str | None,
+    storm: StormTarget | None = None,
+) -> Topology:
     """Load the topology that FILE[:NAME], MODULE[:NAME] or FILE.sql names, and apply `settings` to it.
 
     The caller must print its `warnings`. Raises what `load_topology` raises.
@@ -59,7 +66,12 @@ def load_target(target: str, arguments: tuple[str, ...], settings: dict[str, Any
     if not file:
         raise UsageError(f"there is no file name in {target!r}", "Write FILE, FILE:NAME or MODULE:NAME")
     with without_log("rainband.topology"):  # it would log the warnings, too
-        topology = load_sql_topology(file) if is_sql_file(file) else load_topology(file, attribute, list(arguments))
+        if storm is not None:
+            topology = storm.load(file, arguments, settings)
+        elif is_sql_file(file):
+            topology = load_sql_topology(file)
+        else:
+            topology = load_topology(file, attribute, list(arguments))
     if name is not None:
         settings = {**settings, "topology.name": name}
     return topology.with_config(settings) if settings else topology
@@ -117,6 +129,7 @@ def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @options.timeout_option(120.0, "How long to wait for the workers.")
 @options.json_option
 @options.verbose_option
+@storm_options
 def submit_command(
     target: str,
     arguments: tuple[str, ...],
@@ -135,12 +148,15 @@ def submit_command(
     timeout_s: float,
     as_json: bool,
     verbose: bool,
+    storm: StormTarget | None,
 ) -> int:
     """Run the topology NAME (default: topology) of FILE on the cluster.
 
     NAME is a Topology, or a function of ARGS that returns one. FILE may be a module, such as myapp.web. Its directory
     (for a module, the current directory) is uploaded, without the files that .gitignore and .rainbandignore exclude.
     Returns when all workers run and every open and prepare has returned, or with exit code 6 if that takes too long.
+
+    FILE may also be a topology of a streamparse project, or a Flux file (.yaml).
 
     With --replace, the running topology of the same name keeps running until the new code has been loaded on the
     cluster. Then its spouts pause until nothing is pending, for at most --wait seconds. The new spouts continue from
@@ -154,7 +170,7 @@ def submit_command(
     renamed = parse_renames(rename_state)
     with silence_user_code(as_json):
         pinned = install_requirements(target, requirements, wheels, submitting=True)
-        topology = load_target(target, arguments, topology_settings(config_file, settings, workers), name)
+        topology = load_target(target, arguments, topology_settings(config_file, settings, workers), name, storm)
         topology = with_requirements(topology, pinned)
     client = options.connect(seeds, config_file, settings)
     report, note = (print_nothing, print_nothing) if as_json else (print_text, print_note)

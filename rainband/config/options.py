@@ -79,6 +79,8 @@ def _options() -> Iterator[Option]:
     yield _whole(
         "topology.max.task.parallelism", None, 1, 10_000, "most executors of a component", scope=COMPONENT
     )
+    yield _whole("topology.tasks", None, 1, 10_000, "tasks of a component that is given no number", scope=COMPONENT)
+    yield _seconds("topology.subprocess.timeout.secs", 30.0, "a silent shell component is restarted then", COMPONENT)
     yield Option("topology.debug", "bool", False, "log every tuple that is emitted or executed", COMPONENT)
     yield Option("topology.exclusive", "bool", False, "has no effect any more; use context.fencing_token")
     yield Option("topology.tap.mask", "strs", (), "fields whose values `rainband tap` and `dead-letters` must not show")

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from functools import cache
 from pathlib import Path
 from typing import Any
 
+from rainband.config import storm
 from rainband.config.options import APP, OPTIONS, Option
 from rainband.config.settings import APP_DEPTH_MAX, Config, validated
 from rainband.config.text import decode_text
@@ -24,11 +26,11 @@ def read_settings(path: Path | None, env: Mapping[str, str], flags: Mapping[str,
     """
     try:
         layers = [
-            validated(read_file(path), where=str(path)) if path is not None else {},
+            _from_file(path) if path is not None else {},
             _from_env(env),
             validated(_typed(flags), where="command line"),
         ]
-        return Config.layer(*layers).plain()
+        return storm.with_ports(Config.layer(*layers).plain())
     except RecursionError:
         raise InvalidConfig("a setting is nested too deeply", f"The limit is {APP_DEPTH_MAX} levels") from None
 
@@ -50,6 +52,27 @@ def expand_home(path: str) -> Path:
     except RuntimeError:
         fix = "Set HOME, or write an absolute path. To choose where state is kept, set state.dir or use --state"
         raise UsageError(f"cannot resolve {path}: this user has no home directory", fix) from None
+
+
+def _from_file(path: Path) -> dict[str, Any]:
+    values = read_file(path)
+    if storm.is_storm_file(values):
+        settings, ignored = storm.file_settings(values, str(path))
+        values = _typed(settings)
+        if ignored:
+            _notice(f"note: these settings in {path} are only for Storm, and are ignored: {', '.join(ignored)}")
+    return validated(values, where=str(path))
+
+
+@cache  # a command may read its settings several times
+def _notice(text: str) -> None:
+    import logging
+
+    logging.getLogger("rainband.config").warning("%s", text)
+
+
+def _is_storms_mapping(key: str) -> bool:
+    return storm.is_only_storms(key) and not any(name.startswith(f"{key}.") for name in OPTIONS)
 
 
 def _from_env(env: Mapping[str, str]) -> dict[str, Any]:
@@ -154,7 +177,7 @@ def _flatten(content: Mapping[Any, object], prefix: str, flat: dict[str, object]
         if not isinstance(name, str):
             raise InvalidConfig(f"{path}: the key {name!r} is not a string")
         key = prefix + name
-        if isinstance(value, dict) and key != APP and key not in OPTIONS:
+        if isinstance(value, dict) and key != APP and key not in OPTIONS and not _is_storms_mapping(key):
             if key.count(".") > 8:
                 raise InvalidConfig(f"unknown config key {key!r} ({path})")
             _flatten(value, key + ".", flat, path)

@@ -102,7 +102,7 @@ class LocalCluster:
             engine = Engine(clock, seed or 0, run_options, supervisors, count, config or {}, found)
             self._driver = VirtualDriver(engine, clock)
         else:
-            storage = None if state is None else DirectoryStorage(Path(state))
+            storage = None if state is None else DirectoryStorage(Path(state).absolute())
             engine = Engine(SystemClock(), randbits(62), run_options, supervisors, count, config or {}, found, storage)
             self._driver = ThreadDriver(engine)
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import ast
+import contextlib
 import importlib
 import inspect
 import os
 import sys
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -80,6 +81,24 @@ def _imported(located: Located) -> ModuleType:
     if not _is_from(module, located.path):
         raise UsageError(f"{located.shown} would be imported as '{located.module}', which is {_file(module)}", RENAME)
     return module
+
+
+@contextlib.contextmanager
+def importing_from(directory: Path, file: Path, root: Path) -> Iterator[None]:
+    """For other kinds of topology `file`: import from `directory` as `load_topology` does, and with its errors."""
+    global _directory
+    _forget()
+    located, before = Located(_short(str(file)), file, root, ""), set(sys.modules)
+    _directory = str(directory)
+    imports.add_to_path(_directory)
+    try:
+        yield
+    except (RainbandError, KeyboardInterrupt):
+        raise
+    except BaseException as error:
+        raise _explained(error, f"{located.shown} cannot be loaded", located, UsageError) from error
+    finally:
+        _remember(before, located)
 
 
 def _check_free(located: Located) -> None:

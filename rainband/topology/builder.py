@@ -87,6 +87,8 @@ class TopologyBuilder:
     `config` is for the whole topology. Raises InvalidConfig.
     """
 
+    _warnings_given: tuple[str, ...] = ()
+
     def __init__(self, name: str, config: Mapping[str, object] | None = None) -> None:
         self._name = name
         self._config = Config(validated(config or {}, where="config of the topology", scope=TOPOLOGY)).plain()
@@ -120,9 +122,13 @@ class TopologyBuilder:
         self._add(component_id, "bolt", Bolt, bolt, parallelism, tasks, config)
         return BoltDeclarer(self, len(self._components) - 1)
 
+    def warn(self, text: str) -> None:
+        """Add to the topology's `warnings`, which `local` and `submit` print. For code that builds on this class."""
+        self._warnings_given += (text,)
+
     def create_topology(self) -> Topology:
         """Build the topology. Raises InvalidTopology, whose `problems` lists everything that is wrong."""
-        declaration = Declaration(self._name, self._config, tuple(self._components))
+        declaration = Declaration(self._name, self._config, tuple(self._components), self._warnings_given)
         topology = Topology(with_name(declaration))
         for warning in warnings_of_risks(topology.plan):
             log.warning("%s: %s", topology.name, warning)

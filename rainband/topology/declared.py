@@ -65,3 +65,4 @@ class Declaration:
     name: Any
     config: Mapping[str, Any]
     components: tuple[DeclaredComponent, ...]
+    warnings: tuple[str, ...] = ()

@@ -80,7 +80,10 @@ class Topology:
         if component not in self._snapshots:
             raise UsageError(f"there is no component {component!r}", did_you_mean(component, self._snapshots))
         taken = self._snapshots[component]
-        return snapshot.copy_component(taken.original, taken.pickle)
+        copy: Any = snapshot.copy_component(taken.original, taken.pickle)
+        if hasattr(type(copy), "__project__"):  # on a cluster, the project is the working directory
+            copy.__project__ = self.project
+        return copy
 
     def custom_grouping(self, digest: str) -> CustomGrouping:
         """A new copy of a custom grouping for one emitting task."""

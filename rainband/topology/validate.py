@@ -86,7 +86,7 @@ def warnings_of_risks(plan: Plan) -> list[str]:
 
 def warnings_of(declaration: Declaration, plan: Plan) -> list[str]:
     """Warnings about what is allowed, but may be a mistake. `plan` is the plan of the declaration."""
-    warnings = warnings_of_risks(plan)
+    warnings = [*declaration.warnings, *warnings_of_risks(plan)]
     executors = len(plan.executors())
     if plan.workers > executors:
         warnings.append(
@@ -218,7 +218,8 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
     layered = Config.layer(config.plain(), declared.config)
     cap = layered["topology.max.task.parallelism"]
     executors = min(declared.parallelism, cap) if cap else declared.parallelism
-    tasks = executors if declared.tasks is None else declared.tasks
+    tasks = declared.tasks or layered["topology.tasks"] or executors
+    executors = min(executors, tasks)
     tracked = config["topology.acker.executors"] != 0
     component = declared.snapshot.original
     operator = operator_of(component)
