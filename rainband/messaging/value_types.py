@@ -242,11 +242,12 @@ def is_numpy(value: object) -> bool:
     return kind is numpy.ndarray or numpy.dtype(dtype.str).type is kind
 
 
-def numpy_parts(array: Any) -> tuple[str, str, Sequence[int], bytes]:
+def numpy_parts(array: Any) -> tuple[str, str, Sequence[int], bytes | memoryview]:
     """The dtype, the order ("C", "F", or "" for a scalar), the shape, and the bytes in that order."""
     scalar = type(array).__name__ != "ndarray"
     order = "F" if array.flags.f_contiguous and not array.flags.c_contiguous else "C"
-    data = array.tobytes(order)
+    is_large = not scalar and array.nbytes > COPY_BYTES_MAX
+    data = array.ravel(order).view("u1").data if is_large else array.tobytes(order)
     return array.dtype.str, "" if scalar else order, array.shape, data if array.dtype.itemsize else b""
 
 

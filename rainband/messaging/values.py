@@ -301,7 +301,7 @@ class Packer:
         return Ext(ARRAY, b"".join((LENGTH.pack(len(header)), header, data)))
 
     def pack_buffer(self, value: Any) -> object:
-        return Ext(ARROW_BUFFER, value.to_pybytes())
+        return Ext(ARROW_BUFFER, memoryview(value))
 
     def pack_pickle(self, value: object) -> object:
         """Pickle a value whose type the user has listed under topology.pickle.types."""
