@@ -41,7 +41,7 @@ export class LettersPage {
         h("button", { type: "button", disabled: busy, onclick: () => this.list.request() }, "Refresh"),
         !late && h("button", { type: "button", class: "replay", disabled: !found?.kept, onclick: () => this.ask({}) }, "Replay")),
       failed && problem(failed), this.done && !late && h("p", { key: "done", class: "advice", role: "status" }, this.done), late && now && latenessAdvice(now),
-      found && [h("p", { class: "none" }, factsOf(found, now, late)), h("ol", { class: "letters" }, found.letters.toReversed().map((one) => letter(this.name, one)))],
+      found && [h("p", { class: "none" }, factsOf(found, now, late)), h("ol", { class: "letters" }, found.letters.map((one) => letter(this.name, one)))],
       this.asked && this.dialog(found));
   }
 
@@ -70,7 +70,7 @@ export class LettersPage {
       this.list.request();
     } catch (error) {
       // The server asks first if old rows would replace newer ones in a keyed sink.
-      this.ask(error.code === "refused" && !force ? { warning: error.message } : { failed: error });
+      this.ask(error.code === "needs_consent" ? { warning: error.message } : { failed: error });
     }
   }
 }
@@ -78,7 +78,7 @@ export class LettersPage {
 function factsOf({ letters, kept, silent }, now, late) {
   const total = now && (late ? now.late : now.dead_letters);
   return [`${count(kept, late ? "late row" : "dead letter")} stored${total > kept ? `, of ${number(total)} in all` : ""}.`,
-    letters.length < kept && `${number(letters.length)} are shown.`, now?.evicted > 0 && `The store was full, and has evicted ${count(now.evicted, "row")}.`,
+    letters.length < kept && `The oldest ${number(letters.length)} are shown.`, now?.evicted > 0 && `The store was full, and has evicted ${count(now.evicted, "row")}.`,
     silent.length > 0 && `No answer from ${silent.join(", ")}.`].filter(Boolean).join(" ");
 }
 
