@@ -116,11 +116,12 @@ class Wiring:
             task: Target(task, self.credit_limit, run_queue) for ids in plan.tasks.values() for task in ids
         }
         tracker.targets = self.targets
+        bytes_max: int = config["topology.executor.receive.buffer.bytes"]
         for name, component in plan.components.items():
             # A bolt that waits for full batches needs room for one, however large its tuples are.
             if not self.config_of(component)["topology.batch.timeout.ms"]:
                 for task in plan.tasks[name]:
-                    self.targets[task].bulk.limit = config["topology.executor.receive.buffer.bytes"]
+                    self.targets[task].bulk.set_limit(bytes_max, self.credit_limit)
 
     def bolts(self) -> list[BoltTask]:
         """The bolt tasks in this worker."""

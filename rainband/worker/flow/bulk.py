@@ -10,7 +10,7 @@ from mypy_extensions import i64
 
 from rainband.messaging.columns import SURE_TYPES, shapes
 
-BULKY_BYTES: Final = 1024  # for smaller rows, the limit in rows is enough
+BULKY_BYTES: Final = 1024
 SKIPPED_ROWS: Final = 30  # between two rows that are weighed, while all are small
 WATCHED_ROWS: Final = 256  # that are all weighed after a large one
 VALUE_BYTES: Final = 16
@@ -64,10 +64,16 @@ class Bulk:
 
     def __init__(self) -> None:
         self.limit: i64 = UNLIMITED
+        self.bulky: i64 = BULKY_BYTES
         self.bytes: i64 = 0
         self.sent: deque[tuple[int, int]] = deque()
         self.skipped: i64 = 0  # how many rows need not be weighed
         self.watched: i64 = 0
+
+    def set_limit(self, bytes_max: int, rows_max: int) -> None:
+        """Rows need not be counted if `rows_max` of their size stay below the limit."""
+        self.limit = bytes_max
+        self.bulky = min(BULKY_BYTES, bytes_max // rows_max)
 
     @property
     def is_full(self) -> bool:
@@ -81,7 +87,7 @@ class Bulk:
         size: i64 = 0
         for value in row:
             size += size_of(value, DEPTH)
-        if size >= BULKY_BYTES:
+        if size >= self.bulky:
             self.watched = WATCHED_ROWS
             self.bytes += size
             return size
