@@ -11,13 +11,13 @@ from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from functools import partial
+from functools import cached_property, partial
 from typing import Any
 
 import msgspec
 
-from rainband import EventTime
-from rainband.formats.fields import Field, Fields, without_none
+from rainband import EventTime, UsageError
+from rainband.formats.fields import Field, Fields, attempt, without_none
 from rainband.formats.spelling import Spelling, time_of_day
 
 NUMBERS = (int, float, Decimal)
@@ -34,6 +34,7 @@ class Converter:
 
     def __init__(self, field: Field, fields: Fields, times: EventTime | None) -> None:
         self.field = field
+        self.fields = fields
         self.times = times
         self.spelling = Spelling()
         self.type = Any if fields.is_parsed_by_model(field.name) else field.type
@@ -97,7 +98,25 @@ class Converter:
             return str(given)
         if self.kind in (int, float) and isinstance(given, Decimal):
             return self._of_text(str(given))
+        if isinstance(self.kind, type(Enum)):
+            return self.kind(given)
+        if isinstance(given, list) and None in self._parts:
+            return list(map(self._parts[None].value, given))
+        if isinstance(given, dict) and self._parts:
+            parts = {key: self._parts.get(key) or self._parts.get(None) for key in given}
+            return {key: part.value(given[key]) if part else given[key] for key, part in parts.items()}
         return given
+
+    @cached_property
+    def _parts(self) -> dict[str | None, Converter]:
+        """For the fields of a model by their keys, or under None for all items of a collection."""
+        if typing.get_origin(self.kind) in (list, set, frozenset, dict) and typing.get_args(self.kind):
+            item = self.field._replace(type=typing.get_args(self.kind)[-1])
+            return {None: Converter(item, self.fields, self.times)}
+        with suppress(UsageError):  # it is no model
+            fields = Fields(of=self.kind)
+            return {field.key: Converter(field, fields, self.times) for field in fields.read}
+        return {}
 
     def _of_text(self, text: str) -> Any:
         kind = self.kind
@@ -120,8 +139,8 @@ class Converter:
             members: list[Enum] = list(kind)
             return next((member for member in members if str(member.value) == text.strip()), text)
         if text.lstrip().startswith(("[", "{")):
-            with suppress(ValueError):
-                return json.loads(text)
+            if not isinstance(parsed := attempt(json.loads, text), Exception):
+                return self._of_other(parsed)
         return text.strip()
 
 

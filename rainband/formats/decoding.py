@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from rainband import EventTime, UsageError
-from rainband.formats.converting import converters_of, of_other_library
+from rainband.formats.converting import converters_of
 from rainband.formats.csv_rows import CsvDecoder
 from rainband.formats.fields import Decoded, Fields, Row, attempt, plain_name
 from rainband.formats.kinds import Csv, Format, Json, Lines, Raw
@@ -91,7 +91,7 @@ class Decoder:
         all_optional = all(field.default for field in self.fields.read)
         try:
             struct = msgspec.defstruct("Row", specs, kw_only=True, gc=False, forbid_unknown_fields=all_optional)
-            return msgspec.json.Decoder(struct, dec_hook=of_other_library).decode
+            return msgspec.json.Decoder(struct).decode
         except (TypeError, ValueError):
             return None
 

@@ -39,16 +39,18 @@ def message_parser(format: Format, parse_json: Callable[[bytes], Record]) -> Cal
         return lambda data: parse_json(_framed(data)[FRAME:])
     if isinstance(format, Avro):
         if format.registry:
-            read = _serdes("avro").AvroDeserializer(_client(format.registry), _text(format.schema))
-            return _asking(format.registry, lambda data: read(_framed(data), None))
+            settings, context = _subject_of("")
+            read = _serdes("avro").AvroDeserializer(_client(format.registry), _text(format.schema), conf=settings)
+            return _asking(format.registry, lambda data: read(_framed(data), context))
         schema = _avro_schema(format)
         return lambda data: _read_avro(data, schema)
     if isinstance(format, Protobuf):
         kind = _message_class(format)
         if not format.registry:
             return lambda data: _of_protobuf(kind.FromString(data))
-        read = _serdes("protobuf").ProtobufDeserializer(kind, {"use.deprecated.format": False})
-        return lambda data: _of_protobuf(read(_framed(data), None))
+        settings, context = _subject_of(kind.__name__)  # older clients need one, although they ask no registry
+        read = _serdes("protobuf").ProtobufDeserializer(kind, settings | {"use.deprecated.format": False})
+        return lambda data: _of_protobuf(read(_framed(data), context))
     raise UsageError(f"{type(format).__name__} is a format of files, not of messages", "Use Json, Avro or Protobuf")
 
 
@@ -87,8 +89,7 @@ def avro_records(file: IO[bytes]) -> Iterator[Record]:
 
 
 def _registered_encoder(format: Avro | Protobuf | Json, client: Any, topic: str) -> Callable[[Record], Any]:
-    context = import_module("confluent_kafka.serialization").SerializationContext(topic, "value")
-    settings = {"subject.name.strategy": _serdes("").topic_subject_name_strategy}
+    settings, context = _subject_of(topic)
     if isinstance(format, Protobuf):
         kind = _message_class(format)
         write = _serdes("protobuf").ProtobufSerializer(kind, client, settings | {"use.deprecated.format": False})
@@ -102,6 +103,13 @@ def _registered_encoder(format: Avro | Protobuf | Json, client: Any, topic: str)
         return lambda record: write(record, context)
     write, schema = _serdes("avro").AvroSerializer(client, text, conf=settings), _avro_schema(Avro(text))
     return lambda record: write(_checked(record, schema), context)
+
+
+def _subject_of(topic: str) -> tuple[dict[str, Any], Any]:
+    """The settings and the context that name the subject of a topic. Without one, schemas are found by id."""
+    settings = {"subject.name.strategy": lambda *_: f"{topic}-value" if topic else None}
+    with _needing("A schema registry", "confluent-kafka", "registry"):
+        return settings, import_module("confluent_kafka.serialization").SerializationContext(topic, "value")
 
 
 def _asking(registry: str, function: Callable[[Any], Any]) -> Callable[[Any], Any]:

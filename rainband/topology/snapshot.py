@@ -41,6 +41,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     def reducer_override(self, value: object) -> Any:
         if isinstance(value, (type, FunctionType, ModuleType)):
             self.modules.add(value.__name__ if isinstance(value, ModuleType) else str(value.__module__))
+        if isinstance(value, type) and "__msgspec_cache__" in vars(value):
+            delattr(value, "__msgspec_cache__")  # left on a class that msgspec has decoded, and cannot be pickled
         if isinstance(value, type) and value.__module__ not in sys.modules:
             name = value.__name__
             for importable, module in list(sys.modules.items()):

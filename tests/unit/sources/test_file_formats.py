@@ -13,15 +13,18 @@ from decimal import Decimal
 from enum import Enum
 from random import Random
 from typing import Annotated, NotRequired, TypedDict
+from urllib.parse import quote
 
 import msgspec
 import pyarrow.parquet
 import pydantic
 import pytest
 
-from kit.reading import read
+from kit.reading import keeping, read
 from rainband import EventTime, UsageError
-from rainband.formats import Avro, Csv, Raw
+from rainband.formats import Avro, Csv, Json, Raw
+from rainband.formats.decoding import Decoder
+from rainband.formats.fields import Fields
 from rainband.formats.schemas import avro_file
 from rainband.sources import FileSpout
 
@@ -197,9 +200,30 @@ def test_empty_text_differs_from_none_and_event_time_reads_its_field(file):
     assert read(spout) == ([(datetime.fromtimestamp(1, UTC), text) for text in ("", None)], [])
 
 
+def test_nested_models_are_converted_and_can_be_submitted_again(file):
+    class Blob(pydantic.BaseModel):
+        data: bytes
+
+    @dataclass
+    class Inner:
+        times: list[datetime]
+
+    @dataclass
+    class Outer:
+        blob: Blob
+        inner: Inner
+
+    file("a.jsonl", '{"blob": {"data": "/w=="}, "inner": {"times": [1000]}}')
+    spout = FileSpout("a.jsonl", of=Outer, format=Json(times="ms"))
+    rows = Decoder(Fields(of=Outer), Json(times="ms")).decode(spout.sample(1).records)
+    assert rows == [(Blob(data=b"\xff"), Inner([datetime.fromtimestamp(1, UTC)]))]
+    keeping(spout)
+
+
 def test_files_that_are_not_text(file):
-    table = pyarrow.Table.from_pylist([vars(Trip(*row)) for row in ROWS])
-    pyarrow.parquet.write_to_dataset(table, "lake", partition_cols=["zone"])
+    for row in [vars(Trip(*row)) for row in ROWS]:
+        path = file(f"lake/zone={quote(row.pop('zone'))}/1.parquet", "")
+        pyarrow.parquet.write_table(pyarrow.Table.from_pylist([row]), path)
     assert read(FileSpout("lake", of=Trip)) == (ROWS, [])
     stream = io.BytesIO()
     avro_file(Avro({"type": "record", "name": "r", "fields": [{"name": "n", "type": "long"}]}), [{"n": 7}], stream)
