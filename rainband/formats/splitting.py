@@ -8,9 +8,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 from itertools import islice
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+MANY_LINES = 100_000
 BETWEEN_VALUES = re.compile(rb"[\s,\[\]\x1e\x1a]*")
 JSON_TOKEN = re.compile(rb'\\.|["{}\n]', re.DOTALL)
 
@@ -18,9 +20,30 @@ JSON_TOKEN = re.compile(rb'\\.|["{}\n]', re.DOTALL)
 class Split(NamedTuple):
     """Whole records, the number of bytes that they took, and the line on which each begins, counted from 0."""
 
-    records: list[bytes]
+    records: Sequence[bytes]
     size: int
     lines: Sequence[int]
+
+
+class JoinedLines(Sequence[bytes]):
+    """Whole lines that are split only if somebody asks for one. SQL parses `data` in one piece."""
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
+        self.length = data.count(b"\n")
+
+    @cached_property
+    def lines(self) -> list[bytes]:
+        return self.data.split(b"\n")[:-1]
+
+    def __len__(self) -> int:
+        return self.length
+
+    def __getitem__(self, index: Any) -> Any:
+        return self.lines[index]
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self.lines)
 
 
 class LineSplitter:
@@ -28,6 +51,10 @@ class LineSplitter:
 
     def split(self, data: bytes, limit: int, final: bool) -> Split:
         """Up to `limit` records from the start of `data`. With `final`, nothing follows, so the rest is a record."""
+        if limit >= MANY_LINES and not final and b"\r" not in data:
+            whole = JoinedLines(data[: data.rfind(b"\n") + 1])
+            if len(whole) <= limit:
+                return Split(whole, len(whole.data), range(len(whole)))
         records = data.split(b"\n", limit)
         rest = records.pop()
         if final and len(records) < limit:

@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pkgutil import resolve_name
-from typing import Any, TypedDict
+from typing import Any
 
 from rainband import Sink, UsageError, formats
 from rainband.sql.plan import Columns, Table
@@ -37,7 +37,7 @@ CONNECTORS = {
 FORMATS: dict[str, Any] = {
     name.lower(): getattr(formats, name) for name in ("Json", "Csv", "Lines", "Raw", "Parquet", "Avro")
 }
-OWN_OPTIONS = {"batch_s": 1.0, "batch_rows": 100_000, "idle_s": 30.0, "parallelism": 1}
+OWN_OPTIONS = {"batch_s": 1.0, "batch_rows": 200_000, "idle_s": 30.0, "parallelism": 1}
 FROM_COLUMNS = ("of", "outputs", "event_time")
 
 
@@ -104,6 +104,6 @@ def _accepted(kind: Any, options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def model_of(columns: Columns, json: Any = Any) -> Any:
-    """A TypedDict, because the name of a column need not be an identifier."""
+    """Like a TypedDict, whose names need not be identifiers. A real one that is made here cannot be unpickled."""
     types = {name: json if kind == "JSON" else python_type(kind) for name, kind in columns.items()}
-    return TypedDict("Row", types, total=False)  # type: ignore[operator]
+    return type("Row", (), {"__annotations__": types, "__required_keys__": frozenset()})

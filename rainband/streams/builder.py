@@ -93,7 +93,7 @@ class StreamBuilder(TopologyBuilder):
 
         name, inputs = name or self.unused_name("sql"), {}
         for table, stream in tables.items():
-            if not isinstance(stream, Stream) or not fields_of(stream.of):
+            if not fields_of(getattr(stream, "of", None)):
                 raise InvalidTopology(f"sql(): {table} has no known types", "Pass builder.stream(..., of=Dataclass)")
             component, output = stream.component()
             event_time = getattr(self._original(component), "event_time", None)

@@ -2,6 +2,7 @@
 
 import gc
 import json
+import re
 import warnings
 from collections import Counter
 from contextlib import contextmanager
@@ -74,6 +75,7 @@ def in_duckdb(folder, query, columns=None):
             database.execute(f"CREATE TABLE {path.stem} ({(columns or {}).get(path.stem, COLUMNS)})")
             if path.stat().st_size:
                 database.execute(f"COPY {path.stem} FROM '{path}' (FORMAT json)")
+        query = re.sub(r"\b(TUMBLE|HOP)\((\w+)", r"\1('\2'", query)
         return database.execute(query).fetchall()
 
 

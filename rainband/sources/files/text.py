@@ -197,6 +197,7 @@ class TextRecords:
             refused = {index: each for index, each in enumerate(recoded) if isinstance(each, Exception)}
             records = [records[index] if index in refused else each for index, each in enumerate(recoded)]
         if split.size > self.options.bytes_max:
+            records = list(records)
             for index in [index for index, record in enumerate(records) if len(record) > self.options.bytes_max]:
                 records[index], refused[index] = records[index][:SHOWN], self._size_error()
         self._consume(layout, split.size)

@@ -14,10 +14,11 @@ import pyarrow.json
 
 from rainband.formats import Csv, Json
 from rainband.formats.fields import plain_name
+from rainband.formats.splitting import JoinedLines
 from rainband.sources import Block
 from rainband.sql.database import Function, connect, not_null, typed
 from rainband.sql.plan import INPUT, NUMBER, Table
-from rainband.sql.running.steps import as_table, compute
+from rainband.sql.running.steps import Step, as_table
 from rainband.sql.running.tables import UNFIT, Arrow, TableMaker
 from rainband.sql.syntax import listed, quote
 
@@ -34,15 +35,20 @@ class TableDecoder:
         self.places = [list(fields).index(name) for name in table.stored]
         kinds = " ".join(table.stored.values())
         self.is_plain = not any(kind in kinds for kind in SPELLED_OTHERWISE) and "metadata" not in table.options
-        self.statement = _completing(table) if table.computed or table.required else ""
+        self.step = Step(self.connection, [_completing(table)]) if table.computed or table.required else None
 
-    def decode(self, block: Block) -> tuple[Arrow, dict[int, Exception]]:
-        """The good rows, and the error of each bad record by its index."""
-        table = self._at_once(block)
-        return self.of_rows(block.decode()) if table is None else self._completed(table, range(len(table)), {})
+    def decode(self, blocks: Sequence[Block]) -> tuple[Arrow, list[tuple[Block, int, Exception]]]:
+        """The good rows, and for each bad record its block, its index there, and its error."""
+        table = self._at_once(blocks)
+        if table is None:
+            table, errors = self.of_rows([row for block in blocks for row in block.decode()])
+        else:
+            table, errors = self._completed(table, range(len(table)), {})
+        places = [(block, index) for block in blocks for index in range(len(block))] if errors else []
+        return table, [(*places[index], error) for index, error in sorted(errors.items())]
 
     def of_rows(self, rows: Sequence[Any]) -> tuple[Arrow, dict[int, Exception]]:
-        """The same for what a source has decoded: rows, errors, and None for records to skip."""
+        """The good rows and the errors by index, of what a source has decoded: rows, errors, and None to skip."""
         errors = {index: row for index, row in enumerate(rows) if isinstance(row, Exception)}
         good = [index for index, row in enumerate(rows) if isinstance(row, tuple)]
         table, problems = self.maker.table([[rows[index][place] for place in self.places] for index in good])
@@ -52,32 +58,33 @@ class TableDecoder:
     def _completed(
         self, table: Arrow, indexes: Sequence[int], errors: dict[int, Exception]
     ) -> tuple[Arrow, dict[int, Exception]]:
-        if self.statement:
-            (table,), problems = compute(self.connection, [self.statement], table, as_table)
+        if self.step is not None:
+            (table,), problems = self.step.compute(table, as_table)
             errors.update({indexes[index]: ValueError(problem) for index, problem in problems.items()})
         return table, errors
 
-    def _at_once(self, block: Block) -> Arrow | None:
+    def _at_once(self, blocks: Sequence[Block]) -> Arrow | None:
         """None wherever pyarrow might read anything else than the source does."""
-        layout = block.layout
+        layout, columns = blocks[0].layout, blocks[0].columns
         with suppress(*UNFIT, KeyError):
-            if isinstance(block.records, pa.RecordBatch):
-                return self._cast(pa.table(block.records))
-            if self.is_plain and isinstance(layout, Csv) and layout.decimal == "." and not layout.time_format:
-                table = self._csv(block, layout)
-            elif self.is_plain and isinstance(layout, Json) and not layout.registry:
-                table = self._json(b"\n".join(block.records))
+            if all(isinstance(block.records, pa.RecordBatch) for block in blocks):
+                return self._cast(pa.Table.from_batches([block.records for block in blocks]))
+            if not self.is_plain or any((block.layout, block.columns) != (layout, columns) for block in blocks):
+                return None
+            if isinstance(layout, Csv) and layout.decimal == "." and not layout.time_format:
+                table = self._csv(_joined(blocks), columns, layout)
+            elif isinstance(layout, Json) and not layout.registry:
+                table = self._json(_joined(blocks))
             else:
                 return None
-            if len(table) == len(block) and not _has_empty_row(table):
+            if len(table) == sum(map(len, blocks)) and not _has_empty_row(table):
                 return self._cast(table)
         return None
 
-    def _csv(self, block: Block, layout: Csv) -> Arrow:
-        data = b"\n".join(block.records)
+    def _csv(self, data: bytes, columns: Sequence[str], layout: Csv) -> Arrow:
         if (b'"' in data and b'""' in data) or all(map(pa.types.is_string, self.schema.types)):
             raise ValueError("only the source knows what an empty text and a repeated header are")
-        names = [name or f"__{place}" for place, name in enumerate(block.columns)]
+        names = [name or f"__{place}" for place, name in enumerate(columns)]
         return pyarrow.csv.read_csv(
             pa.BufferReader(data),
             pyarrow.csv.ReadOptions(column_names=names, use_threads=False, block_size=len(data) + 1),
@@ -112,6 +119,21 @@ class TableDecoder:
 
     def _cast(self, table: Arrow) -> Arrow:
         return pa.table([_cast(table[field.name], field.type) for field in self.schema], schema=self.schema)
+
+
+def size_of(block: Block) -> int:
+    """About how many bytes its records have."""
+    records = block.records
+    if isinstance(records, pa.RecordBatch):
+        return int(records.nbytes)
+    if isinstance(records, JoinedLines):
+        return len(records.data)
+    return len(records) * len(str(records[0]))
+
+
+def _joined(blocks: Sequence[Block]) -> bytes:
+    parts = [block.records for block in blocks]
+    return b"\n".join([part.data if isinstance(part, JoinedLines) else b"\n".join(part) for part in parts])
 
 
 def _cast(values: Any, kind: Any) -> Any:

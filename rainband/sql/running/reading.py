@@ -15,12 +15,11 @@ from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
 from rainband.sql.connectors import own_option
 from rainband.sql.database import Function
 from rainband.sql.plan import END, SECOND, TIME, WATERMARK, Table
-from rainband.sql.running.decoding import TableDecoder
+from rainband.sql.running.decoding import TableDecoder, size_of
 from rainband.sql.running.streams import BATCH
-from rainband.sql.running.tables import Arrow, combined, with_column
+from rainband.sql.running.tables import Arrow, with_column
 
-BATCH_BYTES = 2 << 20
-FETCH_S = 0.05  # the pause while records are on their way
+BATCH_BYTES = 2_000_000
 AHEAD_MAX_S = 300  # as for every spout, a time further ahead of the real clock moves no watermark
 
 
@@ -41,48 +40,48 @@ class TableReader(Reader):
         self.inner = inner
         self.newest = newest
         self.has_good_row = False
-        self.pause_until = -inf
-        self._follow()
-
-    def _follow(self) -> None:
-        self.position = None if self.inner.position is None else (self.inner.position, self.newest)
-        self.ended, self.has_unread = self.inner.ended, self.inner.has_unread
+        self.blocks: list[Block] = []  # which were read, but lie behind the position
+        self.rows = self.size = 0
+        self.due_at = inf
+        self.position = None if inner.position is None else (inner.position, newest)
 
     def read(self, limit: int) -> Sequence[Any] | Block:
         """The bad records, and then one record for all good ones."""
-        if self.source.context.now() < self.pause_until:
-            return ()
         # A source that has decoded nothing yet may give up only a few records.
         most = own_option(self.table, "batch_rows")
-        tables, bad = self._collect(most if self.has_good_row else min(most, limit))
+        is_ready = self._collect(most if self.has_good_row else min(most, limit))
+        if self.blocks and not is_ready:
+            self.has_unread = True
+            return ()
+        block = self._decoded() if self.blocks else ()
+        self.blocks, self.rows, self.size, self.due_at = [], 0, 0, inf
+        self.position = None if self.inner.position is None else (self.inner.position, self.newest)
+        self.ended, self.has_unread = self.inner.ended, self.inner.has_unread
+        return block
+
+    def _collect(self, most: int) -> bool:
+        """Read what is there. Returns whether the batch is full or due."""
+        now, batch_s = self.source.context.now, own_option(self.table, "batch_s")
+        while self.rows < most and self.size < BATCH_BYTES and not self.inner.ended and now() < self.due_at:
+            if not (records := self.inner.read(most - self.rows)):
+                return self.inner.ended
+            self.blocks.append(self.source.block_of(records))
+            self.rows += len(records)
+            self.size += size_of(self.blocks[-1])
+            # All partitions are due at the same moment, so that one call of DuckDB serves them.
+            self.due_at = min(self.due_at, (now() // batch_s + 1) * batch_s)
+        return True
+
+    def _decoded(self) -> Block:
+        table, bad = self.source.decoder.decode(self.blocks)
         records: list[Any] = [error for _, _, error in bad]
-        if tables:
+        if len(table):
             self.has_good_row = True
-            records.append(self._batch(combined(tables)))
-        self._follow()
+            records.append(self._batch(table))
         origins = [block.origin(index) for block, index, _ in bad] + [self.table.name]
         raws = [block.raw(index) if block.raw else block.records[index] for block, index, _ in bad] + [None]
         states = [block.state and block.state(index) for block, index, _ in bad] + [None]
         return Block(records, list, origins.__getitem__, raw=raws.__getitem__, state=states.__getitem__)
-
-    def _collect(self, wanted: int) -> tuple[list[Arrow], list[tuple[Block, int, Exception]]]:
-        """Read what is there. If that is no full batch, the next rows collect in the source for `batch_s`."""
-        now, batch_s = self.source.context.now, own_option(self.table, "batch_s")
-        tables: list[Arrow] = []
-        bad: list[tuple[Block, int, Exception]] = []
-        until = now() + batch_s
-        while wanted > 0 and sum([table.nbytes for table in tables]) < BATCH_BYTES and not self.inner.ended:
-            block = self.source.block_of(self.inner.read(wanted))
-            if not len(block):
-                # All partitions pause until the same moment, so that one call of DuckDB serves them.
-                is_coming = self.inner.has_unread or self.table.ends
-                self.pause_until = now() + FETCH_S if is_coming else (now() // batch_s + 1) * batch_s
-                break
-            table, errors = self.source.decoder.decode(block)
-            tables += [table] if len(table) else []
-            bad += [(block, index, error) for index, error in sorted(errors.items())]
-            wanted = wanted - len(block) if now() < until else 0
-        return tables, bad
 
     def _batch(self, rows: Arrow) -> tuple[Arrow, float | None]:
         self.source.context.task.count_rows(emitted=len(rows) - 1)
@@ -93,7 +92,8 @@ class TableReader(Reader):
         return rows, None if self.newest == -END else (self.newest - self.table.delay) / SECOND
 
     def lag(self) -> int | None:
-        return self.inner.lag()
+        lag = self.inner.lag()
+        return None if lag is None else lag + self.rows
 
     def commit(self, position: Any) -> None:
         self.inner.commit(position and position[0])
@@ -129,7 +129,9 @@ class TableSource(Source):
         self.inner.resume({name: position[0] for name, position in positions.items()})
 
     def partitions(self) -> Iterable[str] | None:
-        return self.inner.partitions()
+        names = self.inner.partitions()
+        self.follow_s = self.inner.follow_s  # which may depend on their number
+        return names
 
     def task_of(self, partition: str, tasks: int) -> int:
         return self.inner.task_of(partition, tasks)

@@ -27,7 +27,7 @@ from rainband.sql.plan import (
     Static,
 )
 from rainband.sql.running.statics import load_statics
-from rainband.sql.running.steps import Release, Result, as_rows, as_table, compute
+from rainband.sql.running.steps import Release, Result, Step, as_rows, as_table
 from rainband.sql.running.streams import BATCH, MISSED, MISSED_FIELDS, PIECE, RELEASE, visible
 from rainband.sql.running.tables import Arrow, TableMaker, by_bucket, combined, with_column
 
@@ -73,6 +73,7 @@ class Run(StatefulBolt, operator=RunOperator):
         self.connection = connect(self.functions)
         load_statics(self.connection, self.statics, self.functions, context)
         feeds = self.feeds.items()
+        self.steps = {stream: Step(self.connection, feed.statements) for stream, feed in feeds}
         self.releases = {stream: Release(self.connection, feed.holding) for stream, feed in feeds if feed.holding}
         self.makers = {stream: TableMaker(self.connection, feed.columns) for stream, feed in feeds if feed.columns}
 
@@ -101,7 +102,7 @@ class Run(StatefulBolt, operator=RunOperator):
         raise NotImplementedError
 
     def computed(self, stream: Stream, table: Arrow, fetch: Callable[[Any], Result]) -> list[Result]:
-        results, bad = compute(self.connection, self.feeds[stream].statements, table, fetch)
+        results, bad = self.steps[stream].compute(table, fetch)
         if bad:
             self.give_up(stream, table.take(list(bad)), list(bad.values()))
         return results

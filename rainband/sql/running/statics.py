@@ -48,9 +48,8 @@ def _from_source(table: Table, functions: Sequence[Function], context: TopologyC
         for partition in source.partitions() or ():
             with closing(source.inner.open(partition, None)) as reader:
                 while not reader.ended:
-                    parts.append(
-                        source.decoder.decode(source.block_of(reader.read(own_option(table, "batch_rows"))))[0]
-                    )
+                    if records := reader.read(own_option(table, "batch_rows")):
+                        parts.append(source.decoder.decode([source.block_of(records)])[0])
         return combined(parts)
 
 

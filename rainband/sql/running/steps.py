@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from typing import Any, TypeVar
 
 import numpy as np
@@ -25,23 +26,48 @@ def as_rows(relation: Any) -> list[tuple[Any, ...]]:
     return rows
 
 
-def compute(
-    connection: Connection, statements: Sequence[str], table: Arrow, fetch: Callable[[Any], Result]
-) -> tuple[list[Result], dict[int, str]]:
-    """The result of each statement, and by their index the errors of the rows that were left out of all of them."""
-    table = with_column(table, NUMBER, np.arange(len(table)))
-    for name in {WATERMARK, TIME}.difference(table.column_names):
-        table = table.append_column(name, pa.nulls(len(table), pa.int64()))
+class Prepared:
+    """A statement that DuckDB parses once. It is prepared at its first use, when its tables are there."""
 
-    def run(rows: Arrow) -> list[Result]:
-        connection.register(INPUT, rows)
-        return [fetch(connection.sql(statement)) for statement in statements]
+    def __init__(self, connection: Connection, sql: str) -> None:
+        self.connection = connection
+        self.sql = sql
 
-    try:
-        return run(table), {}
-    except ROW_ERRORS:
-        bad = bad_rows(connection, statements, lambda indexes: run(table.take(np.array(indexes, int))), len(table))
-    return run(without(table, list(bad))), dict(sorted(bad.items()))
+    @cached_property
+    def name(self) -> str:
+        self.connection.execute(f"PREPARE statement{id(self)} AS {self.sql}")
+        return f"statement{id(self)}"
+
+    def run(self) -> Any:
+        return self.connection.sql(f"EXECUTE {self.name}")
+
+
+class Step:
+    """Statements that read the same table."""
+
+    def __init__(self, connection: Connection, statements: Sequence[str]) -> None:
+        self.connection = connection
+        self.statements = statements
+        self.prepared = [Prepared(connection, sql) for sql in statements]
+
+    def compute(self, table: Arrow, fetch: Callable[[Any], Result]) -> tuple[list[Result], dict[int, str]]:
+        """The result of each statement, and by their index the errors of the rows that were left out of all."""
+        table = with_column(table, NUMBER, np.arange(len(table)))
+        for name in sorted({WATERMARK, TIME}.difference(table.column_names)):
+            table = table.append_column(name, pa.nulls(len(table), pa.int64()))
+
+        def run(rows: Arrow) -> list[Result]:
+            self.connection.register(INPUT, rows)
+            return [fetch(statement.run()) for statement in self.prepared]
+
+        def attempt(indexes: Sequence[int]) -> None:
+            run(table.take(np.array(indexes, int)))
+
+        try:
+            return run(table), {}
+        except ROW_ERRORS:
+            bad = bad_rows(self.connection, self.statements, attempt, len(table))
+        return run(without(table, list(bad))), dict(sorted(bad.items()))
 
 
 class Release:
@@ -50,6 +76,7 @@ class Release:
     def __init__(self, connection: Connection, holding: Holding) -> None:
         self.connection = connection
         self.holding = holding
+        self.statement = Prepared(connection, holding.release)
         self.no_rows = [as_table(connection.sql(empty({**side.columns, **RELEASED}))) for side in holding.sides]
 
     def results(self, sides: Sequence[Arrow | None]) -> tuple[Arrow, list[tuple[Arrow, str]]]:
@@ -72,7 +99,7 @@ class Release:
     def _run(self, tables: Sequence[Arrow]) -> Arrow:
         for number, table in enumerate(tables):
             self.connection.register(side_name(number), table)
-        return as_table(self.connection.sql(self.holding.release))
+        return as_table(self.statement.run())
 
     def _groups(self, tables: Sequence[Arrow]) -> tuple[list[list[int]], int]:
         """For each row the number of its group, and how many there are. No result depends on two groups."""

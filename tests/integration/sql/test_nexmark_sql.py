@@ -23,7 +23,7 @@ SESSIONS = """SELECT bidder, count(*), min(t), max(t) + INTERVAL 10 SECOND FROM 
 @pytest.fixture(scope="module")
 def files(tmp_path_factory):
     folder = tmp_path_factory.mktemp("nexmark")
-    made = [events.event(number, per_second=40, late_share=0.1) for number in range(2200)]
+    made = [events.event(number, per_second=40, late_share=0.1) for number in range(2000, 4200)]
     script = table(folder, "side", [{"key": 1, "value": "one"}], columns=COLUMNS["side"], delay_s=None)
     for name, kind in {"persons": events.Person, "auctions": events.Auction, "bids": events.Bid}.items():
         rows = [{**event._asdict(), "t": moment(event.date_time)} for event in made if isinstance(event, kind)]
