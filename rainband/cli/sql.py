@@ -35,7 +35,7 @@ OUTPUT_CLOSED = threading.Event()
 @click.command("sql")
 @click.argument("text", metavar="QUERY|FILE.sql")
 @click.option("--explain", is_flag=True, help="Show the components and their state, and run nothing.")
-@click.option("--parallelism", type=click.IntRange(1, 32), help="Tasks of each step (default: 1).")
+@click.option("--parallelism", type=click.IntRange(1), help="Tasks of each step (default: 1).")
 @options.secrets_option
 @options.settings_options
 @options.timeout_option(None, "Stop after this time (default: at the end of the input).")
@@ -70,14 +70,15 @@ def sql_command(
     with stopped_by_signals(lambda: deadline.due(0.0, 130, "the interrupt")), deadline:
         with LocalCluster(secrets=secrets) as cluster:
             running, errors = cluster.submit(topology), FirstErrors(print_note)
+            until = clock.now() + (timeout_s or math.inf)
             try:
-                watch(running, errors, False, clock, clock.now() + (timeout_s or math.inf), _stop_if_unread)
+                stopped = watch(running, errors, False, clock, until, _stop_if_unread, every_s=0)
             finally:
                 statistics = running.statistics()
                 errors.update(running, statistics)
                 _report_letters(running)
-    if never_ran(statistics, False):
-        raise UserCodeFailed("the query cannot start")
+    if stopped or never_ran(statistics, False):
+        raise UserCodeFailed(stopped or "the query cannot start")
     if not statistics.drained and not gave_up(statistics):
         raise NotReached("the query has not reached the end of its input")
     return 1 if gave_up(statistics) else 0
@@ -95,12 +96,12 @@ def _report_letters(running: LocalRunning) -> None:
     if statistics.dead_letters:
         print_note(f"{rows_lost(statistics)}:")
         for letter in running.dead_letters(limit=LETTERS_SHOWN).letters:
-            print_note("  " + one_line(f"{letter.origin or letter.values}: {letter.error}"))
+            print_note("  " + one_line(letter.error if letter.origin else f"{letter.values}: {letter.error}"))
     for line in late_rows(statistics):
         print_note(line)
 
 
-def _stop_if_unread(progress: str) -> None:
+def _stop_if_unread(statistics: object) -> None:
     if OUTPUT_CLOSED.is_set():
         raise BrokenPipeError
 

@@ -62,6 +62,7 @@ class UserMetrics:
         self.outage = ""
         self.more_executed = 0  # rows, beyond one for each tuple
         self.more_emitted = 0
+        self.has_tables = False
         self.metrics: dict[str, Metric] = {}
 
     def counter(self, name: str) -> Counter:

@@ -72,7 +72,7 @@ def add_query(
     tables = [_table(table, given, lateness_s is not None) for table, given in inputs.items()]
     script = planned(text, tables, _functions(functions))
     if script.settings:
-        raise UsageError("SET is for scripts that are a whole topology", "Pass parallelism=, or config= to the builder")
+        raise UsageError("between bolts, only buckets can be SET", "Pass parallelism=, or config= to the builder")
     Assembly(builder, script, parallelism, lateness_s or 0).add(name)
 
 

@@ -17,6 +17,7 @@ from rainband.sql.running.reading import TableSpout
 from rainband.sql.running.run import Feed, Prepare, Results, Run, Stream
 from rainband.sql.running.sessions import HoldSessions
 from rainband.sql.running.streams import MISSED
+from rainband.sql.running.tables import bucket_key
 from rainband.sql.running.totals import Totals
 from rainband.sql.syntax import listed, unique
 
@@ -115,7 +116,9 @@ class Assembly:
         if feed not in self.streams:
             if feed is None:
                 name = self._describe(f"{self.query}-start", "emits one tuple, for results that need no input")
-                self.builder.set_spout(name, IterableSpout([0], outputs=["at"], event_time="at"))
+                self.builder.set_spout(
+                    name, IterableSpout([(bucket_key(0), 0)], outputs=["bucket", "at"], event_time="at")
+                )
             else:
                 name = self._add_table(feed) if isinstance(feed, Table) else self._add_stage(feed)
             self.streams[feed] = (name, "default")
@@ -134,12 +137,14 @@ class Assembly:
         holding, feeds = stage.holding, self._feeds(stage.inputs)
         statics = self._statics([branch for branches in stage.inputs for branch in branches])
         name = unique(f"{self.query}-{holding.kind}", self.described)
-        bolt = Prepare(feeds, statics, self.script.functions, [side.keys for side in holding.sides])
+        bolt = Prepare(
+            feeds, statics, self.script.functions, [side.keys for side in holding.sides], self.script.buckets
+        )
         above = self._add_run(f"{name}-input", bolt, f"computes what {name} keeps")
         self._describe(name, "state:", *[f"  {entry}: {text}" for entry, text in holding.layout().items()])
-        keeper = STAGE_BOLTS.get(holding.kind, Hold)(holding, self.lateness_s)
+        keeper = STAGE_BOLTS.get(holding.kind, Hold)(holding, self.script.buckets, self.lateness_s)
         declarer = self.builder.set_bolt(name, keeper, self.parallelism).fields_grouping(above, ["bucket"])
         if holding.answers_empty:
-            declarer.fields_grouping(self._stream(None)[0], ["at"])  # which is also the number of its only bucket
+            declarer.fields_grouping(self._stream(None)[0], ["bucket"])
         self.may_miss += [above, name]
         return name

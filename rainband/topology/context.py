@@ -152,6 +152,7 @@ class TopologyContext:
 
     def count_rows(self, *, executed: int = 0, emitted: int = 0) -> None:
         """For tuples that carry a table: let the statistics count so many more rows than there were tuples."""
+        self.metrics.has_tables = True
         self.metrics.more_executed += executed
         self.metrics.more_emitted += emitted
 

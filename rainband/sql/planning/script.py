@@ -25,6 +25,8 @@ from rainband.sql.planning.planner import Planner, fitted
 from rainband.sql.planning.relations import Relation
 from rainband.sql.syntax import STATEMENTS, Node, QueryRefused, at, parse, unique, verbatim
 
+BUCKETS = (1, 2, 4, 8, 16, 32, 64)
+
 
 @dataclass(frozen=True)
 class Output:
@@ -85,6 +87,7 @@ class Script:
         self.functions: list[Function] = []
         self.statics: list[Static] = []
         self.settings: dict[str, Any] = {}
+        self.buckets = 8  # each costs time for every batch, and lets one more task share the state of a stage
         self.outputs: list[Output] = []
         for function in functions:
             self._add_function(function)
@@ -104,9 +107,7 @@ class Script:
             self._add_function(declared_function(statement))
         elif isinstance(statement, exp.Set):
             for item in statement.find_all(exp.EQ):
-                self.settings[".".join([part.name for part in getattr(item.left, "parts", [item.left])])] = constant(
-                    item.right
-                )
+                self._set(item.left.sql().strip("\"'"), constant(item.right))
         elif isinstance(statement, exp.Insert):
             self._insert(statement)
         elif isinstance(statement, exp.Query | exp.Values | exp.Pivot):
@@ -118,6 +119,16 @@ class Script:
             self.outputs.append(Output(rows.renamed(_field_names(rows.columns))))
         else:
             raise QueryRefused(at(statement, "this kind of statement is not supported"), STATEMENTS)
+
+    def _set(self, name: str, value: Any) -> None:
+        if name == "buckets" and value in BUCKETS:
+            self.buckets = int(value)
+        elif name == "buckets":
+            raise UsageError(f"buckets is {value!r}", f"Write one of {BUCKETS}")
+        elif name == "parallelism" or name.startswith("topology."):
+            self.settings[name] = value
+        else:
+            raise UsageError(f"there is no setting {name}", "Set parallelism, buckets, or one such as topology.workers")
 
     def _add_function(self, function: Function) -> None:
         function.register(self.binder.connection)

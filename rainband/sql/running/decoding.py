@@ -36,6 +36,7 @@ class TableDecoder:
         kinds = " ".join(table.stored.values())
         self.is_plain = not any(kind in kinds for kind in SPELLED_OTHERWISE) and "metadata" not in table.options
         self.step = Step(self.connection, [_completing(table)]) if table.computed or table.required else None
+        self.no_rows, _ = self.of_rows([])  # this also makes pyarrow import what it needs, which takes a while
 
     def decode(self, blocks: Sequence[Block]) -> tuple[Arrow, list[tuple[Block, int, Exception]]]:
         """The good rows, and for each bad record its block, its index there, and its error."""

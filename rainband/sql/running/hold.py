@@ -16,7 +16,7 @@ from rainband.sql.database import Connection, connect
 from rainband.sql.plan import DEADLINE, DUE, END, INPUT, LAST, ORIGINS, SECOND, Holding
 from rainband.sql.running.bad_rows import ROW_ERRORS
 from rainband.sql.running.streams import MISSED, MISSED_FIELDS, PIECE, RELEASE, visible
-from rainband.sql.running.tables import BUCKETS, Arrow, combined, from_bytes, to_bytes, with_column
+from rainband.sql.running.tables import Arrow, combined, from_bytes, to_bytes, with_column
 
 FOREVER = 4 * END
 MERGE_PIECES = 8
@@ -46,7 +46,7 @@ class StageOperator(Operator):
         self.holding = bolt.holding
 
     def layout(self) -> dict[str, str]:
-        return {**self.holding.layout(), "number of buckets": str(BUCKETS)}
+        return {**self.holding.layout(), "number of buckets": str(self.bolt.buckets)}
 
     def release(self, since: int, until: int, sides: Sequence[Sequence[Arrow]]) -> None:
         self.bolt.emit([*self.bolt.key, since, until, [combined(tables) if tables else None for tables in sides]])
@@ -56,7 +56,8 @@ class StageOperator(Operator):
 class StageBolt(StatefulBolt):
     outputs = {"default": RELEASE, MISSED: MISSED_FIELDS}
 
-    def __init__(self, holding: Holding, lateness_s: float) -> None:
+    def __init__(self, holding: Holding, buckets: int, lateness_s: float) -> None:
+        self.buckets = buckets
         self.holding = holding
         self.lateness_s = lateness_s
 

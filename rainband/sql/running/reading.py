@@ -115,6 +115,7 @@ class TableSource(Source):
 
     def start(self, context: SourceContext) -> None:
         super().start(context)
+        context.task.count_rows()
         self.decoder = TableDecoder(self.table, self.spout.outputs, self.functions)
         self.inner.context = replace(context, decoder=self.spout.source_context(context.task).decoder)
         self.inner.start(self.inner.context)

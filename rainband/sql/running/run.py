@@ -163,17 +163,24 @@ class Prepare(Run):
     outputs = {"default": PIECE, MISSED: MISSED_FIELDS}
 
     def __init__(
-        self, feeds: Feeds, statics: Sequence[Static], functions: Sequence[Function], keys: Sequence[Sequence[str]]
+        self,
+        feeds: Feeds,
+        statics: Sequence[Static],
+        functions: Sequence[Function],
+        keys: Sequence[Sequence[str]],
+        buckets: int,
     ) -> None:
         super().__init__(feeds, statics, functions)
         self.keys = keys
+        self.buckets = buckets
 
     def process(self, stream: Stream, table: Arrow, time: float) -> None:
         results = self.computed(stream, table, as_table)
         if any(result[DEADLINE].null_count or pc.any(result[IS_LATE]).as_py() for result in results):
             results = self._on_time(stream, table, results, time)
         for side, result in zip(self.feeds[stream].sides, results, strict=True):
-            for bucket, piece in by_bucket(_with_origins(result.drop_columns(IS_LATE), table), self.keys[side]):
+            rows = _with_origins(result.drop_columns(IS_LATE), table)
+            for bucket, piece in by_bucket(rows, self.keys[side], self.buckets):
                 self.emit([bucket, side, stream[0], piece], time=time)
                 self.context.count_rows(emitted=len(piece) - 1)
 

@@ -44,7 +44,7 @@ def _from_source(table: Table, functions: Sequence[Function], context: TopologyC
     spout = TableSpout(table, functions)
     with closing(spout.make_source()) as source:
         source.start(replace(spout.source_context(context), is_alone=True))
-        parts = [source.decoder.of_rows([])[0]]
+        parts = [source.decoder.no_rows]
         for partition in source.partitions() or ():
             with closing(source.inner.open(partition, None)) as reader:
                 while not reader.ended:

@@ -8,6 +8,8 @@ from contextlib import suppress
 from datetime import date, datetime
 from decimal import ROUND_HALF_UP, Context, Decimal
 from enum import Enum
+from functools import cache
+from itertools import count
 from typing import Any
 
 import msgspec
@@ -20,7 +22,7 @@ from rainband.sql.database import Connection, empty
 from rainband.sql.plan import Columns
 
 Arrow = Any  # pyarrow.Table, which has no types
-BUCKETS = 32
+BUCKETS_MAX = 64
 EXACT = Context(prec=80, rounding=ROUND_HALF_UP)
 UNFIT = (pa.ArrowException, ValueError, TypeError, ArithmeticError)
 
@@ -47,17 +49,23 @@ def with_column(table: Arrow, name: str, values: Any) -> Arrow:
     return table.append_column(name, pa.array(values) if isinstance(values, np.ndarray) else values)
 
 
-def by_bucket(table: Arrow, keys: Sequence[str]) -> Iterator[tuple[int, Arrow]]:
-    """The rows of each bucket, in their order."""
+@cache
+def bucket_key(bucket: int) -> int:
+    """Few keys would spread unevenly. These are dealt in turn, as each task has a range of 64 key groups."""
+    return next(key for key in count() if stable_hash(key) // 64 % BUCKETS_MAX == bucket)
+
+
+def by_bucket(table: Arrow, keys: Sequence[str], number: int) -> Iterator[tuple[int, Arrow]]:
+    """The key of each of `number` buckets, and its rows in their order."""
     buckets = np.zeros(len(table), np.uint8)
     for key in keys:
-        buckets = (buckets * 7 + _hashes(table[key].combine_chunks())) % BUCKETS
+        buckets = (buckets * 7 + _hashes(table[key].combine_chunks())) % number
     if keys:
         table = table.take(np.argsort(buckets, kind="stable"))
     start = 0
     for bucket, size in enumerate(np.bincount(buckets).tolist()):
         if size:
-            yield bucket, table.slice(start, size)
+            yield bucket_key(bucket), table.slice(start, size)
         start += size
 
 
@@ -65,10 +73,10 @@ def _hashes(values: Any) -> Any:
     """Not DuckDB's hash, because savepoints outlive its versions. Rare types of keys do not help to spread rows."""
     if pa.types.is_integer(values.type) or pa.types.is_timestamp(values.type):
         numbers = values.cast(pa.int64(), safe=False).fill_null(0).to_numpy().view(np.uint64)
-        return ((numbers * np.uint64(0x9E3779B97F4A7C15) >> np.uint64(40)) % BUCKETS).astype(np.uint8)
+        return ((numbers * np.uint64(0x9E3779B97F4A7C15) >> np.uint64(40)) % BUCKETS_MAX).astype(np.uint8)
     if pa.types.is_string(values.type) or pa.types.is_binary(values.type) or pa.types.is_decimal(values.type):
         encoded = values.dictionary_encode(null_encoding="encode")
-        hashes = np.array([stable_hash(value) % BUCKETS for value in encoded.dictionary.to_pylist()], np.uint8)
+        hashes = np.array([stable_hash(value) % BUCKETS_MAX for value in encoded.dictionary.to_pylist()], np.uint8)
         return hashes[encoded.indices.to_numpy()]
     return 0
 

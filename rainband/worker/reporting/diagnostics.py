@@ -72,6 +72,8 @@ class SlowCalls:
         lines = []
         for local_task in tasks:
             runner = local_task.bolt or local_task.spout
+            if local_task.context.metrics.has_tables:  # a call on thousands of rows is meant to be long
+                continue
             if runner is not None and _is_slow(runner) and local_task.component not in self._told:
                 self._told.add(local_task.component)
                 what, fix = f"a call took {runner.slow_s:.1f} s and blocked its whole worker", "make the call async def"
