@@ -94,6 +94,11 @@ class Options:
     def as_dict(self) -> dict[str, object]:
         return asdict(self)
 
+    @property
+    def credit_bytes(self) -> int:
+        """With a credit of 64 rows, that in bytes runs out first."""
+        return 1024 if self.credit == 64 else 4 << 20
+
 
 def draw(seed: int, roots: int | None = None, edition: int = EDITION) -> Options:
     """The options of `seed`; `roots` overrides how many rows the spouts have in all.

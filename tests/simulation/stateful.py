@@ -151,6 +151,7 @@ class StatefulLoad(Load):
         config: dict[str, object] = {
             "topology.workers": options.workers,
             "topology.executor.receive.buffer.size": options.credit,
+            "topology.executor.receive.buffer.bytes": options.credit_bytes,
             "topology.max.spout.pending": options.pending,
             "topology.spout.wait.ms": options.wait_ms,
             "topology.checkpoint.interval.secs": rng.choice((0.1, 0.3, 1.0)),

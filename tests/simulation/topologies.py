@@ -324,6 +324,7 @@ class Load:
             "topology.workers": options.workers,
             "topology.message.timeout.secs": options.timeout_s,
             "topology.executor.receive.buffer.size": options.credit,
+            "topology.executor.receive.buffer.bytes": options.credit_bytes,
             "topology.max.spout.pending": options.pending,
             "topology.spout.wait.ms": options.wait_ms,
         }
