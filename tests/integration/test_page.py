@@ -12,13 +12,13 @@ from rainband.config.settings import Config
 from rainband.local.cluster import LocalCluster
 from rainband.ui.server import PageServer
 
-shop, sales = project_module("shop"), project_module("sales")
+shop, sales, mistaken = project_module("shop"), project_module("sales"), project_module("mistaken")
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
     chromium()  # first of all: without one there is nothing to start
-    with LocalCluster(processes=True, supervisors=1, slots=3) as found:
+    with LocalCluster(processes=True, supervisors=1, slots=4) as found:
         yield found
 
 
@@ -56,7 +56,7 @@ def test_each_page_shows_live_data_on_any_screen_in_both_colours(address: str, b
         ("#/settings/shop/", "topology.workers"),
         ("#/stacks/shop/", "Thread MainThread"),
         ("#/logs/shop/prices", "LookupError: there is no page 13"),
-        ("#/cluster", "2 of 3 slots in use"),
+        ("#/cluster", "2 of 4 slots in use"),
     ):
         browser.open(address + path)
         for width, dark in ((1280, False), (390, True)):
@@ -113,3 +113,24 @@ def test_the_log_level_is_changed_for_a_while(address: str, browser: Browser) ->
     browser.until_text("rainband loglevel shop DEBUG --for 10m")
     browser.run("document.querySelector('dialog .sure').click()")
     browser.until_true("!document.querySelector('dialog')")
+
+
+def test_rows_that_were_given_up_are_shown_and_replayed_on_a_phone(address, browser, cluster):
+    cut_off = "[...document.querySelectorAll('main *')].some((one) => one.getBoundingClientRect().right > 391)"
+    cluster.submit(mistaken.topology(30)).wait_until(lambda now: now.acked == 30, timeout_s=60)
+    browser.resize(390, 844)
+    browser.open(f"{address}#/topology/mistaken/")
+    for expected in ("degraded", "parse has given up 3 rows", "would have kept them", "deploy"):
+        browser.until_text(expected)
+    assert not browser.run(cut_off)
+    running = cluster.submit(mistaken.topology(30, corrected=True), replace=True)
+    running.wait_running(timeout_s=60)
+    browser.open(f"{address}#/letters/mistaken/")
+    for expected in ("3\u00a0dead letters stored", "19,99", "<b>oslo</b>"):
+        browser.until_text(expected)
+    assert not browser.run(cut_off)
+    browser.run("document.querySelector('.replay').click()")
+    browser.until_text("rainband dead-letters mistaken --replay")
+    browser.run("document.querySelector('dialog .sure').click()")
+    browser.until_text("dead letters replayed")
+    running.wait_until(lambda now: now.components["parse"].acked == 3, timeout_s=60)
