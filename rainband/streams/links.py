@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from types import CoroutineType
 from typing import Any
 
 from rainband import Tuple
@@ -42,6 +43,10 @@ class Apply(Link):
         except Exception as error:
             error.add_note(self.note)
             raise
+        if type(result) is CoroutineType:  # a filter would take it for true
+            result.close()
+            fix = "pass the async function itself, or a functools.partial of it"
+            raise TypeError(f"the function {self.note} is not async, but returned a coroutine: {fix}")
         self.go_on(element, result)
 
     def go_on(self, element: Any, result: Any) -> None:

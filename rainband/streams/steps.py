@@ -82,7 +82,8 @@ class Step:
 
     @property
     def is_async(self) -> bool:
-        return self.function is not None and is_async(self.function)
+        hooks = [getattr(self.function, name, None) for name in ("prepare", "cleanup")]
+        return any(is_async(function) for function in (self.function, *hooks) if callable(function))
 
 
 @dataclass(eq=False, kw_only=True)

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from rainband.streams.builder import StreamBuilder
 
-T = TypeVar("T")
+T = TypeVar("T", covariant=True)
 U = TypeVar("U")
 K = TypeVar("K")
 P = ParamSpec("P")

@@ -61,6 +61,11 @@ def test_an_error_names_its_step(builder):
     assert "in the step 'is_long'" in raised.value.__notes__
 
 
+def test_a_lambda_around_an_async_function_is_an_error(builder):
+    with pytest.raises(TypeError, match="returned a coroutine"):
+        run_stream(builder.source([1]).filter(lambda n: asyncio.sleep(n)))
+
+
 class Scale:
     async def prepare(self, context):
         self.factor = 10
