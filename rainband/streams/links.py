@@ -7,7 +7,7 @@ from types import CoroutineType
 from typing import Any
 
 from rainband import Tuple
-from rainband.streams.elements import row_of, unpacked
+from rainband.streams.elements import Windowed, row_of, unpacked
 from rainband.streams.functions import is_async
 from rainband.streams.program import Inlet, Node, Outlet, Program
 
@@ -101,7 +101,8 @@ class Emit(Link):
         elif self.convert is not None:
             self.send([self.sendable(value) for value in row_of(element, self.fields)])
         else:
-            self.send(element if type(element) is tuple else row_of(element, self.fields))
+            is_row = type(element) is tuple or (type(element) is Windowed and self.fields == Windowed._fields)
+            self.send(tuple(element) if is_row else row_of(element, self.fields))
 
     def push_keyed(self, key: Any, element: Any) -> None:
         self.send([key, self.sendable(element)])
