@@ -11,6 +11,7 @@ GAP_X, GAP_Y = 24, 44
 MARGIN = 12
 CHARACTERS_MAX = 32
 LINE = "#64748b"
+ON_A_LINE = 'text-anchor="middle" stroke="white" stroke-width="5" paint-order="stroke"'
 
 Point = tuple[float, float]
 
@@ -19,7 +20,10 @@ def svg_of(plan: Plan) -> str:
     """A box for each component, and an arrow with the grouping for each subscription."""
     components = [one for one in plan.components.values() if one.kind != "system"]
     places: dict[str, Point] = {}
-    rows = [[one for one in components if one.level == level] for level in reversed(range(plan.levels))]
+    depths: dict[str, int] = {}
+    for one in sorted(components, key=lambda one: -one.level):
+        depths[one.id] = 1 + max([depths.get(each.component, -1) for each in one.inputs], default=-1)
+    rows = [[one for one in components if depths[one.id] == depth] for depth in sorted(set(depths.values()))]
     width = max(map(len, rows)) * (WIDTH + GAP_X) - GAP_X + 2 * MARGIN
     height = len(rows) * (HEIGHT + GAP_Y) - GAP_Y + 2 * MARGIN
     for number, row in enumerate(rows):
@@ -46,7 +50,7 @@ def arrow(source: Point, target: Point, subscription: InputPlan) -> str:
     return (
         f'<path d="M{x1} {y1} C{x1 + bend} {y1 + 20} {x2 + bend} {y2 - 26} {x2} {y2 - 6}" fill="none" stroke="{LINE}"/>'
         f'<path d="M{x2} {y2} l-4 -7 h8 z" fill="{LINE}"/>'
-        f'<text x="{x1 + (x2 - x1) / 3 + 6}" y="{y1 + 14}" fill="{LINE}">{short(label)}</text>'
+        f'<text x="{(x1 + x2) / 2}" y="{y1 + 23}" fill="{LINE}" {ON_A_LINE}>{short(label)}</text>'
     )
 
 
