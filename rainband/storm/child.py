@@ -67,7 +67,7 @@ class Child:
         self.timeout_s: float = context.config[TIMEOUT]
         self.bytes_max: int = context.config["topology.max.value.bytes"]
         self.config = context.config
-        self.is_ready = self.works = self.is_awake = False
+        self.is_ready = self.works = self.is_awake = self.follows_error = False
         self.queue: deque[bytes] = deque()
         self.writing = bytearray()
         self.last_lines: deque[str] = deque(maxlen=20)
@@ -112,6 +112,7 @@ class Child:
                 self.parent.mailbox.call(count_metric, context, message.name, message.params)
             else:
                 self.parent.handle(message)
+            self.follows_error = message.command == "error"
         self.parent.proceed()
 
     def _ended(self, what: str) -> None:

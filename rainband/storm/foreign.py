@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Sequence
 from itertools import takewhile
 from pathlib import Path
@@ -17,6 +17,7 @@ from rainband.storm.values import frozen
 TICK_ID = "-2"
 LOG_LEVELS = {0: logging.DEBUG, 1: logging.DEBUG, 2: logging.INFO, 3: logging.WARNING, 4: logging.ERROR}
 FORGET_EVERY = 4096  # tuples
+COMMANDS_MAX = 500_000
 now = SystemClock().now
 
 
@@ -97,7 +98,8 @@ class ForeignSpout(Spout):
 
     def open(self, context: TopologyContext) -> None:
         self.pending: Counter[object] = Counter()
-        self.is_active = False
+        self.commands: deque[tuple[str, tuple[object, ...]]] = deque()
+        self.is_active = self.is_deaf = False
         self.has_emitted = False
 
     def tell(self, command: str, *tup_id: object) -> None:
@@ -123,7 +125,16 @@ class ForeignSpout(Spout):
         if count := self.pending.pop(message_id, 0):
             if count > 1:
                 self.pending[message_id] = count - 1
-            self.tell(command, json.loads(message_id) if isinstance(message_id, bytes) else message_id)
+            if len(self.commands) < COMMANDS_MAX:
+                self.tell(command, json.loads(message_id) if isinstance(message_id, bytes) else message_id)
+            elif not self.is_deaf:
+                self.is_deaf = True
+                what = f"{COMMANDS_MAX:,} acks and fails wait for one call of the spout to end, so further ones are dropped"
+                self.mailbox.context.report_error(EmitRefused(what, "Emit a few rows in each call, and return"))
+
+    def start_over(self) -> None:
+        self.pending.clear()
+        self.commands = deque([("activate", ())] if self.is_active else [])
 
     def send(self, values: Sequence[object], stream: str, tup_id: object, task: int | None) -> Sequence[int]:
         """Emit, and return the receiving tasks."""

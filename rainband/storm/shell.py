@@ -17,6 +17,7 @@ HEARTBEAT = {"id": "-1", "comp": "__system", "stream": "__heartbeat", "task": -1
 HEARTBEAT_S = 1.0
 QUIET_S = 0.01
 CAREFUL_S = 60.0
+DOUBT_S = 0.25
 
 
 class ShellBolt(ForeignBolt):
@@ -105,8 +106,13 @@ class ShellBolt(ForeignBolt):
             self.reject(self.unsent.popleft(), FailTuple(reason))
             self.mailbox.count_unread(-1)
 
+    def _may_send(self) -> bool:
+        # The sync that pystorm sends after an error looks like the answer to a heartbeat, so `read_id` may be ahead.
+        has_room = self.child.is_ready and len(self.child.queue) <= self.max_in_flight
+        return has_room and (self.read_id == self.last_id or now() >= self.careful_until)
+
     def _send_tuples(self) -> None:
-        while self.unsent and self.child.is_ready and (self.read_id == self.last_id or now() >= self.careful_until):
+        while self.unsent and self._may_send():
             tup, self.busy_at = self.unsent.popleft(), now()
             tup_id = self.hold(tup)
             message = {"id": tup_id, "comp": tup.component, "stream": tup.stream, "task": tup.task, "tuple": tup.values}
@@ -138,7 +144,7 @@ class ShellSpout(ForeignSpout):
     def open(self, context: TopologyContext) -> None:
         super().open(context)
         self.mailbox = context.mailbox()
-        self.commands: deque[dict[str, object]] = deque()
+        self.answered_at = float("inf")
         self.unanswered = ""
         self.child = Child(self, self.__project__)
         self.child.thread.start()
@@ -152,34 +158,37 @@ class ShellSpout(ForeignSpout):
         self.child.stop()
 
     def tell(self, command: str, *tup_id: object) -> None:
-        self.commands.append({"command": command, "id": tup_id[0]} if tup_id else {"command": command})
+        self.commands.append((command, tup_id))
         self.proceed()
 
     def awaited(self) -> str:
         return self.unanswered and f"the command '{self.unanswered}' with sync"
 
     def due_at(self) -> float:
-        return float("inf")
+        return self.answered_at
 
     def handle(self, message: Message) -> None:
+        self.answered_at = float("inf")
         if message.command == "emit":
             tasks = self.send(message.values or [], message.stream or "default", message.id, message.task or None)
             self.child.answer(message, tasks)
         elif message.command == "sync":
             self.child.works |= self.unanswered == "ack"
-            self.unanswered = ""
+            # pystorm sends a sync after each error, and another one if the call goes on.
+            self.answered_at = now() + DOUBT_S if self.child.follows_error else 0.0
 
     def proceed(self) -> None:
+        if now() >= self.answered_at:
+            self.unanswered, self.answered_at = "", float("inf")
         if self.unanswered or not self.child.is_ready:
             return
         if not self.commands and self.has_emitted and self.mailbox.room():
             self.has_emitted = False
-            self.commands.append({"command": "next"})
+            self.commands.append(("next", ()))
         if self.commands:
-            self.unanswered = str(self.commands[0]["command"])
-            self.child.send(self.commands.popleft())
+            self.unanswered, tup_id = self.commands.popleft()
+            self.child.send({"command": self.unanswered, **({"id": tup_id[0]} if tup_id else {})})
 
     def child_ended(self, reason: str) -> None:
-        self.pending.clear()
-        self.unanswered = ""
-        self.commands = deque([{"command": "activate"}] if self.is_active else [])
+        self.unanswered, self.answered_at = "", float("inf")
+        self.start_over()

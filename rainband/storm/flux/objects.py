@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from rainband import InvalidTopology
+from rainband import InvalidTopology, RainbandError
 from rainband.errors import describe_error, did_you_mean
 from rainband.storm.flux.document import Arguments, Definition
 from rainband.storm.flux.wrappers import WRAPPERS
@@ -57,7 +57,7 @@ class Objects:
             return self._make(kind, definition)
         except Exception as error:
             name = f"'{definition.id}' ({definition.class_name})" if definition.id else definition.class_name
-            why = str(error) if isinstance(error, InvalidTopology) else describe_error(error)
+            why = str(error) if isinstance(error, RainbandError) else describe_error(error)
             raise InvalidTopology(f"cannot create {name}: {why}") from error
 
     def _make(self, kind: Any, definition: Definition) -> Any:

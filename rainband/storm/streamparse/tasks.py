@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Sequence
 from typing import Any
 
@@ -83,16 +82,15 @@ class StreamparseSpout(ForeignSpout):
 
     def __init__(self, class_name: str, outputs: Any, inline: bool) -> None:
         self.named, self.outputs, self.inline = modules.NamedClass(class_name), outputs, inline
+        kind = self.named.kind
+        self.unheard = [name for name in ("ack", "fail") if getattr(kind, name) is getattr(components.Spout, name)]
+        self.__ignores_fail__ = "fail" in self.unheard
 
     def open(self, context: TopologyContext) -> None:
         super().open(context)
         self.mailbox = context.mailbox()
-        self.commands: deque[tuple[str, tuple[object, ...]]] = deque()
         self.is_in_round = False
         self.running = RunningComponent(self, self.named.kind, self.inline)
-        # A spout whose next_tuple never returns would collect its acks for ever, so those without a use are left out.
-        kind = self.running.kind
-        self.unheard = {name for name in ("ack", "fail") if getattr(kind, name) is getattr(components.Spout, name)}
 
     def next_tuple(self) -> None:
         self.activate()  # a task that moves into a running worker is not told
@@ -116,8 +114,7 @@ class StreamparseSpout(ForeignSpout):
     def end_round(self, has_more: bool) -> None:
         self.is_in_round = False
         if self.running.component is None:
-            self.pending.clear()
-            self.commands = deque([("activate", ())] if self.is_active else [])
+            self.start_over()
         elif not self.inline and (self.commands or (has_more and self.mailbox.room())):
             self.begin_round()
 

@@ -150,7 +150,7 @@ class Mailboxes:
             return False
         came = self.arrived.wait(min(timeout_s, self.patience_s))
         self.arrived.clear()
-        self.patience_s = SILENCE_S if came else max(0.0, self.patience_s - timeout_s)
+        self.patience_s = SILENCE_S if came or self.in_flight else max(0.0, self.patience_s - timeout_s)
         return came
 
     def close(self, task: int) -> None:
