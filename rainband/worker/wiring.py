@@ -186,7 +186,8 @@ class Wiring:
             self.add_bolt(local_task, component, setup, instruments)
         context._make_mailbox = partial(self.offloop.mailboxes.open, local_task)
         self.offloop.mailboxes.take_over(local_task, self.survivors.get(task))
-        tick = context.config["topology.tick.tuple.freq.secs"]
+        ticks = callable(getattr(local_task.instance, "tick", None))  # the interval may be that of the whole topology
+        tick = context.config["topology.tick.tuple.freq.secs"] if ticks else None
         if isinstance(local_task.bolt, StatefulTask) and local_task.bolt.interval_s is not None:
             tick = local_task.bolt.interval_s
         local_task.tick_s = None if tick is None else float(tick)
