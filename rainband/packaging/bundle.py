@@ -124,6 +124,8 @@ def project_of(topology: Topology) -> Path | None:
     if not roots:  # as with streams, whose bolts are rainband's and hold the user's functions
         roots = [root for module in topology.modules() if module != "__main__" and (root := import_root(module))]
         roots.sort(key=lambda root: root not in (import_root("__main__"), Path.cwd()))
+    if not roots and any(hasattr(kind, "__project__") for kind in kinds):  # shell components need their scripts
+        return import_root("__main__") or Path.cwd()
     return roots[0] if roots else None
 
 

@@ -194,7 +194,8 @@ def guarantee_of(spout: Spout) -> str:
         return REPLAYS
     if _emits_untracked_only(type(spout)):
         return UNTRACKED
-    return OWN_FAIL if overrides(spout, "fail") else REPORTS_ONLY
+    # An adapter has a `fail` even if the spout behind it has none.
+    return OWN_FAIL if overrides(spout, "fail") and not getattr(spout, "__ignores_fail__", False) else REPORTS_ONLY
 
 
 def _emits_untracked_only(kind: type) -> bool:
