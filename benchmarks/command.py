@@ -22,6 +22,7 @@ COMPARISONS = {
     "drpc": "benchmarks.drpc",
     "kafka-job": "benchmarks.kafka_job.measure",
     "large-state": "benchmarks.large_state",
+    "streamparse": "benchmarks.streamparse_job.measure",
     "sharing": "benchmarks.sharing",
     "sources": "benchmarks.sources",
 }

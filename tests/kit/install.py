@@ -7,7 +7,7 @@ from pathlib import Path
 
 from servers import kafka
 
-from kit import zookeeper
+from kit import storm, zookeeper
 
 PACKAGES = Path(__file__).resolve().parents[1] / "packages.txt"
 
@@ -33,3 +33,4 @@ if __name__ == "__main__":
     install_packages()
     kafka.formatted()
     zookeeper.fetch()
+    storm.flux.fetch()

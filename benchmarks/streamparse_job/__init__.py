@@ -1,0 +1,1 @@
+"""An unchanged streamparse word count, on Storm and on rainband."""

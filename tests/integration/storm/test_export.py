@@ -1,0 +1,44 @@
+"""An exported word count gives the right counts."""
+
+import json
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from kit.storm import fetched
+from rainband import LocalCluster, load_flux
+from rainband.cli.main import run
+
+JOB = Path(__file__).parent / "exported" / "exported_words.py"
+RIGHT = [("né", 100), ("rain", 100), ("w0", 50), ("w1", 50)]
+
+
+def export(folder, grouping):
+    options = ["-o", str(folder), "--python", sys.executable]
+    assert run(["export", "storm", str(JOB), *options, "--", str(folder), grouping]) == 0
+    return folder / "topology.jar", folder / "topology.yaml"
+
+
+def counts(folder):
+    return sorted(entry for file in folder.glob("*.json") for entry in json.loads(file.read_text()).items())
+
+
+def test_here(tmp_path):
+    jar, file = export(tmp_path, "fields_grouping")
+    shutil.unpack_archive(jar, tmp_path, "zip")
+    with LocalCluster() as cluster:
+        running = cluster.submit(load_flux(file, resources=tmp_path / "resources"))
+        assert running.wait_until(lambda now: counts(tmp_path) == RIGHT and now.acked == 100, 60).failed == 1
+
+
+@pytest.mark.slow
+def test_on_storm(tmp_path):
+    flux = fetched()
+    from benchmarks.peers.meters import wait_until
+
+    with flux.StormDaemons() as storm:
+        flux.submit(storm, *export(tmp_path, "partial_key_grouping"))
+        wait_until(lambda: sum(count for _, count in counts(tmp_path)) >= 300, storm.alive, 150, "too few words")
+    assert counts(tmp_path) == RIGHT
