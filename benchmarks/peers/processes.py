@@ -72,6 +72,9 @@ class Group:
             time.sleep(0.05)
         self._signal(signal.SIGKILL)
         self.process.wait()
+        for pipe in filter(None, (self.process.stdin, self.process.stdout)):
+            with contextlib.suppress(BrokenPipeError):
+                pipe.close()
 
     def _signal(self, number: signal.Signals) -> None:
         for pid in self.members():

@@ -1,4 +1,4 @@
-"""CPU time per word of each worker and its children. All jobs are started once, and frozen while another is measured."""
+"""CPU time per word of each worker and its children. Jobs start once, and are frozen while another is measured."""
 
 from __future__ import annotations
 

@@ -129,7 +129,7 @@ class ForeignSpout(Spout):
                 self.tell(command, json.loads(message_id) if isinstance(message_id, bytes) else message_id)
             elif not self.is_deaf:
                 self.is_deaf = True
-                what = f"{COMMANDS_MAX:,} acks and fails wait for one call of the spout to end, so further ones are dropped"
+                what = f"{COMMANDS_MAX:,} acks and fails wait for one call of the spout to end, so more are dropped"
                 self.mailbox.context.report_error(EmitRefused(what, "Emit a few rows in each call, and return"))
 
     def start_over(self) -> None:

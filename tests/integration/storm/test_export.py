@@ -34,6 +34,7 @@ def test_here(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_on_storm(tmp_path):
     flux = fetched()
     from benchmarks.peers.meters import wait_until
