@@ -20,7 +20,7 @@ RENAMED = {
     "drpc.servers": "topology.drpc.servers",
 }
 PROTECTS = re.compile(
-    r"(\.authorizer|^(ui|logviewer|drpc\.http)\.filter|\.auth\.(user|password|scheme|payload|method|login\.config)"
+    r"(^\w+\.authorizer|^(ui|logviewer|drpc\.http)\.filter|\.auth\.(user|password|scheme|payload|method|login\.config)"
     r"|\.authentication|\.(ssl|tls)\.enable|\.use\.tls|\.(https|tls)\.port|\.thrift\.transport|\.as\.user|ACL"
     r"|\.acl|\.acl\.validation\.enabled|\.(admins|users|groups)|\.auto-credentials|\.keytab|\.principal"
     r"|\.(autocredential\.plugins|credential\.renewers)\.classes)$"

@@ -22,6 +22,8 @@ def through_json(value: Any) -> Any:
         return {_key(key): through_json(item) for key, item in value.items()}
     if isinstance(value, bytes):
         return value.decode()
+    if isinstance(value, float):  # such as NumPy's
+        return float(value)
     return json.loads(str(value) if isinstance(value, Decimal) else json.dumps(value))
 
 

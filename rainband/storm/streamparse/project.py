@@ -61,6 +61,7 @@ def load_streamparse(
     environment, settings = _environment(root / "config.json", environment)
     declared = _topology_class(file, root, source)
     settings |= {**declared.config, **(options or {})}
+    settings = {key: _without_resources(value, source) for key, value in settings.items()}
     if java := [f"'{spec.name}' ({spec.java_class})" for spec in declared.specs if spec.java_class]:
         fix = "Write them in Python. For Kafka, see rainband.sources.KafkaSpout"
         raise InvalidTopology(f"{file.name} has Java components, which cannot run here: {', '.join(java)}", fix)
@@ -70,6 +71,14 @@ def load_streamparse(
     topology = builder.create_topology()
     topology.project = source
     return topology
+
+
+def _without_resources(value: object, source: Path) -> object:
+    """Some versions of Storm show src/ as the folder resources/, and projects name their data files accordingly."""
+    if isinstance(value, str) and value.startswith("resources/") and not (source / "resources").exists():
+        name = value.removeprefix("resources/")
+        return name if (source / name).is_file() else value
+    return value
 
 
 def _root_of(file: Path) -> Path:

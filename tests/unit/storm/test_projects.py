@@ -80,3 +80,9 @@ def test_mistakes_are_named(job, line, given, said):
 def test_clojure_is_refused(job):
     with pytest.raises(UsageError, match="Clojure"):
         load_streamparse(job.with_suffix(".clj"))
+
+
+def test_a_setting_may_name_a_file_as_storm_unpacks_it(job):
+    options = {"b": "resources/endless_parts.py", "c": "resources/other"}
+    app = load_streamparse(job, environment="beta", options=options).plan.config["app"]
+    assert app == {"b": "endless_parts.py", "c": "resources/other"}
