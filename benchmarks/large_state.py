@@ -88,8 +88,8 @@ class Job:
                 raise WrongCount(f"key {key} was counted {count(key)} times, not {1 + expected[key]}")
 
 
-def compare(rounds: int, keys: int = 1_000_000, budget_mb: int = 64) -> Result:
-    """The comparison in memory needs about 350 bytes per key."""
+def compare(rounds: int, keys: int = 500_000, budget_mb: int = 32) -> Result:
+    """The comparison in memory needs about 400 bytes per key."""
     with Cluster(slots=3) as cluster, contextlib.ExitStack() as stack:
         disk, memory = Job(stack, cluster, keys, budget_mb), Job(stack, cluster, keys, None)
         pairs = [(disk.rate(), memory.rate()) for _ in range(min(rounds, ROUNDS_MAX))]

@@ -8,8 +8,10 @@ from __future__ import annotations
 import contextlib
 import secrets
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import chain
+from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
@@ -93,16 +95,24 @@ class StateDatabase:
         except sqlite3.Error as error:
             raise self.damaged(error) from error
 
+    def find(self, statement: str, key: object) -> bytes | None:
+        """As `read`, for a single value. This runs for each key that is not cached, so it makes no new cursor."""
+        try:
+            if not self.reader.in_transaction:
+                self.finder.execute("BEGIN")
+            found: tuple[bytes] | None = self.finder.execute(statement, (key,)).fetchone()
+        except sqlite3.Error as error:
+            raise self.damaged(error) from error
+        return None if found is None else found[0]
+
     def damaged(self, error: Exception) -> StoreError:
-        """Give the database up. The worker ends at `end_reading`, even if user code swallows the error."""
+        """Give the database up. The worker ends at `read_error`, even if user code swallows it."""
         self.discard()
         self.read_error = StoreError(f"cannot read {self.path}: {error}", "It is built again from the last checkpoint")
         return self.read_error
 
     def end_reading(self) -> None:
-        """Let later reads see what was written since. Raises StoreError if a read has failed."""
-        if self.read_error is not None:
-            raise self.read_error
+        """Let later reads see what was written since."""
         if self.reader.in_transaction:
             self.reader.execute("COMMIT")
 
@@ -128,7 +138,7 @@ class StateDatabase:
                 raise self.damaged(error) from error
             raise StoreError(f"cannot write {self.path}: {error}", disk_error_fix(error, self.path.parent)) from error
 
-    def _connect(self, statements: int = 0) -> sqlite3.Connection:
+    def _connect(self, statements: int = 4) -> sqlite3.Connection:
         connection = sqlite3.connect(
             self.path, timeout=1.0, isolation_level=None, check_same_thread=False, cached_statements=statements
         )
@@ -139,6 +149,7 @@ class StateDatabase:
     def _share(self) -> None:
         self.writer.executescript("PRAGMA journal_mode = WAL; PRAGMA wal_autocheckpoint = 0")
         self.reader = self._connect(statements=16 + 4 * len(self.tables))
+        self.finder = self.reader.cursor()
 
 
 class DatabaseTable:
@@ -148,17 +159,13 @@ class DatabaseTable:
         self.database = database
         self.name = name
         self.damaged = database.damaged
-        self._get = f"SELECT data FROM {name} WHERE key = ?"
+        self.get: Callable[..., bytes | None] = partial(database.find, f"SELECT data FROM {name} WHERE key = ?")
 
     def create(self) -> None:
         # With a rowid, new rows are appended, and only the small index of keys is written at random places.
         writer, name = self.database.writer, self.name
         writer.execute(f"CREATE TABLE {name} (key UNIQUE, data BLOB, due REAL, rank REAL)")
         writer.execute(f"CREATE INDEX due_{name} ON {name} (due, rank) WHERE due IS NOT NULL")
-
-    def get(self, key: object) -> bytes | None:
-        found = self.database.read(self._get, (key,)).fetchone()
-        return None if found is None else bytes(found[0])
 
     def with_prefix(self, prefix: str) -> Iterator[bytes]:
         statement = f"SELECT data FROM {self.name} WHERE key >= ? AND key < ?"
@@ -188,8 +195,10 @@ class DatabaseTable:
                     break
         return rowid, found
 
-    def write(self, rows: Sequence[tuple[Any, ...]]) -> None:
+    def write(self, rows: list[tuple[Any, ...]]) -> None:
         """Store or delete rows, each of which has another key."""
+        with contextlib.suppress(TypeError):  # numbers beside texts
+            rows.sort(key=itemgetter(0))  # so that neighbours find their page in the cache
         self._delete(rows)
         self._insert(rows, UPSERT)
 

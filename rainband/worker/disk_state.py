@@ -64,7 +64,8 @@ class DiskState:
 
     def step(self, now: float) -> bool:
         """Returns whether there is more to do at once. Raises StoreError if the database cannot be read any more."""
-        self.database.end_reading()
+        if self.database.read_error is not None:
+            raise self.database.read_error
         self.passes += 1
         is_stored = self.unstored is not None and self._store(self.unstored, now)
         expires = not self.budget.holds_back and any(expiry.expire_some() for expiry in self.tables.expiries)
@@ -74,7 +75,6 @@ class DiskState:
             self.budget.enforce()
             if self.unstored is None and self.budget.wants_checkpoint:
                 self.checkpoints.hurry()
-        self.database.end_reading()
         return expires
 
     def _confirmed(self) -> None:
@@ -85,6 +85,7 @@ class DiskState:
 
     def _store(self, writes: Writes, now: float) -> bool:
         """Continue to write the confirmed checkpoint to the database. Returns whether it is there."""
+        self.database.end_reading()  # the writer waits for that
         if self.storing is None and now >= self.store_at:
             self.storing = self.thread.submit(self.tables.store, writes)
         if self.storing is None or not (self.inline or self.storing.done()):
