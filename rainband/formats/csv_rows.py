@@ -52,7 +52,8 @@ class CsvDecoder:
         # Where only some cells are in quotes, "" is an empty text, and an empty cell is a missing value.
         self.quotes_empty_text = not (header or "").startswith('"')
         self.names = [field.key for field in fields.read] if header is None else names_in(header, mark)
-        found = fields.places_in(self.names if fields.model else distinct(self.names))
+        uses_numbered = fields.model is None or (set(distinct(self.names)) - set(self.names)) & set(fields.names)
+        found = fields.places_in(distinct(self.names) if uses_numbered else self.names)
         self.problem = self._problem(found)
         self.places = [places[0] if places else None for places in found]
         by_place = dict(zip(self.places, fields.read, strict=True))

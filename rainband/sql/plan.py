@@ -94,6 +94,7 @@ class Holding:
 
     `period` is the step of hopping windows, or the gap of sessions. `merges` says how running totals take in a value.
     `meaning` is what the kept rows stand for, beyond their columns: with another one they would give wrong results.
+    With `answers_empty` it has a result even without rows. Results that leave the query are sorted by `order`.
     """
 
     kind: Literal["group", "session", "totals", "join", "over", "all"]
@@ -104,6 +105,7 @@ class Holding:
     period: int = 0
     merges: Mapping[str, str] = field(default_factory=dict)
     answers_empty: bool = False
+    order: tuple[str, ...] = ()
 
     def layout(self) -> dict[str, str]:
         """What must stay the same when a changed query takes over the state."""

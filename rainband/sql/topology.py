@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import PurePath
 
 from rainband import Bolt, TopologyBuilder
@@ -44,6 +45,7 @@ class Assembly:
         self.described: dict[str, list[str]] = {}
         self.streams: dict[Table | Stage | None, Stream] = {}
         self.query = ""
+        self.is_keyed = False
         self.may_miss: list[str] = []
 
     def add(self, name: str, show: Bolt | None = None) -> None:
@@ -51,6 +53,7 @@ class Assembly:
         for output in self.script.outputs:
             sink, table = output.sink or show, output.table
             self.query = name if table is None else component_name(table.name)
+            self.is_keyed = bool(table and table.key)
             if sink is None:
                 self._add_results(name, output.rows)
                 continue
@@ -71,6 +74,10 @@ class Assembly:
         self.may_miss = []
         branches = [Branch(one.feed, f"SELECT {listed(rows.columns, TIME)} FROM ({one.sql})") for one in rows.branches]
         feeds = self._feeds([branches])
+        for feed in feeds.values():  # in a sink with a key, an older window must not replace a newer one
+            if feed.holding and feed.holding.order:
+                release = f"SELECT * FROM ({feed.holding.release}) ORDER BY {listed(feed.holding.order)}"
+                feed.holding = replace(feed.holding, release=release)
         bolt = Results(feeds, self._statics(branches), self.script.functions, list(rows.columns))
         columns = ", ".join([f"{column} {kind}" for column, kind in rows.columns.items()])
         return self._add_run(name, bolt, f"emits {columns}", self.may_miss)
@@ -81,10 +88,10 @@ class Assembly:
         collects = any(table.stream in bolt.feeds for table in self.script.tables.values())
         declarer = self.builder.set_bolt(name, bolt, self.parallelism, config=COLLECTING if collects else None)
         for (source, stream), feed in bolt.feeds.items():
-            if feed.holding and feed.holding.kind == "totals":  # newer totals must not overtake older ones
+            if feed.holding:  # newer results of a key must not overtake older ones
                 declarer.fields_grouping(source, ["bucket"])
-            elif feed.holding:
-                declarer.local_or_shuffle_grouping(source)
+            elif isinstance(bolt, Results) and self.is_keyed:  # and neither must rows
+                declarer.global_grouping(source, stream=stream)
             else:
                 declarer.shuffle_grouping(source, stream=stream)
         for source in missing:

@@ -132,7 +132,8 @@ class Grouping:
             inputs = self.rows.scheduled(schedule, self._kept_keys, partials)
         else:
             inputs = self.rows.scheduled(schedule, self.rows.columns)
-        return staged(holding, [inputs], [self.rows], times)
+        bounds = [name for name in self.keys if name in BOUNDS]
+        return staged(replace(holding, order=(TIME, *bounds, *self.keys)), [inputs], [self.rows], times)
 
     def _by_panes(self, window: Window) -> Relation:
         end, step, side = self.times[STOP], window.step, self._side()

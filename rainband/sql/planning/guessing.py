@@ -45,6 +45,15 @@ def guessed_columns(table: Table, connection: Connection, by_majority: Collectio
     }
 
 
+def check_header(table: Table) -> None:
+    """Raises UsageError for a declared column that a CSV file lacks. It would be NULL in every row."""
+    block = table.spout.sample(1) if table.connector == "file" and not table.is_guessed else None
+    for name in table.stored:
+        if block and block.columns and name not in block.columns:
+            fix = "Correct the name; if the file has no header, add header = false"
+            raise UsageError(f"the header of {table.options['path']} has no column {name}", fix)
+
+
 class Guesser:
     """`is_text`: the format writes numbers as text too."""
 

@@ -78,7 +78,7 @@ def joined(left: Relation, right: Relation, item: Item, needed: set[str]) -> Rel
     risky = [] if item.kind in ONLY_LEFT else list(filter(_may_fail, conditions))
     release = _release(sides, item.kind, conditions, risky, needed | columns_in(*risky))
     inputs = [rows.scheduled(when, rows.columns) for rows, when in zip(sides, schedules, strict=True)]
-    pairs = staged(Holding("join", f"{item.kind} JOIN, {meaning}", kept, release), inputs, sides, times)
+    pairs = staged(Holding("join", f"{item.kind} JOIN, {meaning}", kept, release, order=(TIME,)), inputs, sides, times)
     if not risky:
         return pairs
     # A pair for which a condition fails has passed the join, so that it fails alone here.

@@ -20,7 +20,7 @@ from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.declarations import column_of, constant, declared_function, declared_table, suggestion
 from rainband.sql.planning.expansion import Expansion
 from rainband.sql.planning.grouping import refusal_of
-from rainband.sql.planning.guessing import guessed_columns
+from rainband.sql.planning.guessing import check_header, guessed_columns
 from rainband.sql.planning.planner import Planner, fitted
 from rainband.sql.planning.relations import Relation
 from rainband.sql.syntax import STATEMENTS, Node, QueryRefused, at, parse, unique, verbatim
@@ -202,6 +202,7 @@ class Script:
                 sink_of(table, table.columns)  # checks the options
             elif table.connector:
                 table.spout = spout_of(table)
+                check_header(table)
         table.ends = table.is_database or (table.spout is not None and table.spout.make_source().ends)
         if table.key and not table.ends:
             problem = f"{name} has a PRIMARY KEY, but inputs with updates or deletions are not supported"

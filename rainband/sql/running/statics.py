@@ -56,8 +56,10 @@ def _from_source(table: Table, functions: Sequence[Function], context: TopologyC
 def _from_database(table: Table, context: TopologyContext) -> Arrow:
     import sqlalchemy  # slow to import
 
+    from rainband.sinks.tables.writer import engine_of
+
     options = table.options
-    engine = sqlalchemy.create_engine(options.get("url") or context.secret(options["secret"]).strip())
+    engine = engine_of(options.get("url") or context.secret(options["secret"]).strip())
     schema, _, name = options.get("table", table.name).rpartition(".")
     stored = sqlalchemy.table(
         name, *map(sqlalchemy.column, table.columns), schema=options.get("schema") or schema or None

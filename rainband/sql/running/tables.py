@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from datetime import date, datetime
+from datetime import UTC, date, datetime
 from decimal import ROUND_HALF_UP, Context, Decimal
 from enum import Enum
 from functools import cache
@@ -139,7 +139,7 @@ def _plain(value: Any, kind: Any) -> Any:
     if kind.id == "decimal":
         return EXACT.quantize(Decimal(str(value)), Decimal(1).scaleb(-dict(kind.children)["scale"]))
     if kind.id.startswith("timestamp") and not isinstance(value, datetime):
-        return datetime.fromisoformat(value)
+        return datetime.fromisoformat(value) if isinstance(value, str) else datetime.fromtimestamp(value, UTC)
     if kind.id == "date" and not isinstance(value, date):
         return date.fromisoformat(value)
     if kind.id in ("double", "float", "boolean") or kind.id.endswith(("int", "integer")):

@@ -4,8 +4,8 @@ from dataclasses import dataclass
 from datetime import datetime
 
 import pytest
-from kit.queries import moment
 
+from kit.queries import moment
 from rainband import Tumbling, complete_topology
 from rainband.sources import IterableSpout
 from rainband.sql import QueryRefused

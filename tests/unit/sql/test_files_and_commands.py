@@ -9,11 +9,11 @@ import pytest
 
 from kit.queries import run, table
 from rainband.cli.main import run as command
-from rainband.sql import Query
+from rainband.sql import Query, QueryRefused
 
 TRIPS = "zone,fare,pickup\nHöhe,2.5,2024-03-13 10:05:00\nHöhe,3.5,2024-03-13 10:45:00\nPier,,2024-03-13 11:00:00\n"
 HOURLY = """SELECT window_start, zone AS zone, avg(fare) AS fare
-    FROM TUMBLE('trips.csv', pickup, INTERVAL 1 HOUR) GROUP BY ALL ORDER BY 1"""
+    FROM TUMBLE('trips.csv', pickup, INTERVAL 1 HOUR) GROUP BY ALL"""
 
 
 @pytest.fixture(autouse=True)
@@ -55,6 +55,16 @@ def test_a_file_from_a_spreadsheet_gives_the_same_rows():
     untidy = TRIPS.replace(",", ";").replace(".", ",").replace("2024-03-13", "13.03.2024").replace("zone", " Zone")
     Path("trips.csv").write_text(f"Trips in March\n\n{untidy};;\n", encoding="cp1252", newline="\r\n")
     assert run(HOURLY).rows == clean
+
+
+def test_columns_without_a_name_of_their_own_keep_their_values():
+    Path("a.csv").write_text(",n,n\n0,1,2\n")
+    assert run("FROM 'a.csv'").rows == [(0, 1, 2)]
+
+
+def test_a_mistyped_column_is_not_read_as_null():
+    with pytest.raises(QueryRefused, match="has no column fair"):
+        Query("CREATE TABLE t (ZONE TEXT, fair DOUBLE) WITH (connector = 'file', path = 'trips.csv'); FROM t")
 
 
 def test_guessed_types():
