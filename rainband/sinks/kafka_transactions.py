@@ -37,6 +37,7 @@ class TopicWriter:
         self.needs_keys = False
         self.writer: str | None = None
         self.written = 0
+        self.producer_settings: dict[str, Any] = {}
         self.producer: Any = None
         self.group: Any = None
 
@@ -67,13 +68,19 @@ class TopicWriter:
         own = {"transactional.id": self.prefix + writer, "batch.size": min(self.batch_bytes, limit)}
         is_compressed = self.client.get("compression.type", self.client.get("compression.codec", "none")) != "none"
         largest = min(max(limit, DEFAULT_BYTES if is_compressed else 1000), 10**9)
-        self.producer = Producer({"message.max.bytes": largest, **self.client, **own})
-        self.producer.init_transactions(TIMEOUT_S)
+        self.producer_settings = {"message.max.bytes": largest, **self.client, **own}
+        self._start_over()
         self.group = Consumer({**self.client, "group.id": writer, "enable.auto.commit": False})
         (found,) = self.group.committed([TopicPartition(self.topic, 0)], timeout=TIMEOUT_S)
         if found.error is not None:
             raise KafkaException(found.error)
         self.writer, self.written = writer, int(found.offset)
+
+    def _start_over(self) -> None:
+        """Abort any open transaction with a new producer. After a refusal, the old one has a gap in its sequence."""
+        self.writer = None
+        self.producer = Producer(self.producer_settings)
+        self.producer.init_transactions(TIMEOUT_S)
 
     def _topic_settings(self) -> dict[str, str]:
         """Empty without the right to read them. Says why if the topic cannot be reached, as a timeout would not."""
@@ -96,15 +103,14 @@ class TopicWriter:
         return {} if answer.exception() else {name: entry.value for name, entry in answer.result().items()}
 
     def _commit(self, tups: Sequence[Tuple], number: int, encode: Encode) -> None:
-        producer = self.producer
         try:
             self._send(tups, encode)
             self._send_number(number)
-            producer.commit_transaction(TIMEOUT_S)
+            self.producer.commit_transaction(TIMEOUT_S)
         except KafkaException as error:
             if _reason_of(error) is None:
                 raise
-            producer.abort_transaction(TIMEOUT_S)
+            self._start_over()
             if refused := find_refused(tups, partial(self._attempt, encode), _reason_of):
                 raise FailTuple("rejected by Kafka", tups=refused) from None
             self.batch_bytes = max(1, self.batch_bytes // 4)  # each message fits, but not so many together
@@ -116,8 +122,10 @@ class TopicWriter:
         try:
             self._send(tups, encode)
             self._raise_failure()
-        finally:
-            self.producer.abort_transaction(TIMEOUT_S)
+        except KafkaException:
+            self._start_over()
+            raise
+        self.producer.abort_transaction(TIMEOUT_S)
 
     def _raise_failure(self) -> None:
         """Raise the error that has spoilt the transaction, if there is one. Only calls about transactions do."""
@@ -157,10 +165,11 @@ class TopicWriter:
                         raise
                     refused[tups[at]] = reason
                 break
+        self._flush()
         if refused:
+            self._raise_failure()
             self.producer.abort_transaction(TIMEOUT_S)
             raise FailTuple("rejected by the Kafka client", tups=refused)
-        self._flush()
 
     def _flush(self) -> None:
         for _ in range(int(TIMEOUT_S)):

@@ -22,9 +22,13 @@ def find_refused(
     """
     refused: dict[Tuple, str] = {}
     middle = len(tups) // 2
+    has_passed = False
     for half in filter(None, (tups[:middle], tups[middle:])):
+        if has_passed and len(half) > 1:  # so the fault is in this half
+            return find_refused(half, attempt, reason_of)
         try:
             attempt(half)
+            has_passed = True
             continue
         except Exception as error:
             reason = reason_of(error)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from rainband import Batch, Sink, TopologyContext, Tuple, UsageError
+from rainband import Batch, FailTuple, Sink, TopologyContext, Tuple, UsageError
 from rainband.formats.fields import Fields
 from rainband.sinks.keys import field_names
 
@@ -73,6 +73,8 @@ class SqlSink(Sink):
                 table = find_table(self.engine, self.table, self.__schema, self.key)
                 self.__writer = TableWriter(self.engine, table, Fields(of=self.__of).types, self.__delete_if)
             self.__writer.write(tups, Batch(batch))
+        except FailTuple:
+            raise
         except BaseException as error:
             self.__writer = None  # read the table again, because a user may repair it
             if isinstance(error, self.sql.exc.StatementError):

@@ -105,9 +105,11 @@ class TableWriter:
         except Exception as error:
             if self._reason_of(error) is None:
                 raise
-        self.table.columns = {}  # read them again: a user may have made room for these values
-        # Older rows of a key count if its newest is refused, so the columns must fit them, too.
-        with self._transaction(batch, self.changes_of(tups, key=()), by_halves=True) as connection:
+            if not isinstance(error, sql.exc.IntegrityError):
+                self.table.columns = {}  # read them again: a user may have made room for this value
+        if self.table.key:  # older rows of a key count if its newest is refused, so the columns must fit them, too
+            changes = self.changes_of(tups, key=())
+        with self._transaction(batch, changes, by_halves=True) as connection:
             if connection is None:
                 return
             if refused := find_refused(tups, partial(self._attempt, connection), self._reason_of):
