@@ -17,6 +17,8 @@ from benchmarks.uncompiled import measure_uncompiled
 
 # Benchmarks that start what they compare, by module. Each has `compare(rounds)`, which returns its figures.
 COMPARISONS = {
+    "sinks": "benchmarks.sinks",
+    "local-checks": "benchmarks.local_checks",
     "sql": "benchmarks.nexmark.sql_costs",
     "streams": "benchmarks.streams.measure",
     "drpc": "benchmarks.drpc",
