@@ -37,7 +37,7 @@ def with_health(now: Statistics, lately: Lately, has_state: bool = False, overdu
         if not now.drained and (obstacle := obstacle_of(now, component, trend)) is not None:
             findings.append(obstacle)
         findings += given_up(now.name, component, trend)
-    findings += of_progress(now, overdue_s)
+    findings += of_progress(now, lately, overdue_s)
     if has_state:
         findings += of_memory(now.workers)
     if not findings:
@@ -152,9 +152,10 @@ def given_up(topology: str, component: ComponentStatistics, trend: Trend) -> Ite
         yield (failing if trend.late >= most else degraded)("late_rows", text, cure, name)
 
 
-def of_progress(now: Statistics, overdue_s: float) -> Iterator[Finding]:
+def of_progress(now: Statistics, lately: Lately, overdue_s: float) -> Iterator[Finding]:
     """Rows flow in, but no results can come out."""
-    if overdue_s and now.pending:
+    # An idle topology makes no checkpoints, so the age of the last one alone says nothing.
+    if overdue_s and any(trend.awaits_acks for trend in lately.trends.values()):
         text = f"No checkpoint has been completed for {overdue_s:.0f} s, so no sink writes."
         yield failing("no_checkpoint", text, f"See: rainband checkpoints {now.name}")
     clocks = [one.event_clock for one in now.components.values() if one.state and one.executed_per_s]

@@ -23,6 +23,7 @@ class Counts:
     emitted: int = 0
     executed: int = 0
     acked: int = 0
+    pending: int = 0
     dead_letters: int = 0
     late: int = 0
     backlog: float = 0.0
@@ -38,6 +39,7 @@ class Trend:
     late: int = 0
     backlog_grows: bool = False
     stands: bool = False
+    awaits_acks: bool = False  # for all of the minute
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +77,7 @@ def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
         counts.emitted += task.emitted
         counts.executed += task.executed
         counts.acked += task.acked
+        counts.pending += task.pending
         counts.dead_letters += task.dead_letters
         counts.late += task.late
         counts.backlog += task.queued + task.gauges.get(LAG, 0.0)
@@ -93,6 +96,7 @@ def trends_of(workers: Iterable[WorkerTrends]) -> dict[str, Trend]:
             trend.dead_letters += max(0, now.dead_letters - first.dead_letters)
             trend.late += max(0, now.late - first.late)
             trend.backlog_grows |= grows([step.backlog for step in steps])
+            trend.awaits_acks |= len(steps) > STEPS and first.pending > 0 and first.acked == now.acked
             trend.stands |= len(steps) > STUCK_STEPS and all(
                 step.backlog > 0 and step.acked == now.acked for step in steps[-STUCK_STEPS - 1 :]
             )

@@ -7,6 +7,7 @@ import pytest
 from kit.clusters import beat, word_count
 from rainband.cluster.history_store import HistoryStore
 from rainband.metrics.diagnosis import stuck_workers
+from rainband.metrics.health import with_health
 from rainband.metrics.histogram import bucket_of
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.nimbus.statistics import TopologyStatistics
@@ -419,3 +420,12 @@ def test_a_restarted_nimbus_counts_on(tmp_path, incarnation, acked):
     after.hear(ONE, beat(ID, 6700, incarnation, spout(30)))
     found = total(after, entry(ONE))
     assert (found.acked, found.lost) == (acked, 0)
+
+
+@pytest.mark.parametrize(("pending_from_s", "kinds"), [(10, ["no_checkpoint"]), (95, [])])
+def test_a_checkpoint_is_overdue_only_if_rows_have_waited_for_it(pending_from_s, kinds):
+    reports = TopologyStatistics()
+    for second in range(0, 100, 5):
+        reports.hear(ONE, beat(ID, 6700, 1, spout(7, pending=int(second >= pending_from_s)), uptime_s=second))
+    now = with_health(total(reports, entry(ONE)), reports.lately(0.0), has_state=True, overdue_s=90.0)
+    assert [finding.kind for finding in now.health.findings] == kinds
