@@ -85,7 +85,8 @@ function factsOf({ letters, kept, silent }, now, late) {
 function letter(topology, one) {
   const from = one.origin || (one.source !== one.component && one.source);
   return h("li", { key: one.id }, h("strong", null, one.error),
-    h("p", { class: "facts" }, `${dayAndClock(one.at)} at `, words(`\`${one.component}\``, null, (name) => linkOf(topology, name)), from && `, from ${from}`),
+    h("p", { class: "facts" }, `${dayAndClock(one.at)} at `, words(`\`${one.component}\``, null, (name) => linkOf(topology, name)), from && `, from ${from}`,
+      one.lateness_needed_s > 0 && `; lateness_s = ${Math.ceil(one.lateness_needed_s)} would have kept it`),
     fields(one.values), one.state !== null && one.state !== undefined && h("details", null, h("summary", null, "Its state"), h("code", null, shown(one.state))));
 }
 
