@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import statistics
 import tempfile
 from pathlib import Path
@@ -9,6 +10,7 @@ from typing import Any
 
 from benchmarks.topologies.nested import build
 from rainband import LocalCluster
+from rainband.worker.worker import GC_THRESHOLDS
 
 
 def cpu_us(cluster: LocalCluster) -> float:
@@ -19,6 +21,7 @@ def cpu_us(cluster: LocalCluster) -> float:
 
 
 def compare(rounds: int) -> dict[str, Any]:
+    gc.set_threshold(*GC_THRESHOLDS)  # as `rainband local` does
     times = [
         (cpu_us(LocalCluster(check_values="sample")), cpu_us(LocalCluster(processes=True, supervisors=1)))
         for _ in range(rounds)

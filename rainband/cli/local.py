@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import gc
 import math
 import sys
 import threading
@@ -89,6 +90,7 @@ def local_command(
     With --state, the next run continues after Ctrl-C or a crash. Its code may differ, as with submit --replace.
     """
     from rainband import LocalCluster
+    from rainband.worker.worker import GC_THRESHOLDS
 
     clock = SystemClock()
     if is_for_a_time := for_s is not None and (timeout_s is None or for_s <= timeout_s):
@@ -105,6 +107,8 @@ def local_command(
         exit_deadline = ExitDeadline(as_json)
         stack.enter_context(stopped_by_signals(lambda: exit_deadline.due(0.0, 130, "the interrupt")))
         stack.enter_context(exit_deadline)
+        stack.callback(gc.set_threshold, *gc.get_threshold())
+        gc.set_threshold(*GC_THRESHOLDS)  # as in a worker. A LocalCluster leaves its caller's process alone
         cluster = LocalCluster(processes=processes, check_values="sample", secrets=secrets, state=state)
         stack.enter_context(cluster)
         if not processes:
