@@ -1,4 +1,4 @@
-"""The operators of running aggregates and of `lookup`."""
+"""The operators of aggregates without panes, and of `lookup`."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any
 from rainband import ListEditor, Operator, Scope, Tuple
 from rainband.streams.elements import Joined
 from rainband.streams.links import Chain
+from rainband.windows.operator import WindowOperator
 
 
 class RunningOperator(Operator):
@@ -26,6 +27,11 @@ class RunningOperator(Operator):
         value = (bolt.value or 0) + 1 if self.counts else self.aggregate.add(bolt.value, chain.read(tup))
         bolt.value = value
         chain.push((tup["key"], value if self.counts else self.aggregate.result(value)))
+
+
+class FoldOperator(WindowOperator):
+    def layout(self) -> dict[str, str]:
+        return {**super().layout(), "aggregate": self.bolt.aggregate.name}
 
 
 def is_left(tup: Tuple) -> bool:

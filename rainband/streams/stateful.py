@@ -12,9 +12,8 @@ from rainband.streams.aggregates import Aggregate
 from rainband.streams.bolts import Steps
 from rainband.streams.elements import Joined, Top, Windowed
 from rainband.streams.links import Chain, Link
-from rainband.streams.operators import LookupOperator, RunningOperator, is_left
+from rainband.streams.operators import FoldOperator, LookupOperator, RunningOperator, is_left
 from rainband.streams.panes import CombineOperator, PaneOperator
-from rainband.windows.operator import WindowOperator
 
 
 class First(Steps, StatefulBolt):
@@ -49,11 +48,6 @@ class Running(Aggregating, StatefulBolt, operator=RunningOperator):
     def __init__(self, aggregate: Aggregate) -> None:
         super().__init__(aggregate)
         self.value = State(aggregate.start)
-
-
-class FoldOperator(WindowOperator):
-    def layout(self) -> dict[str, str]:
-        return {**super().layout(), "aggregate": self.bolt.aggregate.name}
 
 
 class AggregateWindow(WindowedBolt, operator=FoldOperator):
