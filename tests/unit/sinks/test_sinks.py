@@ -510,3 +510,11 @@ def test_a_slow_sink_slows_down_its_sources(monkeypatch: pytest.MonkeyPatch) -> 
         running.wait_drained(600)
     assert sorted([n for batch in written for n in batch]) == list(range(ROWS))
     assert max(len(batch) for batch in written) < 50 + 2 * 64
+
+
+def test_a_sink_that_is_half_full_does_not_wait_for_the_interval(monkeypatch, tmp_path):
+    monkeypatch.setattr(sinks, "UNWRITTEN_MAX", 400)
+    with LocalCluster(virtual_clock=True, seed=1) as cluster:
+        cluster.submit(topology(FileSink(tmp_path)), config={"topology.checkpoint.interval.secs": 60})
+        cluster.advance(5)
+        assert sum(path.read_text().count("\n") for path in tmp_path.iterdir()) > ROWS - 400
