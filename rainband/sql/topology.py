@@ -23,7 +23,8 @@ from rainband.sql.running.totals import Totals
 from rainband.sql.syntax import listed, unique
 
 STAGE_BOLTS: dict[str, type[StageBolt]] = {"session": HoldSessions, "totals": Totals}
-PENDING_BATCHES = 4  # credit counts tuples, so this is what keeps the batches under way from filling the memory
+# Checkpoints save the batches under way, so there should be few. But small ones of several partitions share a call.
+PENDING_ENDLESS = 4
 COLLECTING = {"topology.batch.timeout.ms": 200}
 
 
@@ -135,7 +136,7 @@ class Assembly:
         columns = ", ".join([f"{column} {kind}" for column, kind in table.columns.items()])
         reads = f"reads {'finite' if table.ends else 'endless'} {table.connector} input: {columns}"
         name = self._describe(component_name(PurePath(table.name).name), reads, "state: its positions")
-        config = {"topology.max.spout.pending": PENDING_BATCHES}
+        config = {"topology.max.spout.pending": max(self.parallelism, 1 if table.ends else PENDING_ENDLESS)}
         spout = TableSpout(table, self.script.functions)
         self.builder.set_spout(name, spout, own_option(table, "parallelism"), config=config)
         return name

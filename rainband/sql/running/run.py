@@ -179,7 +179,9 @@ class Prepare(Run):
         if any(result[DEADLINE].null_count or pc.any(result[IS_LATE]).as_py() for result in results):
             results = self._on_time(stream, table, results, time)
         for side, result in zip(self.feeds[stream].sides, results, strict=True):
-            rows = _with_origins(result.drop_columns(IS_LATE), table)
+            rows = result.drop_columns(IS_LATE)
+            # The results of a stage are never late, because the clocks below wait for them.
+            rows = rows.drop_columns(ORIGINS) if stream in self.releases else _with_origins(rows, table)
             for bucket, piece in by_bucket(rows, self.keys[side], self.buckets):
                 self.emit([bucket, side, stream[0], piece], time=time)
                 self.context.count_rows(emitted=len(piece) - 1)
