@@ -53,7 +53,7 @@ def _over(rows: Relation, calls: list[exp.Window], clauses: Clauses, top: int | 
         meaning += f", top {top} by {label(calls[0])}"
     items = listed(rows.columns, *[f"{sql} AS {quote(name)}" for name, sql in lifted.items()])
     release = f"SELECT {items}, {DUE} - 1 AS {TIME} FROM {released(rows.columns)} {qualify}"
-    order = (TIME, *keys, *lifted) if window else ()
+    order = (TIME, *keys, *lifted) if keys else ()
     holding = Holding("over", meaning, (Side(rows.columns, tuple(keys), compact=compact),), release, order=order)
     times = after_waiting(rows.times, rows.times[window]) if window else {}
     return staged(holding, [rows.scheduled(Schedule(rows.due(window)), rows.columns)], [rows], times)

@@ -134,3 +134,16 @@ def test_running_totals_joined_with_a_table_of_a_database(tmp_path, cluster):
         append(tmp_path / "a.jsonl", at(9))
         cluster.advance(5)
         assert sorted(database.execute("SELECT * FROM totals")) == [("ale", 3, 4.0, 9), ("bun", 1, 3.0, 3)]
+
+
+def test_letters_of_the_source_and_of_a_result_are_replayed(tmp_path, cluster):
+    source = table(tmp_path, "a", [*at(1, 13), {**at(14)[0], "v": 1.5}], follow=True)
+    query = "SELECT 6 // (count(*) - 1) AS n FROM TUMBLE(a, t, '10 s') GROUP BY window_end"
+    cluster.submit(topology_of(source + query))
+    cluster.advance(3)
+    corrected = topology_of(source.replace("v BIGINT", "v DOUBLE") + query.replace(" - 1", ""))
+    assert cluster.submit(corrected, replace=True).replay_dead_letters().replayed == 2
+    cluster.advance(2)
+    append(tmp_path / "a.jsonl", at(30))
+    cluster.advance(4)
+    assert written() == [(6,), (3,)]
