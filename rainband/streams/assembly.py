@@ -18,7 +18,7 @@ from rainband.streams.stateful import CombiningSteps, Join, PaneWindow
 from rainband.streams.steps import Address, Head, Read, Step, Write, unused
 
 DEFAULT = "default"
-COMBINING: dict[str, object] = {"topology.batch.size": 4096, "topology.batch.timeout.ms": 5}
+COMBINING: dict[str, object] = {"topology.batch.size": 4096, "topology.batch.timeout.ms": 50}
 LETTER_FIELDS = ("component", "stream", "values", "retries", "reason")
 
 
