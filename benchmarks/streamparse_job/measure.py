@@ -24,6 +24,7 @@ PROJECT = Path(__file__).parent / "project"
 AS_FLUX = "import json, wordcount; print(json.dumps(wordcount.WordCount.to_flux_dict('wordcount')))"
 PENDING = 500
 SECONDS = 2.0
+WORDS_MIN = 10_000  # of a round, since they are counted in thousands
 JIT_S = 15.0
 ROUNDS_MAX = 3
 
@@ -44,6 +45,7 @@ class Job:
         self.worker.resume()
         words, cpu_s = self.words(), cpu_seconds([self.worker.pid], descendants=True)
         time.sleep(seconds)
+        wait_until(lambda: self.words() >= words + WORDS_MIN, self.worker.is_running, 60, "too few words")
         self.worker.suspend()
         return 1e6 * (cpu_seconds([self.worker.pid], descendants=True) - cpu_s) / (self.words() - words)
 
@@ -57,7 +59,7 @@ def compare(rounds: int) -> Result:
         jobs |= {mode: on_rainband(mode, folder, stack) for mode in ("thread", "inline")}
         for job in jobs.values():
             stack.callback(job.worker.resume)
-            job.cpu_us_per_word(1.0)
+            job.worker.suspend()
         costs = [
             {name: job.cpu_us_per_word(SECONDS) for name, job in jobs.items()} for _ in range(min(rounds, ROUNDS_MAX))
         ]
