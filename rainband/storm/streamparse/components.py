@@ -44,7 +44,7 @@ class Link(Protocol):
 
 
 def _row(values: Any) -> Any:
-    if not isinstance(values, (list, tuple)):
+    if type(values) is not list and not isinstance(values, (list, tuple)):
         raise TypeError(f"emit takes a list or a tuple of values, not {values!r:.80}")
     for value in values:
         if type(value) not in SCALARS:
@@ -186,10 +186,11 @@ class Bolt(Component):
     ) -> Any:
         if anchors is None:
             anchors = self._current_tups if self.auto_anchor else ()
-        return self._storm_link.emit(_row(tup), stream or "default", [*map(_id, anchors)], direct_task, need_task_ids)
+        ids = (anchors[0].id,) if anchors is self._current_tups and len(anchors) == 1 else [*map(_id, anchors)]
+        return self._storm_link.emit(_row(tup), stream or "default", ids, direct_task, need_task_ids)
 
     def ack(self, tup: Tuple | str) -> None:
-        self._storm_link.ack(_id(tup))
+        self._storm_link.ack(tup.id if type(tup) is Tuple else _id(tup))
 
     def fail(self, tup: Tuple | str) -> None:
         self._storm_link.fail(_id(tup))

@@ -57,24 +57,25 @@ class StreamparseBolt(ForeignBolt):
         self.running.close()
 
     def _process(self, batch: list[components.Tuple]) -> None:
-        for tup in batch:
-            self._take(tup, tup.id)
+        self._take(batch)
         self.running.link.call(self.mailbox.count_unread, -len(batch))
 
     def _tick(self, tup: components.Tuple, last_id: int) -> None:
-        self._take(tup, last_id)
+        self._take([tup], last_id)
         self.ticks_done += 1
 
-    def _take(self, tup: components.Tuple, last_id: int | str) -> None:
+    def _take(self, batch: list[components.Tuple], last_id: int = 0) -> None:
         running = self.running
-        if running.component is not None or running.revive():
-            try:
-                running.component._storm_take(tup)
-                return
-            except (Exception, SystemExit) as error:
-                if running.survives(error):
-                    return
-        running.link.call(self.fail_held, int(last_id), f"{self.named.name} has raised an error, and starts again")
+        for tup in batch:
+            if running.component is not None or running.revive():
+                try:
+                    running.component._storm_take(tup)
+                    continue
+                except (Exception, SystemExit) as error:
+                    if running.survives(error):
+                        continue
+            reason = f"{self.named.name} has raised an error, and starts again"
+            running.link.call(self.fail_held, last_id or int(tup.id), reason)
 
 
 class StreamparseSpout(ForeignSpout):
