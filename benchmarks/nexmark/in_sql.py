@@ -34,6 +34,7 @@ def topology(directory: str, source: str, query: int, options: str = "") -> Topo
             _, _, servers, topic = source.split("/")
             connector = f"'kafka', servers = '{servers}', topic = '{topic}'"
         else:
-            connector = f"'file', header = false, path = '{source if name == 'bids' else f'{source}/{name}.csv'}'"
+            path = source if name == "bids" else f"{source}/{name}.csv"
+            connector = f"'file', format = 'csv', header = false, path = '{path}'"
         script += f"CREATE TABLE {name} ({columns}, {TIME}) WITH (connector = {connector}{options});"
     return Query(script + MEASURED[query]).topology(f"nexmark-{query}", show=Sum(directory))
