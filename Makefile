@@ -19,6 +19,8 @@
 .NOTPARALLEL:
 SHELL := /bin/sh
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
+# Tests start hundreds of processes, each of which would compile pandas and the like again.
+unexport PYTHONDONTWRITEBYTECODE
 
 PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11 python3.14 python; do \
 	$$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$p && break; done)
@@ -149,7 +151,7 @@ bench: $(INSTALLED) .venv/numpy
 $(INSTALLED): .venv/made $(SOURCES)
 	@rm -rf .venv/installed-* build/lib* build/bdist*
 	@echo 'installing rainband: with a C compiler this takes about a minute'
-	@{ $(BIN)/python -m pip install --verbose --no-compile . 2>&1 && echo done; } | tee .venv/install.log | grep --line-buffered '^ *rainband: ' || true
+	@{ $(BIN)/python -m pip install --verbose . 2>&1 && echo done; } | tee .venv/install.log | grep --line-buffered '^ *rainband: ' || true
 	@test "$$(tail -n 1 .venv/install.log)" = done || { tail -n 40 .venv/install.log >&2; exit 1; }
 	@$(BIN)/rainband --version
 	@touch $@
