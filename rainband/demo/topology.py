@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from rainband import Bolt, State, StatefulBolt, Topology, TopologyBuilder, Tuple
+from rainband.demo.lines import Lines as Lines  # stored pickles look for it here
 from rainband.sinks import SqlSink
 from rainband.sources import FileSpout
 
