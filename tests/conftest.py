@@ -14,6 +14,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 import rainband.build
+from kit import bench
 
 ROOT = Path(__file__).resolve().parent.parent
 
@@ -66,3 +67,13 @@ def unprivileged():
     yield
     sets[0] = effective
     assert libc.capset(header, sets) == 0
+
+
+@pytest.fixture(autouse=True)
+def close_bench_workers():
+    """An event loop that is left open fails whichever test runs when it is collected."""
+    yield
+    while bench.STARTED:
+        runner = bench.STARTED.pop().offloop.runners.get("virtual")
+        if runner is not None and not runner.loop.is_closed():
+            runner.close()

@@ -16,6 +16,8 @@ from rainband.topology.graph import Topology
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.worker import Worker
 
+STARTED: list[Worker] = []  # a fixture closes their event loops after each test
+
 
 class Bench:
     """`workers` workers for one topology; executor i goes to worker place[i]. Time moves 1 ms a round."""
@@ -79,6 +81,7 @@ class Bench:
                 virtual=True,
             ),
         )
+        STARTED.append(self.alive[slot])
         return self.alive[slot]
 
     def kill(self, slot: Slot) -> None:
