@@ -66,6 +66,7 @@ def dead_letters_command(
 
 
 def replay_letters(running: Running, component: str | None, yes: bool, as_json: bool) -> int:
+    """Replay, and ask first if old rows could replace newer ones. Returns the exit code."""
     try:
         done = running.replay_dead_letters(component=component, force=yes)
     except NeedsConsent as question:

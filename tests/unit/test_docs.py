@@ -45,8 +45,9 @@ def blocks(page: Path, language: str) -> Iterator[tuple[int, str]]:
 
 
 def command_lines(page: Path) -> list[str]:
-    """Every `rainband ...` in blocks without a language, without what follows ` # `."""
+    """Every `rainband ...` in blocks without a language, or after a prompt, without what follows ` # `."""
     lines = [line for _, block in blocks(page, "") for line in block.splitlines()]
+    lines += [line for _, block in blocks(page, "console") for line in re.findall(r"(?m)^\$ (.*)", block)]
     parts = [part.strip() for line in lines for part in line.split(" #")[0].split(";")]
     return [part for part in parts if part.startswith("rainband ")]
 

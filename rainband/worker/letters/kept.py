@@ -61,6 +61,7 @@ decode_letter = msgspec.msgpack.Decoder(KeptLetter).decode
 def kept_form(
     letter: Letter, letter_id: str, at: float, component: str, lateness_s: float, bytes_max: int
 ) -> KeptLetter:
+    """The letter as it is stored. Values that are too large, or cannot be pickled, are shortened."""
     try:
         content = dumps((letter.values, letter.timer, letter.state, letter.key))
     except Exception:  # users' classes may raise anything

@@ -45,6 +45,7 @@ def answer_letters(
 
 
 def shown(kept: KeptLetter, task: int, plan: Plan, masked: Container[str]) -> StoredLetter:
+    """The letter as clients get it: values by field name, without those that are `masked`."""
     values: dict[str, Any] = {}
     state, error, fields = None, kept.reason, kept.fields
     try:

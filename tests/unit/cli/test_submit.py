@@ -22,6 +22,7 @@ from rainband.cli.submit import (
 from rainband.client.running import Running
 from rainband.clock import VirtualClock
 from rainband.errors import NotReached
+from rainband.records.deploys import GetVersions, Version, Versions
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.requests import GetErrors, Request, Response
 from rainband.records.statistics import Errors, Statistics
@@ -37,6 +38,8 @@ class Crashing:
 
     def call(self, request: Request) -> Response:
         restarts = int(self.clock.now())
+        if isinstance(request, GetVersions):
+            return Versions(Version(1, "flow-1-1", 0.0, None, "", False, 0))
         if isinstance(request, GetErrors):
             error = "ModuleNotFoundError: No module named 'parrot'"
             return Errors(tuple([ErrorRecord("bolt", 2, "h", 6700, float(n), error) for n in range(restarts)]))

@@ -6,7 +6,6 @@ It reads as many rows as the secret `rows` says. The samples hold half of them, 
 import shutil
 import sys
 import tempfile
-import time
 from decimal import Decimal
 from pathlib import Path
 
@@ -87,8 +86,7 @@ def write_samples(work, target):
     settings = {"supervisor.secrets.dir": str(secrets), "supervisor.id": "sample"}
     with EmbeddedCluster(sample / "state", slots=1, settings=settings) as cluster, rb.Client(cluster.address) as client:
         running = client.submit(load_topology(__file__))
-        while running.statistics().acked < ROWS // 2:
-            time.sleep(0.1)
+        running.wait_until(lambda statistics: statistics.acked >= ROWS // 2, 60)
         running.savepoint(sample / "savepoint")
     for path in [*sample.rglob("*.log"), *sample.rglob("*.lock")]:
         path.unlink()
