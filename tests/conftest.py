@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ctypes
 import os
+import sys
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ import rainband.build
 from kit import bench
 
 ROOT = Path(__file__).resolve().parent.parent
+sys.path.append(str(ROOT))  # for `benchmarks`; last, so that the rainband under test stays the same
 
 # How long a machine takes that has other work says nothing of the code. Examples are the same in each run.
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
