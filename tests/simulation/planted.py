@@ -24,7 +24,6 @@ from rainband.nimbus.lifecycle import TopologyEvent
 from rainband.nimbus.liveness import Liveness
 from rainband.records.placement import Assignment, TopologyStatus
 from rainband.supervisor import assignment_changes, slot
-from rainband.topology.plan import Plan
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter
 from rainband.worker.flow.inbound import Inbound
@@ -565,9 +564,11 @@ def scheduler_forgets_what_runs_where() -> None:
 
 @bug(faulty("kill_host", "kill_worker"), workers=6)
 def scheduler_forgets_an_executor() -> None:
-    real = Plan.executors
-    put(assignments, "place", lambda executors, *given, **how: scheduler.place(list(executors)[:-1], *given, **how))
-    assert real is Plan.executors
+    def place(*given: Any, **how: Any) -> scheduler.Schedule:
+        schedule = scheduler.place(*given, **how)
+        return replace(schedule, slots=dict(list(schedule.slots.items())[:-1]))
+
+    put(assignments, "place", place)
 
 
 @bug(faulty("rebalance", "kill_topology", every_s=0.4))

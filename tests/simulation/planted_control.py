@@ -85,8 +85,8 @@ def a_leader_without_a_bundle_makes_way() -> None:
 
 @bug(THREE, faults=("damage_row", "kill_nimbus"))
 def a_damaged_row_stops_the_leader() -> None:
-    def read(values: Mapping[str, bytes]) -> tuple[dict[str, TopologyEntry], dict[str, str]]:
-        entries, damaged = read_entries(values)
+    def read(values: Mapping[str, bytes], *also: Any) -> tuple[dict[str, TopologyEntry], dict[str, str]]:
+        entries, damaged = read_entries(values, *also)
         if damaged:
             raise StoreError(f"cannot read {damaged}")
         return entries, damaged
