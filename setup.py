@@ -20,6 +20,7 @@ ROOT = Path(__file__).resolve().parent
 BUILD = runpy.run_path(str(ROOT / "rainband" / "build.py"))
 WISH = os.environ.get("RAINBAND_COMPILE", "")
 LEVEL = os.environ.get("RAINBAND_OPT") or "1"
+PARTS = 12
 MYPY = ["--config-file=", "--follow-imports=silent", "--ignore-missing-imports", "--python-version=3.11"]
 
 
@@ -31,6 +32,15 @@ def progress(text: str) -> None:
             terminal.write(f"\r\x1b[K  rainband: {text} ")
 
 
+def joined(sources: list[str]) -> list[str]:
+    """Join our modules into a few C files, because each file has to parse the same large headers."""
+    modules = [Path(source) for source in sources if Path(source).name.startswith("__native_rainband___")]
+    parts = [module.with_name(f"part{number}.c") for number, module in enumerate(modules[:PARTS])]
+    for number, part in enumerate(parts):
+        part.write_text("".join(f'#include "{module.name}"\n' for module in modules[number::PARTS]))
+    return [*map(str, parts), *(source for source in sources if Path(source) not in modules)]
+
+
 class ParallelBuild(build_ext):
     """Uses all cores. setuptools does that only across extensions, and nearly all of our code is in one."""
 
@@ -40,11 +50,11 @@ class ParallelBuild(build_ext):
 
         def compile_side_by_side(sources: list[str], **options: Any) -> list[str]:
             objects: list[str] = []
-            largest_first = sorted(sources, key=os.path.getsize, reverse=True)
+            largest_first = joined(sorted(sources, key=os.path.getsize, reverse=True))
             for made in pool.map(lambda source: compile_files([source], **options), largest_first):
                 objects += made
-                if len(objects) % 10 == 0:
-                    progress(f"compiled {len(objects)} of {len(sources)} files")
+                if len(objects) % 4 == 0:
+                    progress(f"compiled {len(objects)} of {len(largest_first)} parts")
             return objects
 
         compiler.compile = compile_side_by_side
@@ -78,7 +88,7 @@ def extensions() -> list[Any]:
     for extension in built:
         extension.optional = WISH != "1"  # without a C compiler the build goes on
         # Calls from one of our C files to another then need no detour through the dynamic linker's table.
-        extension.extra_compile_args = [*extension.extra_compile_args, "-fvisibility=hidden"]
+        extension.extra_compile_args = [*extension.extra_compile_args, "-fvisibility=hidden", "-w"]
     progress(f"compiling with -O{LEVEL}")
     return built
 
