@@ -55,7 +55,7 @@ test: lint types smoke
 
 test-full: unit-pure integration simulation faults
 
-test-deps: .venv/tools $(INSTALLED)
+test-deps: .venv/full $(INSTALLED)
 	PYTHONPATH=tests:examples $(BIN)/python -P -m kit.install
 
 CORPUS := tests/simulation/test_simulation.py::test_seeds_that_failed_once_do_not_fail_again
@@ -92,7 +92,7 @@ unit-built: .venv/tools $(INSTALLED)
 	$(BUILT) -q -n $(JOBS) tests/unit
 
 # These mostly wait for processes that they start, so two files of tests run side by side.
-examples integration: .venv/tools $(INSTALLED)
+examples integration: .venv/full $(INSTALLED)
 	$(BUILT) -q -n $(JOBS) --dist loadfile tests/$@
 
 faults: .venv/tools $(INSTALLED)
@@ -150,7 +150,7 @@ bench: $(INSTALLED) .venv/numpy
 
 $(INSTALLED): .venv/made $(SOURCES)
 	@rm -rf .venv/installed-* build/lib* build/bdist*
-	@echo 'installing rainband: with a C compiler this takes about a minute'
+	@echo 'installing rainband: with a C compiler this takes a minute or two'
 	@{ $(BIN)/python -m pip install --verbose . 2>&1 && echo done; } | tee .venv/install.log | grep --line-buffered '^ *rainband: ' || true
 	@test "$$(tail -n 1 .venv/install.log)" = done || { tail -n 40 .venv/install.log >&2; exit 1; }
 	@$(BIN)/rainband --version
@@ -163,6 +163,10 @@ $(INSTALLED): .venv/made $(SOURCES)
 
 .venv/tools: .venv/made tests/requirements.txt
 	$(BIN)/python -m pip install --quiet --no-compile -r tests/requirements.txt
+	@touch $@
+
+.venv/full: .venv/tools tests/requirements-full.txt
+	$(BIN)/python -m pip install --quiet --no-compile -r tests/requirements.txt -r tests/requirements-full.txt
 	@touch $@
 
 clean:
