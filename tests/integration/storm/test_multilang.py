@@ -9,6 +9,7 @@ import psutil
 import pytest
 
 from kit.needs import program
+from kit.patience import PATIENCE
 from kit.storm import fetched
 from rainband import Bolt, LocalCluster, ShellBolt, ShellSpout, Sink, TopologyBuilder, UsageError, run_bolt
 from rainband.cli.main import run
@@ -16,6 +17,7 @@ from rainband.sources import IterableSpout
 
 LINES = ["the rain", "né 雨 end", "x" * 200_000] + [f"line {n}" for n in range(150)]
 COUNTS = Counter()
+SILENCE_S = 2 * PATIENCE  # a child must also start within this time
 
 
 class Count(Bolt):
@@ -93,7 +95,7 @@ def test_words_are_counted(language, modules, request):
 )
 def test_a_fault_costs_a_replay_and_an_error(real, how, said):
     config = {"app": {"lines": ["a", "bad", "b"]}, "topology.max.value.bytes": 1 << 20}
-    config["topology.subprocess.timeout.secs"] = 2 if how == "hang" else 30
+    config["topology.subprocess.timeout.secs"] = SILENCE_S if how == "hang" else 30
     spout = ShellSpout(python("Lines"), ["line"])
     _, errors = counted(spout, python("Split", how), lambda now: now.acked == 3, config=config)
     assert COUNTS == {"a": 1, "bad": 2, "b": 1}
@@ -117,7 +119,7 @@ def test_a_bolt_may_keep_more_tuples_than_may_be_unread(real):
 
 
 def test_the_unanswered_command_is_named(real):
-    config = {"app": {"lines": []}, "topology.subprocess.timeout.secs": 2}
+    config = {"app": {"lines": []}, "topology.subprocess.timeout.secs": SILENCE_S}
     _, errors = counted(ShellSpout(node("Mute"), ["line"]), python("Split"), lambda now: now.errors, config=config)
     assert "the command 'activate'" in errors
 
