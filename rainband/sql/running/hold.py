@@ -76,6 +76,12 @@ class HoldOperator(StageOperator):
         clock = round(self.scope.clock * SECOND)
         return max(int(self.bolt.done), clock + (moment(clock + 1) <= self.scope.clock))
 
+    def receive_batch(self, tups: list[Tuple]) -> None:
+        """All at once. With a few in each turn, a later stage would fall behind the sources, and its input pile up."""
+        for tup in tups:
+            self.scope.select(tup)
+            self.receive(tup)
+
     def receive(self, tup: Tuple) -> None:
         if tup.fields != PIECE:  # the start: count(*) has a result even if no row ever comes
             self.wake_at(END)
