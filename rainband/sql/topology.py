@@ -136,7 +136,9 @@ class Assembly:
         columns = ", ".join([f"{column} {kind}" for column, kind in table.columns.items()])
         reads = f"reads {'finite' if table.ends else 'endless'} {table.connector} input: {columns}"
         name = self._describe(component_name(PurePath(table.name).name), reads, "state: its positions")
-        config = {"topology.max.spout.pending": max(self.parallelism, 1 if table.ends else PENDING_ENDLESS)}
+        # While a batch waits for a function that seems broken, a later one may show that it works.
+        pending = PENDING_ENDLESS if self.script.functions or not table.ends else 1
+        config = {"topology.max.spout.pending": max(self.parallelism, pending)}
         spout = TableSpout(table, self.script.functions)
         self.builder.set_spout(name, spout, own_option(table, "parallelism"), config=config)
         return name

@@ -26,6 +26,7 @@ from rainband.sql.plan import (
     Holding,
     Static,
 )
+from rainband.sql.running.broken_functions import FunctionWatch
 from rainband.sql.running.statics import load_statics
 from rainband.sql.running.steps import Release, Result, Step, as_rows, as_table
 from rainband.sql.running.streams import BATCH, MISSED, MISSED_FIELDS, PIECE, RELEASE, visible
@@ -33,6 +34,7 @@ from rainband.sql.running.tables import Arrow, TableMaker, by_bucket, combined, 
 
 Stream = tuple[str, str]
 SMALL_ROWS = 50_000
+ENDLESS_RETRIES = 10**9
 NO_TIME = "its time is NULL, so it belongs to no window. Drop such rows with WHERE, or fill the time in with coalesce"
 
 
@@ -57,7 +59,15 @@ class RunOperator(Operator):
         self.keyed = self.waits = False
 
     def receive_batch(self, tups: list[Tuple]) -> None:
-        self.bolt.take(tups)
+        failure = None
+        try:
+            self.bolt.take(tups)
+        except Exception as error:
+            failure = error
+            raise
+        finally:
+            if watches := self.bolt.watches:  # then it is retried without end, which must show
+                self.bolt.context.report_outage(next((watch.outage for watch in watches if watch.outage), failure))
 
 
 class Run(StatefulBolt, operator=RunOperator):
@@ -67,13 +77,16 @@ class Run(StatefulBolt, operator=RunOperator):
         self.feeds = feeds
         self.statics = statics
         self.functions = functions
+        if functions:  # batches wait for corrected code
+            self.max_retries = ENDLESS_RETRIES
 
     def prepare(self, context: TopologyContext) -> None:
         self.context = context
-        self.connection = connect(self.functions)
+        self.watches = [FunctionWatch(function) for function in self.functions]
+        self.connection = connect([watch.function for watch in self.watches])
         load_statics(self.connection, self.statics, self.functions, context)
         feeds = self.feeds.items()
-        self.steps = {stream: Step(self.connection, feed.statements) for stream, feed in feeds}
+        self.steps = {stream: Step(self.connection, feed.statements, self.watches) for stream, feed in feeds}
         self.releases = {stream: Release(self.connection, feed.holding) for stream, feed in feeds if feed.holding}
         self.makers = {stream: TableMaker(self.connection, feed.columns) for stream, feed in feeds if feed.columns}
 
@@ -108,6 +121,8 @@ class Run(StatefulBolt, operator=RunOperator):
         return results
 
     def give_up(self, stream: Stream, table: Arrow, reasons: Sequence[str]) -> None:
+        for watch in self.watches:
+            watch.check(len(table))
         rows = visible(table)
         where: dict[str, Any] = {"component": stream[0], "stream": stream[1], "fields": tuple(rows.column_names)}
         for row, reason in zip(rows.to_pylist(), reasons, strict=True):

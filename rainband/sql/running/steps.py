@@ -12,9 +12,11 @@ import pyarrow as pa
 from rainband.sql.database import Connection, empty
 from rainband.sql.plan import DUE, INPUT, NUMBER, RELEASED, TIME, WATERMARK, Holding, side_name
 from rainband.sql.running.bad_rows import ROW_ERRORS, bad_rows, by_halving
+from rainband.sql.running.broken_functions import BROKEN_ROWS, FunctionWatch
 from rainband.sql.running.tables import Arrow, with_column, without
 
 Result = TypeVar("Result")
+SAMPLE_ROWS = 200
 
 
 def as_table(relation: Any) -> Arrow:
@@ -45,16 +47,19 @@ class Prepared:
 class Step:
     """Statements that read the same table."""
 
-    def __init__(self, connection: Connection, statements: Sequence[str]) -> None:
+    def __init__(
+        self, connection: Connection, statements: Sequence[str], watches: Sequence[FunctionWatch] = ()
+    ) -> None:
+        self.watches = watches
         self.connection = connection
         self.statements = statements
         self.prepared = [Prepared(connection, sql) for sql in statements]
 
     def compute(self, table: Arrow, fetch: Callable[[Any], Result]) -> tuple[list[Result], dict[int, str]]:
         """The result of each statement, and by their index the errors of the rows that were left out of all."""
-        table = with_column(table, NUMBER, np.arange(len(table)))
         for name in sorted({WATERMARK, TIME}.difference(table.column_names)):
             table = table.append_column(name, pa.nulls(len(table), pa.int64()))
+        table = with_column(table, NUMBER, np.arange(len(table)))
 
         def run(rows: Arrow) -> list[Result]:
             self.connection.register(INPUT, rows)
@@ -66,8 +71,19 @@ class Step:
         try:
             return run(table), {}
         except ROW_ERRORS:
+            self._try_sample(table, fetch)
+            self.connection.register(INPUT, table)
             bad = bad_rows(self.connection, self.statements, attempt, len(table))
         return run(without(table, list(bad))), dict(sorted(bad.items()))
+
+    def _try_sample(self, table: Arrow, fetch: Callable[[Any], object]) -> None:
+        """Raises the error of a broken function. To let it fail for every row of a large batch would take a minute."""
+        suspects = [watch for watch in self.watches if watch.raises and not watch.has_returned]
+        if suspects and len(table) > SAMPLE_ROWS:
+            _, bad = self.compute(table.take(np.linspace(0, len(table) - 1, SAMPLE_ROWS, dtype=int)), fetch)
+            for watch in suspects:
+                if min(len(bad), watch.raises) >= BROKEN_ROWS:
+                    watch.check(len(bad))
 
 
 class Release:

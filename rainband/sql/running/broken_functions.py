@@ -1,0 +1,50 @@
+"""Tells a broken Python function from bad rows. The engine cannot, since it sees a whole batch as one tuple."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import wraps
+
+from rainband.sql.database import Function
+
+BROKEN_ROWS = 10
+
+
+class FunctionWatch:
+    """A function is broken if BROKEN_ROWS rows have failed in it, and it has never returned.
+
+    Not "since it last returned", as for a bolt: only a few batches are under way, so some seconds of bad rows would
+    keep out the good row that ends the wait.
+    """
+
+    def __init__(self, function: Function) -> None:
+        self.has_returned = False
+        self.error: Exception | None = None
+        self.raises = self.rows = 0
+
+        @wraps(function.call)
+        def call(*values: object) -> object:
+            try:
+                result = function.call(*values)
+            except Exception as error:
+                self.error = error
+                self.raises += 1
+                raise
+            self.has_returned = True
+            return result
+
+        self.function = replace(function, call=call)
+
+    @property
+    def outage(self) -> str:
+        """Why it is broken, or ''."""
+        if self.has_returned or self.rows < BROKEN_ROWS:
+            return ""
+        return f"every call of {self.function.name} fails: {type(self.error).__name__}: {self.error}"
+
+    def check(self, bad_rows: int) -> None:
+        """So many rows are about to be given up. Raises the function's error if they must wait instead."""
+        own, self.raises = min(bad_rows, self.raises), 0
+        self.rows += own
+        if own and self.outage and self.error is not None:
+            raise self.error
