@@ -168,7 +168,8 @@ def test_the_commands_of_the_readme_work_one_after_the_other(up: Up, tmp_path: P
         if line.startswith("submit"):
             up.wait_drained("word-count")  # as long as people need to type the next line
     assert printed["state"] == "times = 2\n"
-    assert list(printed)[-1] == "kill"
+    assert list(printed)[-2:] == ["kill", "sql"]
+    assert re.search(r"\bthe\W+2\b", printed["sql"])
 
 
 def test_interrupt_stops_everything_and_keeps_the_state(up: Up, target: str, tmp_path: Path) -> None:
