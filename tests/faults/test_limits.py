@@ -107,13 +107,9 @@ def test_f33_memory_limit(case: Case) -> None:
     before = {w.pid for w in case.workers()}
     limit(victim.pid, resource.RLIMIT_AS, psutil.Process(victim.pid).memory_info().vms + (96 << 20))
     case.fault()
-    orders = 0
+    case.order("keyed", "eat", 512, pid=victim.pid)
 
     def hit() -> bool:
-        """Either task of the component may take the order."""
-        nonlocal orders
-        orders += 1
-        case.order("keyed", "eat", 512)
         dead = not alive(victim.pid)
         return dead or any("MemoryError" in error.error for error in case.running.errors("keyed"))
 
@@ -122,7 +118,7 @@ def test_f33_memory_limit(case: Case) -> None:
     case.wait_flowing()
     verdict = case.judge()
     assert {w.pid for w in case.workers()} >= before - {victim.pid}
-    assert verdict["again"] <= 2 * orders or not alive(victim.pid), verdict
+    assert verdict["again"] <= 2 or not alive(victim.pid), verdict
 
 
 @pytest.mark.slow

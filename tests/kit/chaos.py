@@ -421,9 +421,9 @@ class Case:
         os.kill(victim.pid, signal.SIGKILL)
         return at
 
-    def order(self, component: str, *words: object) -> None:
-        """Have one task of the component do something bad; returns when it has begun."""
-        path = self.directory / f"do-{component}"
+    def order(self, component: str, *words: object, pid: int = 0) -> None:
+        """Have one task of the component do something bad, in any worker or in `pid`; returns when it has begun."""
+        path = self.directory / (f"do-{component}-in-{pid}" if pid else f"do-{component}")
         temporary = path.with_name(f"new-{component}")
         temporary.write_text(" ".join(map(str, words)))
         temporary.rename(path)

@@ -46,10 +46,10 @@ class Journal:
 
 
 class Orders:
-    """Looks now and then for a file `do-COMPONENT`; the task that takes it away carries it out."""
+    """Looks now and then for a file `do-COMPONENT` or `do-COMPONENT-in-PID`; the task that takes it carries it out."""
 
     def __init__(self, directory: str, component: str, context: TopologyContext | None = None) -> None:
-        self.path = Path(directory) / f"do-{component}"
+        self.paths = [Path(directory) / f"do-{component}{where}" for where in ("", f"-in-{os.getpid()}")]
         self.context = context
         self.look_at = 0.0
 
@@ -57,10 +57,10 @@ class Orders:
         now = time.monotonic()
         if now >= self.look_at:
             self.look_at = now + LOOK_S
-            if self.path.exists():
-                taken = self.path.with_name(f"{self.path.name}-{os.getpid()}")
+            for path in filter(Path.exists, self.paths):
+                taken = path.with_name(f"{path.name}-{os.getpid()}")
                 try:
-                    self.path.rename(taken)
+                    path.rename(taken)
                 except OSError:
                     return
                 what, *arguments = taken.read_text().split()
