@@ -64,7 +64,7 @@ def read_counts(directory: Path, limit: int = -1, wait_s: float = 10.0) -> list[
     """
     path = directory / DATABASE
     try:
-        with contextlib.closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", wait_s, uri=True)) as database:
+        with contextlib.closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", timeout=wait_s, uri=True)) as database:
             return list(database.execute("SELECT word, n FROM counts ORDER BY n DESC, word LIMIT ?", [limit]))
     except sqlite3.OperationalError:
         return []
