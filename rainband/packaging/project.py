@@ -88,6 +88,7 @@ def _walked(root: Path) -> Iterator[tuple[str, Path]]:
         if any(map(here.samefile, here.parents)):  # a symbolic link to a directory above would make this loop endless
             directories.clear()
             continue
+        os.stat(f"{name}/.")  # raises if it cannot be entered, which `is_file` hides since Python 3.14
         rules[here] = _rules_of(here, rules[here.parent])
 
         def included(path: Path, directory: bool, here_rules: Rules = rules[here]) -> bool:
