@@ -30,7 +30,7 @@ REQUESTS = schemathesis.Config.from_dict(
             },
             # No schema can say which components and conditions there are.
             {
-                "include-path": "/api/topologies/{name}/tap",
+                "include-path-regex": "/(tap|dead-letters|dead-letters/replay)$",
                 "checks": {"positive_data_acceptance": {"expected-statuses": ["2xx", "400"]}},
             },
         ],
@@ -41,7 +41,8 @@ REQUESTS = schemathesis.Config.from_dict(
 SCHEMA = schemathesis.openapi.from_dict(DOCUMENT, config=REQUESTS)
 
 
-@pytest.fixture(scope="module")
+# Without a parameter, pytest 9.2 gives all operations one id, and xdist runs only the first.
+@pytest.fixture(scope="module", params=["sales"])
 def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     with (
         LocalCluster(processes=True, slots=2) as cluster,
