@@ -37,10 +37,20 @@ class LocalFiles:
         self.patterns = patterns
         self.folder = folder
 
-    def matching(self) -> list[Entry]:
+    def matching(self, followed: bool = False) -> list[Entry]:
         found = [entry for pattern in self.patterns for entry in in_order(self._entries(self._paths(pattern)))]
-        # A link, such as current.log, must not make its file count twice.
-        return list({(entry.inode or entry.path, entry.changed_at): entry for entry in found}.values())
+        named = set(map(os.path.normpath, self.patterns))
+
+        def identity(entry: Entry) -> object:
+            # A link that a pattern happens to match, such as current.log, must not make its file count twice.
+            if followed:
+                return entry.inode or entry.path, entry.changed_at
+            whole = os.path.join(self.folder, entry.path)
+            if entry.path in named:
+                return os.path.join(os.path.realpath(os.path.dirname(whole)), os.path.basename(whole))
+            return os.path.realpath(whole)
+
+        return list({identity(entry): entry for entry in found}.values())
 
     def beside(self, folders: Iterable[str], is_wanted: Callable[[str], bool]) -> list[Entry]:
         """The files in these folders whose paths are wanted, whether they match or not."""
@@ -88,7 +98,7 @@ class RemoteFiles:
         self.patterns = [pattern for _, pattern in found]
         self.are_whole = has_buckets(self.system)
 
-    def matching(self) -> list[Entry]:
+    def matching(self, followed: bool = False) -> list[Entry]:
         self.system.invalidate_cache()
         entries = {
             path: Entry(path, info["size"] or -1, version=str([info[key] for key in VERSIONS if key in info][:1]))

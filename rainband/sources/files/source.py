@@ -92,7 +92,7 @@ class FileSource(Source):
                 self.tracker.add(name, Position(*position))
 
     def partitions(self) -> list[str]:
-        matching = self.files.matching()
+        matching = self.files.matching(followed=not self.ends)
         if self.ends and not matching and not self.tracker.used:
             raise UsageError(f"no file matches {self.shown} on this worker", "Correct the path, or pass follow=True")
         self.follow_s = max(REMOTE_FOLLOW_S if self.blocking else FOLLOW_S, len(matching) / LISTED_PER_S)
