@@ -151,7 +151,7 @@ bench: $(INSTALLED) .venv/numpy
 $(INSTALLED): .venv/made $(SOURCES)
 	@rm -rf .venv/installed-* build/lib* build/bdist*
 	@echo 'installing rainband: with a C compiler this takes a minute or two'
-	@{ $(BIN)/python -m pip install --verbose . 2>&1 && echo done; } | tee .venv/install.log | grep --line-buffered '^ *rainband: ' || true
+	@{ PIP_COMPILE=0 $(BIN)/python -m pip install --compile --verbose . 2>&1 && echo done; } | tee .venv/install.log | grep --line-buffered '^ *rainband: ' || true
 	@test "$$(tail -n 1 .venv/install.log)" = done || { tail -n 40 .venv/install.log >&2; exit 1; }
 	@$(BIN)/rainband --version
 	@touch $@
