@@ -21,7 +21,16 @@ BUILD = runpy.run_path(str(ROOT / "rainband" / "build.py"))
 WISH = os.environ.get("RAINBAND_COMPILE", "")
 LEVEL = os.environ.get("RAINBAND_OPT") or "1"
 PARTS = 12
-MYPY = ["--config-file=", "--follow-imports=silent", "--ignore-missing-imports", "--python-version=3.11"]
+# mypy sees the user's packages even in an isolated build. Checking pandas and the like would take a minute.
+MYPY = """[mypy]
+python_version = 3.11
+ignore_missing_imports = true
+follow_imports = skip
+[mypy-rainband.*,msgspec.*]
+follow_imports = silent
+[mypy-numpy.*,pyarrow.*,pandas.*,duckdb.*,confluent_kafka.*]
+follow_imports_for_stubs = true
+"""
 
 
 def progress(text: str) -> None:
@@ -75,10 +84,14 @@ def extensions() -> list[Any]:
     sys.path.insert(0, str(ROOT))
     from mypyc.build import mypycify
 
+    config = ROOT / "build" / "mypy.ini"
+    config.parent.mkdir(exist_ok=True)
+    config.write_text(MYPY)
+    arguments = [f"--config-file={config}", *hot]
     progress(f"translating {len(hot)} files to C")
     try:
         built: list[Any] = mypycify(
-            [*MYPY, *hot], opt_level=LEVEL, debug_level="0", group_name="rainband", multi_file=LEVEL != "3"
+            arguments, opt_level=LEVEL, debug_level="0", group_name="rainband", multi_file=LEVEL != "3"
         )
     except SystemExit:
         if WISH == "1":
