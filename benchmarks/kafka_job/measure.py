@@ -27,7 +27,7 @@ from rainband.build import optimisation
 
 QUIX, BYTEWAX = "3.28.1", "0.21.1"
 KEYS, PARTITIONS, ROWS_PER_MINUTE = 1000, 4, 100_000
-ROWS = {"short": 100_000, "long": 700_000}
+ROWS = {"short": 20_000, "long": 300_000}
 TIMEOUT_S = 600
 
 Sums = dict[tuple[str, float], int]
