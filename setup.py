@@ -35,7 +35,7 @@ follow_imports_for_stubs = true
 
 def progress(text: str) -> None:
     """pip hides what a build prints, so write to the terminal too, if there is one."""
-    print(f"rainband: {text}", flush=True)
+    print(f"rainband: {text}\n", end="", flush=True)  # in one write, because the compiler's threads print too
     if "MAKELEVEL" not in os.environ:  # the Makefile shows the line above
         with contextlib.suppress(OSError), open("/dev/tty", "w") as terminal:
             terminal.write(f"\r\x1b[K  rainband: {text} ")
