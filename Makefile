@@ -140,7 +140,7 @@ bench-peers: $(INSTALLED)
 	$(BENCH) peers --rounds $(or $(ROUNDS),5) $(ARGS)
 
 # ARGS names one benchmark, see `make bench ARGS=--help`; without it all run and docs/benchmarks.md is written.
-bench: $(INSTALLED) .venv/numpy
+bench: .venv/tools $(INSTALLED)
 	$(BENCH) $(or $(ARGS),all)
 
 .venv/made:
@@ -154,11 +154,6 @@ $(INSTALLED): .venv/made $(SOURCES)
 	@{ PIP_COMPILE=0 $(BIN)/python -m pip install --compile --verbose . 2>&1 && echo done; } | tee .venv/install.log | grep --line-buffered '^ *rainband: ' || true
 	@test "$$(tail -n 1 .venv/install.log)" = done || { tail -n 40 .venv/install.log >&2; exit 1; }
 	@$(BIN)/rainband --version
-	@touch $@
-
-# Arrays are what one of the benchmarks sends.
-.venv/numpy: $(INSTALLED)
-	$(BIN)/python -m pip install --quiet 'rainband[bench]'
 	@touch $@
 
 .venv/tools: .venv/made tests/requirements.txt
