@@ -38,22 +38,37 @@ class Tree:
 
 @mypyc_attr(acyclic=True)
 class TreeGroup(Tree):
-    """Several trees that a tuple with more than one anchor belongs to."""
+    """Several trees that a tuple with more than one anchor belongs to. They may be groups themselves."""
 
     def __init__(self, parents: list[Tree]) -> None:
         Tree.__init__(self, 0)
         self.parents = parents
+        self.known_leaves: list[Tree] = []
         for parent in parents:
             parent.count += 1
 
     def leaves(self) -> list[Tree]:
         """The trees of the group, one for each root, because each tree may get the id of a tuple only once."""
-        found: dict[int, Tree] = {}
-        todo: list[Tree] = list(self.parents)
-        while todo:
-            tree = todo.pop()
-            if isinstance(tree, TreeGroup):
-                todo.extend(tree.parents)
-            else:
-                found.setdefault(int(tree.root), tree)
-        return list(found.values())
+        if not self.known_leaves:
+            found: dict[int, Tree] = {}
+            # Many paths may lead to one group, and their number multiplies with each level.
+            seen: set[Tree] = set()
+            todo: list[Tree] = list(self.parents)
+            while todo:
+                tree = todo.pop()
+                if not isinstance(tree, TreeGroup):
+                    found.setdefault(int(tree.root), tree)
+                elif tree not in seen:
+                    seen.add(tree)
+                    todo.extend(tree.known_leaves or tree.parents)
+            self.known_leaves = list(found.values())
+        return self.known_leaves
+
+
+def anchor_of_all(trees: list[Tree]) -> Tree | None:
+    """The anchor of a tuple that belongs to all of `trees`. If they are one tree, it needs no group."""
+    if not trees:
+        return None
+    if trees[-1] is trees[0] and trees.count(trees[0]) == len(trees):
+        return trees[0]
+    return TreeGroup(trees)

@@ -14,7 +14,7 @@ from typing import Any, Final, Union
 from mypy_extensions import i64
 
 from rainband.acker.pending import PendingTrees
-from rainband.acker.tree import Tree, TreeGroup
+from rainband.acker.tree import Tree, TreeGroup, anchor_of_all
 from rainband.clock import to_seconds
 from rainband.errors import ArgumentForgotten, EmitRefused, ValueRefused
 from rainband.messaging.columns import surely_sendable
@@ -295,6 +295,7 @@ class ManualEmitter(Emitter):
         self.resets: i64 = 0
         self.second_acks: i64 = 0
         self.on_reset: Callable[[Tree], None] | None = None
+        self.last_group: TreeGroup | None = None  # it has no parents any more once its tuples are finished
 
     def anchor_of(self, anchors: object) -> Tree | None:
         if anchors is None:
@@ -316,12 +317,15 @@ class ManualEmitter(Emitter):
             tree = tup._anchor
             if tree is not None:
                 assert isinstance(tree, Tree)
-                if tree not in trees:
-                    trees.append(tree)
-        if not trees:
-            return None
-        # Tuples often belong to the same tree, and a group costs more to track and to send.
-        return trees[0] if len(trees) == 1 else TreeGroup(trees)
+                trees.append(tree)
+        # Emits of a join or a batch often have the same anchors, and each new group is sent with all its roots.
+        last = self.last_group
+        if last is not None and trees and last.parents == trees:
+            return last
+        anchor = anchor_of_all(trees)
+        if isinstance(anchor, TreeGroup) and anchor is not trees[0]:
+            self.last_group = anchor
+        return anchor
 
     def emit(
         self, values: Sequence[object], *, anchors: Anchors = None, stream: str = "default"

@@ -194,12 +194,13 @@ class Inbound:
         root_steps: list[int],
         edge_state: int,
         run_lengths: list[int],
-        further_roots: dict[int, list[int]],
+        further_roots: dict[int, list[int] | int],
         reports: list[int],
     ) -> list[Tree | None]:
         """The tree of each tuple. It is the original if its spout runs here, and otherwise a proxy."""
         ids = self.run_queue.edge_ids.restarted_from(edge_state)
         anchors: list[Tree | None] = []
+        groups: dict[int, Tree] = {}  # by run
         last: Tree | None = None
         last_root: i64 = 0
         root: i64 = 0
@@ -221,8 +222,11 @@ class Inbound:
                 tree.edges ^= edge
                 if reports:
                     tree.edges ^= reports[number]
-                if further_roots and number in further_roots:
-                    tree = self.group_of(tree, further_roots[number], edge)
+                if further_roots and isinstance(others := further_roots.get(number), list):
+                    tree = groups[number] = self.group_of(tree, others, edge)
+            elif further_roots and isinstance(earlier := further_roots.get(number), int):
+                tree = groups.get(earlier)
+            if tree is not None:
                 tree.count += i32(length)
             while length > 0:
                 anchors.append(tree)
@@ -343,7 +347,7 @@ class Inbound:
         if tree is not None:
             self.run_queue.release(tree)
 
-    def refuse_batch(self, count: int, root_steps: list[int], further_roots: dict[int, list[int]]) -> None:
+    def refuse_batch(self, count: int, root_steps: list[int], further_roots: dict[int, list[int] | int]) -> None:
         """Refuse tuples from a task that has moved, and fail their roots at once."""
         self.refused += count
         for root in all_roots(root_steps, further_roots):

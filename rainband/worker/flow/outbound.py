@@ -14,6 +14,7 @@ from rainband.messaging.frames import ACKS, CREDIT, DATA
 from rainband.messaging.link import MESSAGE_BYTES_MAX, Link
 from rainband.messaging.pieces import bytes_header
 from rainband.messaging.values import encode_large_rows, encode_rows
+from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.outbox import BATCH_BYTES, Outbox, TupleBatch
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.wire import UnconfirmedAcks
@@ -133,7 +134,8 @@ class TreeColumns:
         self.root_steps: list[int] = []
         self.edge_state = 0
         self.run_lengths: list[int] = []
-        self.further_roots: dict[int, list[int]] = {}
+        self.further_roots: dict[int, list[int] | int] = {}
+        self.first_runs: dict[Tree, int] = {}  # of the groups with further roots
         self.reports: list[int] = []
         self.has_long_runs = False
         self.has_reports = False
@@ -159,7 +161,7 @@ class TreeColumns:
             root: i64 = 0
             report: i64 = 0
             if anchor is not None:
-                root = self.add_edge(anchor, ids.next())
+                root = self.add_edge(anchor, ids)
                 # The tuples have left this worker, so they no longer hold the tree here.
                 anchor.count -= i32(length)
                 if anchor.count == 0:
@@ -168,16 +170,23 @@ class TreeColumns:
             self.reports.append(int(report))
             last_root = root
 
-    def add_edge(self, anchor: Tree, edge: i64) -> i64:
-        """Count the edge of the next run for each of its trees. Returns the first root."""
+    def add_edge(self, anchor: Tree, ids: EdgeIdGenerator) -> i64:
+        """Count the edge of the next run for each of its trees. Returns the first root, or 0 if it needs no edge."""
         if not isinstance(anchor, TreeGroup):
-            anchor.edges ^= edge
+            anchor.edges ^= ids.next()
             return anchor.root
+        run = len(self.root_steps)
+        # A group may have thousands of roots, and its tuples may alternate with those of another.
+        if anchor in self.first_runs:
+            self.further_roots[run] = self.first_runs[anchor]
+            return 0
+        edge = ids.next()
         leaves = anchor.leaves()
         for leaf in leaves:
             leaf.edges ^= edge
         if len(leaves) > 1:
-            self.further_roots[len(self.root_steps)] = [int(leaf.root) for leaf in leaves[1:]]
+            self.further_roots[run] = [int(leaf.root) for leaf in leaves[1:]]
+            self.first_runs[anchor] = run
         return leaves[0].root
 
     def leave_tree(self, tree: Tree, run_queue: RunQueue) -> i64:

@@ -10,7 +10,8 @@ emits c, which belongs to the trees 200 and 300. All go to task 9:
     root steps       [100, 100]          from the root of one run to the next, which is 0 if it is not tracked; or empty
     edge state       77                  from this an EdgeIdGenerator makes the edge of each run whose root is not 0
     run lengths      [2, 1]              empty if every run has one tuple
-    further roots    {1: [300]}          by the position of the run
+    further roots    {1: [300]}          by the position of the run. A run with the same several roots as an earlier one
+                                         has the root 0, no edge, and here the position of that run
     reports          [0, 0]              for each run, the sender's report that it carries; empty if none does
     rows             the encoded values
 
@@ -36,7 +37,8 @@ Task = Annotated[int, msgspec.Meta(ge=0, le=(1 << 31) - 1)]
 Step = Annotated[int, msgspec.Meta(ge=-ID_MASK, le=ID_MASK)]
 Ids = list[Id]
 Tasks = list[Task]
-TupleMessage = tuple[Task, bool, Task | Tasks, Tasks, list[Step], Id, Tasks, dict[Task, Ids], Ids, memoryview]
+FurtherRoots = dict[Task, Ids | Task]
+TupleMessage = tuple[Task, bool, Task | Tasks, Tasks, list[Step], Id, Tasks, FurtherRoots, Ids, memoryview]
 AckMessage = tuple[Ids, Ids, Ids, Ids, Ids, dict[Id, tuple[Task, Id, str]]]
 
 
@@ -47,10 +49,11 @@ class UnconfirmedAcks:
         self.columns = columns
 
 
-def all_roots(root_steps: list[int], further_roots: dict[int, list[int]]) -> list[int]:
+def all_roots(root_steps: list[int], further_roots: dict[int, list[int] | int]) -> list[int]:
     found = [root & ID_MASK for root in accumulate(root_steps) if root]
     for others in further_roots.values():
-        found.extend(others)
+        if isinstance(others, list):
+            found.extend(others)
     return found
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from mypy_extensions import i64
 
-from rainband.acker.tree import Tree, TreeGroup
+from rainband.acker.tree import Tree, anchor_of_all
 from rainband.errors import EmitRefused, FailTuple
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter
@@ -176,7 +176,7 @@ class OffLoopBoltTask(RetryingTask):
             self.manual_call_returned(call, self.emitter, tups)
         else:
             trees = [tree for tup in tups if isinstance(tree := tup._anchor, Tree)]
-            anchor = None if not trees else trees[0] if len(trees) == 1 else TreeGroup(trees)
+            anchor = anchor_of_all(trees)
             if anchor is not None:
                 anchor.count += 1
             for op in call.ops:

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from mypy_extensions import i64, mypyc_attr
 
-from rainband.acker.tree import Tree, TreeGroup
+from rainband.acker.tree import Tree, anchor_of_all
 from rainband.errors import EmitRefused, FailTuple, Refused, describe_error
 from rainband.metrics.histogram import CallTimes, Histogram
 from rainband.metrics.keys import SAMPLE_S, HotKeys
@@ -140,8 +140,9 @@ class BoltTask(TaskRunner):
                 self.due_at = self.since + self.patience_s
                 if now < self.due_at:
                     return True
-            # If the last pass brought no more tuples, waiting longer would only delay these.
-            elif count > self.seen and now < self.since + self.call_s:
+            # If the last pass brought no more tuples, waiting longer would only delay these. The times may be equal,
+            # because on a virtual clock neither a call nor a pass takes any.
+            elif count > self.seen and now <= self.since + self.call_s:
                 self.seen = count
                 return True
         self.seen = 0
@@ -518,7 +519,7 @@ class BatchBoltTask(BatchTask):
             if tree is not None:
                 assert isinstance(tree, Tree)
                 trees.append(tree)
-        anchor: Tree | None = TreeGroup(trees) if len(self.anchored.outputs) > 0 and trees else None
+        anchor = anchor_of_all(trees) if len(self.anchored.outputs) > 0 else None
         emitter = self.anchored
         emitter.anchor = anchor
         if tups[0]._source.timed:

@@ -16,7 +16,7 @@ from typing import Any
 
 from mypy_extensions import i64, mypyc_attr
 
-from rainband.acker.tree import Tree, TreeGroup
+from rainband.acker.tree import Tree, anchor_of_all
 from rainband.state.rows import ABSENT
 from rainband.state.tables import Call
 from rainband.topology.tuples import Tuple
@@ -273,10 +273,9 @@ class TransactionTask(RetryingTask):
                 else:
                     trees.append(tree)
                 tup._anchor = None
-        group: Tree | None = None
         # Any tuple of the batch may be the reason for an emit, so the emits belong to the trees of all of them.
-        if emitter.held and trees:
-            group = TreeGroup(trees)
+        group = anchor_of_all(trees) if emitter.held else None
+        if group is not None:
             group.count += 1
         emitter.send(group)
         if group is not None:

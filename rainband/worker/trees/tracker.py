@@ -143,7 +143,7 @@ class TreeTracker:
         elif isinstance(tree, TreeGroup):
             for parent in tree.parents:
                 self.run_queue.release(parent)
-            tree.parents = []
+            tree.parents = tree.known_leaves = []
         # The tree was started here, but a separate acker tracks it, which must get the edges that have left once.
         elif tree.own:
             if not tree.announced:
