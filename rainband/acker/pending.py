@@ -128,6 +128,11 @@ class PendingTrees:
         """All pending trees."""
         return [*self.untouched(), *self.touched.values()]
 
+    def oldest_age_s(self, now: float) -> float:
+        """For how long the oldest tree has been pending since its start or its last reset, or 0 if there is none."""
+        firsts = [next(self.untouched(), None), next(iter(self.touched.values()), None)]
+        return max([0.0, *[now - tree.started for tree in firsts if tree is not None]])
+
     def expired(self, before: float) -> list[Tree]:
         """The pending trees that were started (or touched) before the time `before`, oldest first."""
         found = started_before(before, self.untouched()) + started_before(before, self.touched.values())

@@ -103,6 +103,9 @@ def component_statistics(
         lag=int(sum(gauges[LAG].values())) if kind == "spout" and LAG in gauges else None,
         outage=without_passwords(next((total.outage for total in totals if total.outage), ""))[:OUTAGE_MAX],
         call_s=max((total.call_s for total in totals), default=0.0),
+        row_age_s=max((total.row_age_s for total in totals), default=0.0),
+        call_age_s=max((total.call_age_s for total in totals), default=0.0),
+        longest_call_s=max((one.longest_call_s for one in totals if one.longest_call_s is not None), default=None),
         counters=counters,
         gauges=gauges,
         histograms={

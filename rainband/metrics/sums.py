@@ -15,7 +15,7 @@ from rainband.records.heartbeats import EdgeCount, StreamCount, TaskCount, Worke
 
 MOMENTARY = (
     "task", "component", "pending", "retrying", "queued", "finished", "concurrency", "hot_keys", "gauges",
-    "event_clock", "state", "raising", "late_by_s", "outage", "call_s",
+    "event_clock", "state", "raising", "late_by_s", "outage", "call_s", "row_age_s", "call_age_s", "longest_call_s",
 )  # fmt: skip
 SUMS: dict[type, tuple[str, ...]] = {
     TaskCount: tuple([name for name in TaskCount.__struct_fields__ if name not in MOMENTARY]),
@@ -56,7 +56,7 @@ def without_histograms(beat: WorkerHeartbeat) -> WorkerHeartbeat:
         for count in beat.tasks
     ]
     edges = [msgspec.structs.replace(edge, queued={}) for edge in beat.edges]
-    return msgspec.structs.replace(beat, tasks=tuple(tasks), edges=tuple(edges))
+    return msgspec.structs.replace(beat, tasks=tuple(tasks), edges=tuple(edges), held_errors=())
 
 
 def _added(first: Any, second: Any) -> Any:

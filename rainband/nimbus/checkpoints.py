@@ -17,6 +17,7 @@ from rainband.records.placement import Assignment, Slot
 from rainband.records.tallies import summed
 
 RECENT = 100
+FAILED_WRITES = 3
 INCOMPLETE = "a worker did not write its part in time"
 ENDED = "a worker has ended: all workers restart from the previous checkpoint"
 
@@ -28,6 +29,14 @@ class TopologyCheckpoints:
         self.last = last
         self.parts: dict[Slot, CheckpointPart] = {}
         self.recent: deque[CheckpointSummary] = deque(maxlen=RECENT)
+        self.failed_writes = 0  # in a row
+        self.write_error = ""  # set once several writes in a row have failed
+
+    def not_written(self, reason: str) -> None:
+        """Record that the store has refused a complete checkpoint. The next heartbeat completes it again."""
+        self.failed_writes += 1
+        if self.failed_writes >= FAILED_WRITES:
+            self.write_error = f"Nimbus cannot store it: {reason}"
 
     def written(self, checkpoint: Checkpoint) -> None:
         """Record a checkpoint that was stored, and so is valid from now on."""
@@ -40,6 +49,7 @@ class TopologyCheckpoints:
         under_way = sum([part.under_way for part in parts])
         self.recent.append(CheckpointSummary(number, checkpoint.at, took_s, size, under_way))
         self.last = checkpoint
+        self.failed_writes, self.write_error = 0, ""
 
     def restarted(self, wall: float) -> None:
         """Record the start of a new generation, after which the next checkpoint cannot become complete."""

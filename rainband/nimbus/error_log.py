@@ -9,7 +9,7 @@ import msgspec
 
 from rainband.errors import without_passwords
 from rainband.metrics.causes import cause_in, joined
-from rainband.records.heartbeats import ErrorRecord
+from rainband.records.heartbeats import ErrorRecord, HeldErrors
 
 CAUSES_MAX = 25
 ERRORS_MAX = 1000
@@ -44,9 +44,17 @@ class ErrorLog:
             elif len(self._groups) > ERRORS_MAX:
                 del self._groups[next(iter(self._groups))]
 
-    def newest(self, component: str | None = None) -> tuple[ErrorRecord, ...]:
-        """The errors of one component, or of all, in the order in which they were last seen."""
-        found = [error for error in self._groups.values() if component in (None, error.component)]
+    def newest(self, component: str | None = None, held: Iterable[HeldErrors] = ()) -> tuple[ErrorRecord, ...]:
+        """The errors of one component, or of all, in the order in which they were last seen.
+
+        Their counts include the errors whose records the workers have `held` back.
+        """
+        groups = dict(self._groups)
+        for more in held:
+            if (known := groups.get((more.component, more.cause))) is not None:
+                later = msgspec.structs.replace(known, count=more.count, at=more.at)
+                groups[more.component, more.cause] = joined(known, later)
+        found = [error for error in groups.values() if component in (None, error.component)]
         return tuple(sorted(found, key=lambda error: error.at))
 
 

@@ -145,7 +145,7 @@ class Questions:
     def _get_checkpoints(self, request: GetCheckpoints, now: float, wall: float) -> Response:
         entry = self._find(request.name)
         known = self._checkpoints.get(entry.topology_id, TopologyCheckpoints())
-        error = self._statistics_of[entry.topology_id].write_error(entry)
+        error = self._statistics_of[entry.topology_id].write_error(entry) or known.write_error
         failing = [CheckpointSummary(known.number + 1, wall, dropped=error)] if error else []
         return Checkpoints((*known.recent, *failing))
 

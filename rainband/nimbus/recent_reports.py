@@ -29,6 +29,10 @@ class RecentReports:
         self.newest = beat
         self.trends.hear(beat)
 
+    def stand_still(self) -> None:
+        """The worker has stopped reporting, so what it did before is no longer recent."""
+        self.older = self.newer = self.newest
+
     @property
     def seconds(self) -> float:
         """The length of the time that `tasks` and `edges` cover."""

@@ -148,8 +148,11 @@ class TopologyStatistics:
         self._errors.add(beat.errors)
         beat = msgspec.structs.replace(beat, errors=())
         last = self._heard.get(slot)
-        if last is not None and last.beat == beat:
-            last.present = True  # the supervisor has repeated the last report
+        if last is not None and is_repeated(beat, last.beat):
+            last.beat, last.shown, last.present = beat, without_histograms(beat), True
+            self._seeking.update(beat.positions if beat.part is None else ())
+            if now >= last.at + STUCK_S:
+                last.recent.stand_still()
             return
         self._turn += 1
         continues = last is not None and last.beat.incarnation == beat.incarnation
@@ -304,7 +307,8 @@ class TopologyStatistics:
 
     def errors(self, component: str | None = None) -> tuple[ErrorRecord, ...]:
         """The newest errors (see ErrorLog)."""
-        return self._errors.newest(component)
+        held = [more for heard in self._heard.values() if heard.present for more in heard.beat.held_errors]
+        return self._errors.newest(component, held)
 
     def statistics(self, entry: TopologyEntry, *, missing: int, wanted: int, uptime_s: float) -> Statistics:
         present = [self._heard[slot] for slot in sorted(entry.slots) if self.beat(slot) is not None]
@@ -410,6 +414,15 @@ class TopologyStatistics:
         for heard in self._heard.values():
             sums = edges_with(sums, heard.beat)
         return [count for _, count in sorted(sums.items())]
+
+
+def is_repeated(beat: WorkerHeartbeat, last: WorkerHeartbeat) -> bool:
+    """Whether the supervisor has sent the worker's last report again.
+
+    It writes its own observations into each copy, and the positions of spouts take turns in them.
+    """
+    added = {name: getattr(last, name) for name in ("memory_left_bytes", "blocked_by", "positions")}
+    return msgspec.structs.replace(beat, **added) == last
 
 
 def without_pending(beat: WorkerHeartbeat) -> WorkerHeartbeat:

@@ -33,6 +33,15 @@ class ErrorRecord(Record, frozen=True):
     first_at: float = 0.0
 
 
+class HeldErrors(Record, frozen=True):
+    """`count` errors of one cause that have no ErrorRecord yet, because records are throttled. The newest came `at`."""
+
+    component: str
+    cause: str
+    count: int
+    at: float
+
+
 class StreamCount(Record, frozen=True):
     """How many tuples one component sent on one stream."""
 
@@ -60,12 +69,13 @@ class EventClock(Record, frozen=True):
     """The event time of a task, in seconds since 1970, or None before the first row that has a time.
 
     `held_by` is what it waits for: a component upstream or, at a spout, a partition or a row in flight. It has stood
-    still for `still_s` seconds.
+    still for `still_s` seconds. `due` is the event time of a bolt's next window end, timer or ordered tuple.
     """
 
     clock: float | None = None
     held_by: str = ""
     still_s: float = 0.0
+    due: float | None = None
 
 
 class StateSize(Record, frozen=True):
@@ -95,6 +105,10 @@ class TaskCount(Record, frozen=True):
 
     The latest of the `late` rows was `late_by_s` behind the task's clock. `outage` says why the task cannot work at
     the moment. `call_s` is the age of a sink's `write` that has not returned yet.
+
+    `row_age_s` is for how long its oldest row has been under way: since a spout has emitted it, or since it is in a
+    batch of a sink. `call_age_s` is the age of its oldest call outside the loop, and `longest_call_s` the longest time
+    that such a call has needed to return. `letters_replayed` counts its stored dead letters that were replayed.
     """
 
     task: int
@@ -132,6 +146,10 @@ class TaskCount(Record, frozen=True):
     outage: str = ""
     call_s: float = 0.0
     evicted: int = 0
+    row_age_s: float = 0.0
+    call_age_s: float = 0.0
+    longest_call_s: float | None = None
+    letters_replayed: int = 0
 
 
 class LinkCount(Record, frozen=True):
@@ -202,6 +220,8 @@ class WorkerHeartbeat(Record, frozen=True):
     memory_left_bytes: int | None = None  # on its host, as its supervisor has found
     state_progress: int = 0  # grows while it checks or copies all its state on disk, which may take minutes
     write_error: str = ""  # why it keeps failing to write its state
+    blocked_by: int = 0  # the task whose call blocks its loop, as its supervisor has found
+    held_errors: tuple[HeldErrors, ...] = ()
 
 
 class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):

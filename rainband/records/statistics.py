@@ -128,8 +128,10 @@ class ComponentStatistics(Record, frozen=True):
     component's own. `event_clock` is the clock of the task furthest behind, and `state` the sum over all tasks. Both
     are None if the tasks have none.
 
-    With `lateness_needed_s` as its lateness_s, none of this version's rows would have been `late`. `outage` says why
-    one of its tasks cannot work. `call_s` is the age of a sink's oldest `write` that has not returned.
+    With `lateness_needed_s` as its lateness_s, none of this version's rows would have been `late`, except replayed dead
+    letters. It `got_replays` if some may have reached it. `outage` says why one of its tasks cannot work. `call_s` is
+    the age of a sink's oldest `write` that has not returned. `row_age_s`, `call_age_s` and `longest_call_s` are the
+    highest of its tasks: see TaskCount.
     """
 
     component: str
@@ -162,6 +164,10 @@ class ComponentStatistics(Record, frozen=True):
     lateness_needed_s: float | None = None
     outage: str = ""
     call_s: float = 0.0
+    row_age_s: float = 0.0
+    call_age_s: float = 0.0
+    longest_call_s: float | None = None
+    got_replays: bool = False
 
 
 class Cause(StrEnum):

@@ -117,6 +117,7 @@ class SlotController:
         self.oom_kills: OomKills | None = None
         self.progress: LoopProgress | None = None
         self.stacks: StacksWanted | None = None
+        self.blocked_by = 0  # the task whose call keeps the worker's loop from its next pass
         self.beats = 0
         self.idle_beats = 0
         self.changed = False
@@ -284,6 +285,7 @@ class SlotController:
         if self.progress is not None:
             self.progress.close()
         self.progress = self.liveness = self.stacks = None
+        self.blocked_by = 0
         # Look now, because the state changes below.
         expected = self.slot.state is SlotPhase.STOPPING
         if not expected and (self.beat is None or self.beat.pid != pid or self.beat.state is not WorkerState.CRASHED):
@@ -344,6 +346,8 @@ class SlotController:
         sample = processes.take_sample(self.process.identity, passes)
         reason = self.liveness.check(sample, now) if sample is not None else ""
         standstill = self.liveness.standstill(now)
+        is_blocked = sample is not None and not sample.stopped and now >= self.liveness.passed_at + BLOCKED_S
+        self.blocked_by = self.progress.current_task[0] if is_blocked and self.progress is not None else 0
         if standstill:
             self.stacks = self.stacks or StacksWanted(now - STACKS_ASK_S)
             self.stacks.standstill = standstill
@@ -418,8 +422,9 @@ class SlotController:
             )
         state = beat.state if beat.pid == current.pid else WorkerState.CRASHED
         return msgspec.structs.replace(
-            beat, state=state, errors=tuple(self.errors_sent), restarts=current.restarts, note=current.cause
-        )
+            beat, state=state, errors=tuple(self.errors_sent), restarts=current.restarts, note=current.cause,
+            blocked_by=self.blocked_by,
+        )  # fmt: skip
 
     def report_delivered(self) -> None:
         """Forget the errors in the last `report`, which Nimbus has received."""

@@ -81,6 +81,7 @@ class LetterReplays:
                 replay.reasons.append(reason)
         else:
             replay.replayed += 1
+            local_task.letters.replayed += 1
             replay.versions[local_task.task] = local_task.letters.version
 
     def replay(self, local_task: LocalTask, kept: KeptLetter) -> None:

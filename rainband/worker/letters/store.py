@@ -39,7 +39,7 @@ class LetterStore:
 
     def __init__(self, keeping: Keeping | None = None) -> None:
         self.keeping = keeping
-        self.dead_letters = self.late = self.evicted = 0
+        self.dead_letters = self.late = self.evicted = self.replayed = 0
         self.late_by_s = 0.0
         self.kept: dict[str, OrderedDict[str, bytes]] = {DEAD_LETTERS: OrderedDict(), LATE: OrderedDict()}
         self.bytes = {DEAD_LETTERS: 0, LATE: 0}

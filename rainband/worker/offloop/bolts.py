@@ -60,6 +60,9 @@ class OffLoopBoltTask(RetryingTask):
         self.calls: dict[OffLoopCall, None] = {}  # oldest first
         self.returned_at = 0.0
         self.ticking = False
+        self.unanchored: dict[OffLoopCall, None] = {}  # the calls of tick and on_end that have not returned
+        self.longest_call_s: float | None = None
+        self.calls_end_with_ack = False  # so they also last while the bolt only keeps the tuple
         self.notifications = 0
 
     @property
@@ -78,7 +81,12 @@ class OffLoopBoltTask(RetryingTask):
         return int(self.executed) + sum([len(call.tups) for call in self.calls if call.began is not None])
 
     def report(self, now: float) -> dict[str, Any]:
-        return RetryingTask.report(self, now) | {"concurrency": self.concurrency}
+        calls = [] if self.calls_end_with_ack else [*self.calls, *self.unanchored]
+        return RetryingTask.report(self, now) | {
+            "concurrency": self.concurrency,
+            "call_age_s": max([0.0, *[now - call.began for call in calls if call.began is not None]]),
+            "longest_call_s": self.longest_call_s,
+        }
 
     def unexecuted(self) -> list[Tuple]:
         # The emits of running calls will come after the cut.
@@ -155,6 +163,8 @@ class OffLoopBoltTask(RetryingTask):
     def call_returned(self, call: OffLoopCall) -> None:
         """Deliver the emits of a call that has returned, and ack or fail its tuples."""
         tups = call.tups
+        self.unanchored.pop(call, None)
+        self.longest_call_s = max(self.longest_call_s or 0.0, call.took_s)
         if self.has_transactions and call.error is not None:
             call.ops, call.notes = [], []
         for note in call.notes:

@@ -237,7 +237,10 @@ class OffLoopCalls:
         assert bolt is not None
         runner = self.runner_of.get(local_task.task)
         if runner is not None:
-            runner.submit(OffLoopCall(bolt, getattr(local_task.instance, callback), local_task.component, callback))
+            call = OffLoopCall(bolt, getattr(local_task.instance, callback), local_task.component, callback)
+            if isinstance(bolt, OffLoopBoltTask):
+                bolt.unanchored[call] = None
+            runner.submit(call)
             return
         bolt.emitter.active = True
         self.run_queue.current_task[0] = local_task.task

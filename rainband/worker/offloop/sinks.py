@@ -38,10 +38,11 @@ REPORT_AGAIN = 6  # failures of one batch, after which the error is reported aga
 class SinkBatch:
     """The tuples between two checkpoints. They may be written once checkpoint `number` is complete."""
 
-    def __init__(self, number: int, name: str, tups: list[Tuple], weight: int | None = None) -> None:
+    def __init__(self, number: int, name: str, tups: list[Tuple], made_at: float, weight: int | None = None) -> None:
         self.number = number
         self.name = name
         self.tups = tups
+        self.made_at = made_at
         self.weight = weight_of(tups) if weight is None else weight
         self.record = b""  # in a checkpoint. Encoded once, because a slow sink has the same batch in many checkpoints
         self.whole: Gathering | None = None  # if `tups` lacks the rows that newer ones have replaced
@@ -88,6 +89,7 @@ class SinkTask(TransactionTask):
         self.failures = 0
         self.again_at = 0.0
         self.began_at = 0.0
+        self.longest_call_s: float | None = None
         self.last_error = ""
         self.written = 0
         self.merges = 0
@@ -111,7 +113,7 @@ class SinkTask(TransactionTask):
         if part != SINK:
             return
         for number, name, inputs in rows:
-            self.batches.append(SinkBatch(number, name, restoring.tuples(inputs)))
+            self.batches.append(SinkBatch(number, name, restoring.tuples(inputs), restoring.now))
         self.count_batches()
         self.complete = restoring.number
         self.run_queue.mark_ready(self)
@@ -138,10 +140,14 @@ class SinkTask(TransactionTask):
         return int(self.input()) + self.unwritten
 
     def report(self, now: float) -> dict[str, Any]:
+        call_s = now - self.began_at if self.is_writing else 0.0
         return TransactionTask.report(self, now) | {
             "retrying": self.unwritten if self.failures else 0,
             "outage": self.retries.outage or (self.last_error if self.failures > 1 else ""),
-            "call_s": now - self.began_at if self.is_writing else 0.0,
+            "call_s": call_s,
+            "call_age_s": call_s,
+            "longest_call_s": self.longest_call_s,
+            "row_age_s": now - self.batches[0].made_at if self.batches else 0.0,
         }
 
     def work_done(self) -> int:
@@ -155,7 +161,7 @@ class SinkTask(TransactionTask):
         if self.gathered.count:
             gathered, self.gathered = self.gathered, Gathering(self.gathered.key)
             # The same tuples get the same name after a restart, because the number belongs to this cut.
-            batch = SinkBatch(number, f"{self.writer}-{number}", gathered.to_write(), gathered.weight)
+            batch = SinkBatch(number, f"{self.writer}-{number}", gathered.to_write(), cut.now, gathered.weight)
             batch.encode(self.task, gathered.to_save())
             if len(batch.tups) < gathered.count:
                 batch.whole = gathered
@@ -212,6 +218,7 @@ class SinkTask(TransactionTask):
     def finish_write(self, call: OffLoopCall) -> None:
         self.calls_in_flight.calls -= 1
         self.is_writing = False
+        self.longest_call_s = max(self.longest_call_s or 0.0, call.took_s)
         self.settle(call)
         self.count_batches()
         if self.input() > 0:  # it may have waited for room
@@ -268,7 +275,8 @@ class SinkTask(TransactionTask):
         """
         if len(self.batches) > 1 and not self.delays_checkpoints:
             tups = [tup for batch in self.batches for tup in batch.all_tuples()]
-            self.batches = deque([SinkBatch(max(self.last_cut, self.complete) + 1, self.batches[-1].name, tups)])
+            number = max(self.last_cut, self.complete) + 1
+            self.batches = deque([SinkBatch(number, self.batches[-1].name, tups, self.batches[0].made_at)])
             self.merges += 1
 
     def remove_refused(self, batch: SinkBatch, refused: set[int], error: FailTuple) -> None:

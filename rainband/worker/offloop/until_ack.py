@@ -43,6 +43,7 @@ class UntilAckRunner:
         batch = getattr(bolt, "execute_batch", None)
         self.execute: Callable[[Tuple], object] = bolt.execute if batch is None else lambda tup: batch([tup])
         self.task = OffLoopBoltTask(emitter, self, calls_in_flight, self.begin, bolt.max_in_flight, 0, False, retries)
+        self.task.calls_end_with_ack = True
         if instruments is not None:
             self.execute = instruments.wrap_execute(emitter.component, emitter.task, self.execute)
             self.task.emit_letter = instruments.wrap_emit(emitter.component, emitter.task, emitter.emit)

@@ -6,7 +6,15 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rainband.records.heartbeats import EdgeCount, LinkCount, StreamCount, TaskCount, WorkerHeartbeat, WorkerState
+from rainband.records.heartbeats import (
+    EdgeCount,
+    HeldErrors,
+    LinkCount,
+    StreamCount,
+    TaskCount,
+    WorkerHeartbeat,
+    WorkerState,
+)
 from rainband.worker.reporting.state_and_time import event_clock_of, state_size_of
 from rainband.worker.tasks.local_task import LocalTask
 
@@ -61,12 +69,19 @@ def make_heartbeat(worker: Worker, now: float) -> WorkerHeartbeat:
         edges=edge_counts(worker, now),
         links=link_counts(worker),
         errors=worker.errors.take(now if worker.state is WorkerState.RUNNING else float("inf")),
+        held_errors=held_errors(worker),
         positions=worker.lifecycle.turns.take(worker.lifecycle.reached_positions),
         epoch=worker.assignment.epoch,
         generation=worker.assignment.generation,
         counters=counters,
         host=worker.host,
     )
+
+
+def held_errors(worker: Worker) -> tuple[HeldErrors, ...]:
+    """The errors whose records are throttled. With their numbers, the counts in Nimbus are exact at once."""
+    waiting = [known.waiting for known in worker.errors.recurring.values() if known.waiting is not None]
+    return tuple([HeldErrors(one.component, one.cause, one.count, one.at) for one in waiting])
 
 
 def has_unsent(worker: Worker) -> bool:

@@ -21,8 +21,10 @@ RESTORED = "restored tuples"
 def event_clock_of(clocks: WorkerClocks, local_task: LocalTask, now: float) -> EventClock | None:
     """The event clock of a task, or None if no component uses its time."""
     bolt, spout, component = local_task.bolt, local_task.spout, local_task.component
+    due = END
     if isinstance(bolt, StatefulTask) and component in clocks.event_time.bolts:
         clock, held_by = bolt_clock(clocks.event_time.bolts[component])
+        due = min(bolt.timers.next_at(), bolt.ordered[0][0] if bolt.ordered else END)
     elif spout is not None and component in clocks.event_time.sources:
         # Before `open` and after `close`, a spout cannot say which partitions it has not read.
         clock, held_by = spout_clock(spout, now, clocks.hold_s) if local_task.opened else (BEGINNING, "")
@@ -31,7 +33,11 @@ def event_clock_of(clocks: WorkerClocks, local_task: LocalTask, now: float) -> E
     known, since = clocks.seen.get(local_task.task, (clock, now))
     clocks.seen[local_task.task] = clock, since if clock == known else now
     still_s = now - clocks.seen[local_task.task][1]
-    return EventClock(clock if BEGINNING < clock < END else None, held_by, round(still_s, 1))
+    return EventClock(finite(clock), held_by, round(still_s, 1), finite(due))
+
+
+def finite(time: float) -> float | None:
+    return time if BEGINNING < time < END else None
 
 
 def bolt_clock(known: BoltClock) -> tuple[float, str]:

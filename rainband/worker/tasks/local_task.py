@@ -112,7 +112,7 @@ class LocalTask:
         letters = self.letters
         counts = self.runner.report(now)
         counts.update(dead_letters=letters.dead_letters, late=letters.late, late_by_s=letters.late_by_s)
-        counts["evicted"] = letters.evicted
+        counts.update(evicted=letters.evicted, letters_replayed=letters.replayed)
         if self.spout is not None:
             counts["late_by_s"] = self.spout.emitter.event_clock.disorder_s
         if self.reliable is not None and self.spout is not None:

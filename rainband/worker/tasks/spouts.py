@@ -212,6 +212,7 @@ class SpoutTask(GatedTask):
             "blocked_s": self.blocked_until(now),
             "finished": self.finished,
             "raising": self.pause_s > 0.0,
+            "row_age_s": emitter.pending.oldest_age_s(now),
         }
 
     def repeat_lost(self, message_id: object) -> None:

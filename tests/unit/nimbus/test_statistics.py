@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from kit.clusters import beat, word_count
@@ -91,6 +92,21 @@ def test_a_worker_whose_old_report_is_repeated_is_stuck() -> None:
     found = stuck_workers("wc", tally.silent_s(112.0))
     assert found.text.startswith("A call does not return, and blocks its worker: h:6700 for 12 s.")
     assert found.cure == "See: rainband stacks wc"
+
+
+@pytest.mark.parametrize("added", ["memory_left_bytes", "blocked_by", "positions"])
+def test_what_the_supervisor_adds_does_not_make_an_old_report_fresh(added) -> None:
+    tally = TopologyStatistics()
+    tally.hear(ONE, beat(ID, 6700, 1, spout(0), host="h", uptime_s=1.0), 96.0)
+    old = beat(ID, 6700, 1, spout(100), host="h", uptime_s=5.0)
+    rates = []
+    for second in range(100, 113):
+        value = {second: b""} if added == "positions" else second
+        tally.hear(ONE, msgspec.structs.replace(old, **{added: value}), second)
+        rates.append(total(tally, entry(ONE)).acked_per_s)
+    assert tally.silent_s(112.0) == {"h:6700": 12.0}
+    assert (rates[0], rates[-1]) == (25.0, 0.0)
+    assert getattr(total(tally, entry(ONE)).workers[0], added) == value
 
 
 def test_a_process_that_goes_back_to_a_checkpoint_keeps_its_sums() -> None:
