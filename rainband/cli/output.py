@@ -21,8 +21,9 @@ def print_json(document: object) -> None:
 
 
 def print_text(text: str) -> None:
-    """Print text for people on stdout."""
-    sys.stdout.write(escape_controls(text) + "\n")
+    """Print text for people on stdout, with escapes for the characters that its encoding lacks."""
+    encoding = sys.stdout.encoding or "utf-8"
+    sys.stdout.write(escape_controls(text).encode(encoding, "backslashreplace").decode(encoding) + "\n")
     sys.stdout.flush()
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import codecs
+import json
 import re
 import sys
 from collections.abc import Sequence
@@ -13,6 +15,7 @@ from rainband.formats.plain import columns_of, runs_of
 from rainband.sinks.refusals import encode_batch
 
 CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+NOT_ASCII = re.compile(r"[^\x00-\x7f]+")
 
 
 class PrintSink(Sink):
@@ -20,9 +23,11 @@ class PrintSink(Sink):
 
     blocking = True
     delivery_guarantee = "each row is printed once, or again if its worker dies"
+    _is_json = False  # stored pickles may lack it
 
     def __init__(self, *, format: Format | None = None) -> None:
         self._encoder = FileEncoder(checked_format("PrintSink", format, (Json, Csv, Lines)), {}, ())
+        self._is_json = format is None or isinstance(format, Json)
         self._header = b""
         self._printed: dict[str, int] = {}
 
@@ -35,6 +40,8 @@ class PrintSink(Sink):
             if sys.stdout.isatty():  # a terminal would obey them
                 text = CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
             encoding = sys.stdout.encoding or "utf-8"
+            if self._is_json and codecs.lookup(encoding).name != "utf-8":  # JSON has no escapes such as \xeb
+                text = NOT_ASCII.sub(lambda found: json.dumps(found[0])[1:-1], text)
             sys.stdout.write(text.encode(encoding, "backslashreplace").decode(encoding))
             sys.stdout.flush()
             self._header = layout.head
