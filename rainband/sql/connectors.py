@@ -12,7 +12,7 @@ from typing import Annotated, Any, Required
 
 from rainband import Sink, UsageError, formats
 from rainband.sql.database import connect, empty
-from rainband.sql.plan import Columns, Table
+from rainband.sql.plan import Columns, JsonForm, Table
 from rainband.sql.types import python_type
 
 
@@ -79,6 +79,8 @@ def spout_of(table: Table) -> Any:
     kind = _class("sources", connector.spout)
     if kind is None:
         raise UsageError(f"the connector '{table.connector}' cannot be read", "Use this table after INSERT INTO")
+    if is_debezium(table):
+        raise UsageError("inputs with updates or deletions are not supported", "Read each change as a row of JSON")
     columns = {name: own for name, own in table.stored.items() if name not in table.options.get("metadata", ())}
     # As in DuckDB, any value of JSON can be read as text.
     untyped = ("JSON", "VARCHAR") if _format_class(table) is formats.Json else ("JSON",)
@@ -95,10 +97,24 @@ def sink_of(table: Table, columns: Columns) -> Sink:
     kind = _class("sinks", connector.sink)
     if kind is None:
         raise UsageError(f"the connector '{table.connector}' cannot be written", "Use this table after FROM")
+    if is_debezium(table):
+        raise UsageError(f"{table.name} cannot be written in Debezium's format", "Write format = 'json'")
     given = {connector.named: table.name, **table.options}
     options = {connector.for_sink.get(name, name): value for name, value in given.items()}
     sink: Sink = _made(kind, table, {**options, "key": table.key, "of": _written_model(columns)})
     return sink
+
+
+def is_debezium(table: Table) -> bool:
+    return "debezium" in str(table.options.get("format", "")).lower()
+
+
+def json_form(table: Table) -> JsonForm:
+    """How its source gives the values of JSON columns. A file without a known format is taken for JSON."""
+    connector, format_class = CONNECTORS[table.connector], _format_class(table)
+    if connector.is_database or connector.has_schema or (table.connector == "redis" and "format" not in table.options):
+        return "either"
+    return "values" if format_class in (formats.Json, None) else "either" if format_class is formats.Avro else "text"
 
 
 def _class(room: str, name: str) -> Any:
@@ -108,8 +124,8 @@ def _class(room: str, name: str) -> Any:
 def _format_class(table: Table) -> Any:
     """That of the option `format`, or else the one that the path suggests."""
     name = str(table.options.get("format", "")).lower()
-    if "debezium" in name:
-        raise UsageError("inputs with updates or deletions are not supported", "Read each change as a row of JSON")
+    if is_debezium(table):
+        return formats.Json
     if name and name not in FORMATS:
         raise UsageError(f"there is no format {name!r}", f"Write one of {', '.join(FORMATS)}")
     path = table.options.get("path", ".json") if table.connector == "file" else ".json"

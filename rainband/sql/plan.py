@@ -9,9 +9,14 @@ from typing import Any, Literal
 Columns = Mapping[str, str]
 """DuckDB's types, by the name of the column."""
 
+JsonForm = Literal["values", "text", "either"]
+"""What is given for a JSON column: Python's values, their JSON as text, or either, as from a column of a database."""
+
 SECOND = 1_000_000
 END = 250_000_000_000 * SECOND
 """Only the end of all input reaches this time."""
+
+LARGEST_VALUE = {"topology.max.value.bytes": 1023 << 20}  # a bucket is released as one tuple
 
 INPUT = "__input"  # the table that a branch reads
 

@@ -8,14 +8,13 @@ from typing import Any, NamedTuple
 from rainband import Bolt, Topology, TopologyBuilder, UsageError
 from rainband.sinks import PrintSink
 from rainband.sql.database import Function
-from rainband.sql.plan import Table
+from rainband.sql.plan import LARGEST_VALUE, Table
 from rainband.sql.planning.script import planned
 from rainband.sql.topology import Assembly, component_name
 from rainband.sql.types import columns_of, is_number, is_time
 
 Functions = Sequence[Callable[..., object]]
 RESULT = "result"
-LARGEST_VALUE = {"topology.max.value.bytes": 1023 << 20}  # a bucket is released as one tuple
 
 
 class Query:

@@ -167,7 +167,7 @@ def parse(script: str) -> list[Node]:
     statements = [statement for statement in parsed if statement and not isinstance(statement, exp.Semicolon)]
     for statement in statements:
         for node in statement.walk():
-            if "start" in node.meta:
+            if "start" in node.meta and (node.meta["start"] or not isinstance(node, exp.Star)):  # that of FROM alone
                 node.meta["place"] = _place(script, node.meta["start"])
     return statements
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import typing
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import is_dataclass
@@ -19,6 +20,7 @@ TIMESTAMPTZ = "TIMESTAMP WITH TIME ZONE"
 NO_VALUES = '"NULL"'  # for a file without rows, because it fits every use
 SIGNED = ("TINYINT", "SMALLINT", "INTEGER", "BIGINT", "HUGEINT")
 INTEGERS = (*SIGNED, *[f"U{kind}" for kind in SIGNED])
+COARSE_TIMES = ("DATE", "TIMESTAMP_S", "TIMESTAMP_MS", "TIMESTAMP", TIMESTAMPTZ)  # no finer than a microsecond
 MODEL_MARKS = ("__required_keys__", "__struct_fields__", "__attrs_attrs__", "_fields", "model_fields")
 SQL_TYPES: dict[type, str] = {
     bool: "BOOLEAN",
@@ -58,6 +60,22 @@ def is_time(kind: str) -> bool:
 def is_plain(kind: str) -> bool:
     """Whether Python adds and compares such values as DuckDB does."""
     return python_type(kind) not in (list, dict, timedelta, Any) and not kind.startswith("ENUM")
+
+
+def keeps_apart(old: str, new: str) -> bool:
+    """Whether values that differ still differ after a cast from `old` to `new`, if it does not fail."""
+    if old == new or (new == "VARCHAR" and is_plain(old)) or (old in COARSE_TIMES and new in COARSE_TIMES[-2:]):
+        return True
+    if new == "DOUBLE":
+        return old == "FLOAT" or old.removeprefix("U") in SIGNED[:3]
+    decimals = [_decimals(kind) for kind in (old, new)]
+    return new != "BOOLEAN" and min(decimals) >= 0 and decimals[0] <= decimals[1]
+
+
+def _decimals(kind: str) -> int:
+    """How many an exact number has, and -1 for all other types."""
+    found = re.fullmatch(r"DECIMAL\(\d+,(\d+)\)", kind)
+    return int(found[1]) if found else 0 if kind in (*INTEGERS, "BOOLEAN") else -1
 
 
 def is_optional(annotation: object) -> bool:

@@ -20,7 +20,7 @@ FIXES = {  # by what DuckDB says about the habits of other engines
     'column "window_(start|end)" not found|name (cumulate|(tumble|hop|session)_(start|end)) ': (
         f"Select window_start and window_end FROM {WINDOW_FORMS}"
     ),
-    "name proctime ": "Use a time that the rows carry",
+    "name proctime ": "Add the column arrived AS now() to the table, with WATERMARK FOR arrived AS arrived",
     "Window functions are not supported here": "Add OVER (...), or use an aggregate such as first(value ORDER BY time)",
 }
 

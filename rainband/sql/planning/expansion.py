@@ -13,6 +13,7 @@ from sqlglot import exp
 
 from rainband.sql.plan import Table, table_name
 from rainband.sql.planning.binder import Binder, aggregates_in
+from rainband.sql.planning.size import SizeLimit, weight_of, weight_of_aliases
 from rainband.sql.planning.windows import BOUNDS, FORMS, Window, lengths_of
 from rainband.sql.syntax import (
     WINDOW_FORMS,
@@ -39,6 +40,8 @@ class Expansion:
         self.binder = binder
         self.find = find
         self.tables: dict[str, Table] = {}
+        self.limit = SizeLimit()
+        self.weight = 0  # of all that was written out for the current statement
 
     def expand(self, node: Node, views: Views) -> Node:
         """Change `node` in place, and return what stands for it. Raises QueryRefused."""
@@ -51,6 +54,8 @@ class Expansion:
         if function_name(node) in FORMS:
             fix = f"Write FROM {WINDOW_FORMS}, and GROUP BY window_start"
             raise QueryRefused(at(node, f"{node.name.upper()} belongs into FROM"), fix)
+        if isinstance(node, exp.Select):
+            self._grow(weight_of_aliases(node), node)
         if isinstance(node, exp.Select) and node.args.get("qualify"):
             _list_groups(node)
         if isinstance(node, exp.Pivot) and not node.unpivot and node.this:
@@ -67,6 +72,10 @@ class Expansion:
 
     def view(self, query: Node, names: list[Node], views: Views) -> exp.Subquery:
         return exp.Subquery(this=self.expand(query, views), alias=exp.TableAlias(columns=names))
+
+    def _grow(self, weight: int, place: Node) -> None:
+        self.weight += weight
+        self.limit.check(self.weight, place)
 
     def _with(self, node: Node, views: Views) -> Views:
         clause = node.args.get("with_")
@@ -100,11 +109,13 @@ class Expansion:
 
     def _named(self, name: str, node: Node, views: Views) -> Node:
         if name.lower() in views:
+            self._grow(weight_of(views[name.lower()]), node)
             view = views[name.lower()].copy()
             view.args["alias"].set("this", exp.to_identifier(name, quoted=True))
             return view
         table = self.find(name, node)
         if not isinstance(table, Table):
+            self._grow(weight_of(table), node)
             return table
         self.tables[table_name(table)] = table
         self.binder.declare(table_name(table), table.columns)

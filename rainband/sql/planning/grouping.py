@@ -16,7 +16,7 @@ from rainband.sql.planning.arguments import Arguments
 from rainband.sql.planning.clauses import GROUPING_SETS, keys_in, substituted
 from rainband.sql.planning.relations import Relation, Running, Schedule, compacting, released, staged
 from rainband.sql.planning.times import Time, after_waiting
-from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, group_text
+from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, ends_of_local, group_text
 from rainband.sql.syntax import Node, QueryRefused, at, function_name, label, listed, quote, text, verbatim
 from rainband.sql.types import is_number, is_plain, is_time
 
@@ -49,6 +49,7 @@ class Grouping:
         self.arguments = Arguments(rows.columns)
         groups = [*groups, *[key for group in groups for key in _in_every_set(group) if bounds_behind(key, rows.times)]]
         groups = [*groups, *[bound for group in groups for bound in bounds_behind(group, rows.times)]]
+        groups = [*groups, *ends_of_local(groups, rows.times)]
         self.computed = {key: self.arguments.add(key) for key in keys_in(groups)}
         self.keys = sorted(set(self.computed.values()))
         self.sets = [text(substituted(group, self.computed)) for group in groups if isinstance(group, GROUPING_SETS)]
@@ -165,6 +166,10 @@ class Grouping:
             if name not in self.merged or not is_plain(self.rows.type_of(call)):
                 fix = f"{USE_WINDOW}, or use only count, sum, min, max and avg of plain values, without DISTINCT"
                 raise QueryRefused(at(call, f"{name} over an endless stream needs a window"), fix)
+        if self.rows.now.compared is not None:
+            problem = "a row is compared with the current time only when it arrives, so it would count for ever"
+            fix = "For recent rows, read FROM HOP(table, time, step, size) and GROUP BY window_end"
+            raise QueryRefused(at(self.rows.now.compared, problem), fix)
         if self.sets:
             raise QueryRefused(at(cause, "grouping sets over an endless stream need a window"), USE_WINDOW)
         self.rows = self.rows.keep(self.rows.columns, {GROUP: group_text(self.keys)})

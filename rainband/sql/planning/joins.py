@@ -65,7 +65,7 @@ def joined(left: Relation, right: Relation, item: Item, needed: set[str]) -> Rel
     if item.kind not in KEEPS_UNMATCHED:
         fix = "Join within a time bound; for the latest row of a key, write a StatefulBolt"
         raise NeedsAllRows(at(item.node, f"{item.kind} JOIN of endless streams is not supported"), fix)
-    sides, keys, conditions = _prepared([left, right], item, needed)
+    sides, keys, conditions = _prepared([left.noting(item.on), right.noting(item.on)], item, needed)
     bound = _bound(sides, conditions)
     has_key = any(key not in sides[0].times for key in keys[0])
     if not (left.ends and right.ends) and not (bound and (bound.window or has_key)):

@@ -334,14 +334,14 @@ def _looks_up(rows: Relation, item: Item) -> bool:
 def _beside(rows: Relation, item: Item, source: str) -> Relation:
     """A join that needs no state."""
     join = f"{item.kind} JOIN {source} AS __item({listed(item.names.values())}) ON {all_of(item.on)}"
-    return rows.wrapped("SELECT * FROM", join)
+    return rows.noting(item.on).wrapped("SELECT * FROM", join)
 
 
 def _deferred_window(clauses: Clauses) -> Window | None:
     """The window of the first item, if GROUP BY applies it: sessions always, hopping windows if it can share panes."""
     first, groups = clauses.items[0], clauses.groups or []
     window, _ = window_of(first.node) or (None, None)
-    if window is None or window.kind == "tumble" or first.node.alias_column_names:
+    if window is None or window.kind == "tumble" or window.zone or first.node.alias_column_names:
         return None
     others = [group for group in groups if group not in map(column, BOUNDS)]
     used = columns_in(*others, *clauses.where, *aggregates_in(*clauses.results))

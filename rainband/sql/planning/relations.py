@@ -33,8 +33,9 @@ from rainband.sql.plan import (
 )
 from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.times import Time, either
+from rainband.sql.planning.volatility import Now
 from rainband.sql.syntax import Node, all_of, column, columns_in, function_name, listed, quote, text, unwrapped
-from rainband.sql.types import TIMESTAMPTZ
+from rainband.sql.types import TIMESTAMPTZ, keeps_apart
 
 COMPANIONS = dict.fromkeys((NUMBER, WATERMARK, TIME), "BIGINT")
 IS_DUE = f"{DUE} > {SINCE} AND {DUE} <= {UNTIL}"
@@ -51,8 +52,13 @@ class Running:
     keys: frozenset[str]
     changing: frozenset[str]
 
-    def through(self, values: Mapping[str, Node]) -> Running:
-        names = {value.name: name for name, value in reversed(list(values.items())) if isinstance(value, exp.Column)}
+    def through(self, values: Mapping[str, Node], before: Columns, after: Columns) -> Running:
+        """After a select list of `values`, which makes the columns `after` of those `before`."""
+        names = {}
+        for name, value in reversed(list(values.items())):
+            inner = value.this if isinstance(value, exp.Cast) and not isinstance(value, exp.TryCast) else value
+            if isinstance(inner, exp.Column) and keeps_apart(before.get(inner.name, ""), after.get(name, "")):
+                names[inner.name] = name
         changing = [name for name, value in values.items() if columns_in(value) & self.changing]
         return Running(self.cause, frozenset([names.get(key, "") for key in self.keys]), frozenset(changing))
 
@@ -76,6 +82,7 @@ class Relation:
     ends: bool
     times: Mapping[str, Time] = field(default_factory=dict)
     running: Running | None = None
+    now: Now = field(default_factory=Now)
 
     @classmethod
     def of(cls, binder: Binder, feed: Table | Stage | None, columns: Columns, ends: bool) -> Relation:
@@ -95,8 +102,9 @@ class Relation:
             return self
         items = [f"{text(value)} AS {quote(name)}" for name, value in values.items()]
         times = {name: time for name, value in values.items() if (time := self.time_of(value))}
-        running = self.running and self.running.through(values)
-        return replace(self.wrapped(f"SELECT {listed(COMPANIONS, *items)} FROM"), times=times, running=running)
+        rows = self.wrapped(f"SELECT {listed(COMPANIONS, *items)} FROM")
+        running = self.running and self.running.through(values, self.columns, rows.columns)
+        return replace(rows, times=times, running=running, now=self.now.through(values))
 
     def keep(self, names: Iterable[str], added: Mapping[str, Node] | None = None) -> Relation:
         """Those of the columns that are among `names`, and `added` ones."""
@@ -107,7 +115,11 @@ class Relation:
         return self.select({name: column(old) for name, old in zip(names, self.columns, strict=True)})
 
     def where(self, conditions: Sequence[Node]) -> Relation:
-        return self.wrapped("SELECT * FROM", f"WHERE {all_of(conditions)}") if conditions else self
+        return self.noting(conditions).wrapped("SELECT * FROM", f"WHERE {all_of(conditions)}") if conditions else self
+
+    def noting(self, conditions: Sequence[Node]) -> Relation:
+        """The same rows, about to be tested with these conditions."""
+        return replace(self, now=self.now.noting(conditions))
 
     def type_of(self, value: Node) -> str:
         sql = f"SELECT {text(value)} AS __value FROM ({empty({**self.columns, **COMPANIONS})})"
@@ -194,7 +206,8 @@ def staged(
         _check_kept(kept)
     stage = Stage(replace(holding, columns=columns), tuple(inputs))
     result = Relation.of(binder, stage, columns, all(relation.ends for relation in above))
-    return replace(result, times={name: time for name, time in times.items() if name in columns})
+    times = {name: time for name, time in times.items() if name in columns}
+    return replace(result, times=times, now=Now.of_all([rows.now for rows in above]))
 
 
 def _check_kept(columns: Columns) -> None:
@@ -220,4 +233,5 @@ def union(parts: Sequence[Relation]) -> Relation:
     timed = [name for name in first.times if all(name in part.times for part in parts)]
     times = {name: either([part.times[name] for part in parts]) for name in timed}
     branches = tuple([branch for part in parts for branch in part.branches])
-    return Relation(first.binder, branches, first.columns, all(part.ends for part in parts), times)
+    now = Now.of_all([part.now for part in parts])
+    return Relation(first.binder, branches, first.columns, all(part.ends for part in parts), times, now=now)

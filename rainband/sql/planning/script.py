@@ -31,6 +31,7 @@ from rainband.sql.planning.guessing import check_header, guessed_columns
 from rainband.sql.planning.inner_tables import InnerTable
 from rainband.sql.planning.planner import Planner, fitted
 from rainband.sql.planning.relations import Relation
+from rainband.sql.planning.size import SizeLimit
 from rainband.sql.syntax import STATEMENTS, Node, QueryRefused, at, parse, unique, verbatim
 from rainband.sql.wording import in_sql
 
@@ -72,6 +73,9 @@ def located(node: Node) -> Iterator[None]:
         raise QueryRefused(at(node, in_sql(error.message)), in_sql(error.fix)) from None
     except duckdb.Error as error:
         raise QueryRefused(at(node, reason(error))) from error
+    except RecursionError:
+        fix = "Use fewer levels of operators, subqueries and views"
+        raise QueryRefused(at(node, "this query is nested too deeply"), fix) from None
 
 
 def _field_names(columns: Iterable[str]) -> list[str]:
@@ -113,7 +117,9 @@ class Script:
             self._add_function(function)
 
     def read(self, text: str) -> Script:
+        self.expansion.limit = SizeLimit(text)
         for statement in parse(text):
+            self.expansion.weight = 0
             with located(statement):
                 self._statement(statement)
         for inner in self.inner.values():

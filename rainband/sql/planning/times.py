@@ -19,7 +19,7 @@ class Time:
 
     So all rows with one value are there when the clock has passed that moment. For some rows it overstates when they
     arrive, by at most `slack`. Values are multiples of `grain`. `window` names the window whose bound this is.
-    `is_optional`: an outer join may have made it NULL.
+    `is_optional`: an outer join may have made it NULL. `local` is a time zone, and the grain on the clocks there.
     """
 
     lag: int = 0
@@ -27,6 +27,7 @@ class Time:
     grain: int = 1
     window: str = ""
     is_optional: bool = False
+    local: tuple[str, int] | None = None
 
     @property
     def follows_clock(self) -> bool:
@@ -38,7 +39,7 @@ class Time:
         return f"({micros} + {self.lag + 1})" if self.follows_clock else f"({micros} * 0 + {END})"
 
     def plus(self, duration: int) -> Time:
-        return replace(self, lag=self.lag - duration, grain=gcd(self.grain, duration))
+        return replace(self, lag=self.lag - duration, grain=gcd(self.grain, duration), local=None)
 
 
 NO_WATERMARK = Time(lag=END)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 from math import gcd
 
+import duckdb
 from sqlglot import exp
 
 from rainband.sql.database import micros
@@ -14,7 +15,19 @@ from rainband.sql.plan import GROUP, LAST, SECOND, TIME, WATERMARK, Holding, Sid
 from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.relations import Relation, Schedule, released, staged
 from rainband.sql.planning.times import NO_WATERMARK, Time, after_waiting, floored
-from rainband.sql.syntax import Node, QueryRefused, at, function_name, label, listed, text, unwrapped, verbatim
+from rainband.sql.syntax import (
+    Node,
+    QueryRefused,
+    at,
+    column,
+    function_name,
+    label,
+    listed,
+    literal,
+    text,
+    unwrapped,
+    verbatim,
+)
 from rainband.sql.types import TIMESTAMPTZ, is_number
 
 START, STOP = BOUNDS = ("window_start", "window_end")
@@ -27,12 +40,17 @@ UNITS = {  # to which these types, functions and parts of a format show a time
     "%M": 60 * SECOND,
     "%H": 3600 * SECOND,
 }
+HOUR = 3600 * SECOND
+CLOCK_CHANGE_MAX = 2 * HOUR
 ADD_WATERMARK = "Add WATERMARK FOR time AS time - INTERVAL 5 SECOND to its table, or pass lateness_s to builder.sql"
 
 
 @dataclass(frozen=True)
 class Window:
-    """The windows of `time`, aligned to 1970 plus `offset`. A session's gap is its `step` and `size`."""
+    """The windows of `time`, aligned to 1970 plus `offset`. A session's gap is its `step` and `size`.
+
+    With a `zone`, all of this is measured on the clocks there, so a day may have 23 or 25 hours.
+    """
 
     kind: str
     time: Node
@@ -40,14 +58,17 @@ class Window:
     step: int
     size: int
     offset: int
+    zone: str = ""
 
     def __str__(self) -> str:
         lengths = [self.step, self.size][: len(FORMS[self.kind])] + ([self.offset] if self.offset else [])
-        return f"{self.kind.upper()}({label(self.time)}, {', '.join([seconds(length) for length in lengths])})"
+        arguments = [label(self.time), *map(seconds, lengths), *filter(None, [self.zone])]
+        return f"{self.kind.upper()}({', '.join(arguments)})"
 
     @property
     def micros(self) -> str:
-        return micros(text(self.time), self.time_type)
+        sql = micros(text(self.time), self.time_type)
+        return f"epoch_us(timezone({literal(self.zone)}, make_timestamptz({sql})))" if self.zone else sql
 
     @property
     def first_end(self) -> str:
@@ -63,8 +84,11 @@ class Window:
 
     def bounds(self, end: str, start: str = "") -> dict[str, str]:
         """SQL for the two columns, from microseconds."""
+        bounds = {START: start or f"{end} - {self.size}", STOP: end}
+        if self.zone:
+            return {name: f"timezone({literal(self.zone)}, make_timestamp({sql}))" for name, sql in bounds.items()}
         make = "make_timestamptz" if self.time_type == TIMESTAMPTZ or is_number(self.time_type) else "make_timestamp"
-        return {START: f"{make}({start or f'{end} - {self.size}'})", STOP: f"{make}({end})"}
+        return {name: f"{make}({sql})" for name, sql in bounds.items()}
 
     def time_in(self, rows: Relation) -> Time:
         """What is known about `time`. Raises QueryRefused if the windows would never close."""
@@ -75,11 +99,20 @@ class Window:
             return NO_WATERMARK
         known = [name for name, time in rows.times.items() if not time.is_optional]
         problem = f"{label(self.time)} has no watermark, so a window over this endless stream would never close"
-        raise QueryRefused(at(self.time, problem), f"Use {' or '.join(known)}" if known else ADD_WATERMARK)
+        fix = f"Use {' or '.join(known)}" if known else ADD_WATERMARK
+        if isinstance(local := unwrapped(self.time), exp.AtTimeZone) and rows.time_of(local.this):
+            form = f"TUMBLE(table, {label(local.this)}, INTERVAL 1 DAY, {text(local.args['zone'])})"
+            fix = f"For windows of local time, name the zone last: {form}"
+        raise QueryRefused(at(self.time, problem), fix)
 
     def times(self, rows: Relation) -> dict[str, Time]:
         """The times of `rows` once they have tumbling or hopping windows."""
         time, own = self.time_in(rows), gcd(self.step, self.offset)
+        if self.zone:
+            end = Time(time.lag - 1, grain=SECOND, window=str(self), local=(self.zone, own))
+            longest = self.size + CLOCK_CHANGE_MAX
+            start = replace(end, lag=end.lag + longest, slack=2 * CLOCK_CHANGE_MAX)
+            return {**after_waiting(rows.times, time, longest), START: start, STOP: end}
         grain = time.grain if own % time.grain == 0 else 1
         end = Time(time.lag - grain, grain=own, window=str(self))
         return {**after_waiting(rows.times, time, self.size - grain), START: end.plus(-self.size), STOP: end}
@@ -89,9 +122,12 @@ def seconds(duration: int) -> str:
     return f"{duration / SECOND:.15g} s"
 
 
-def lengths_of(call: Node, binder: Binder) -> tuple[int, int, int]:
-    """The step, the size and the offset in a call of TUMBLE, HOP or SESSION. Raises QueryRefused."""
+def lengths_of(call: Node, binder: Binder) -> tuple[int, int, int, str]:
+    """The step, the size, the offset and the zone in a call of TUMBLE, HOP or SESSION. Raises QueryRefused."""
     kind, arguments = function_name(call), call.expressions[2:]
+    has_more = kind != "session" and len(arguments) > len(FORMS[kind])
+    is_local = has_more and arguments[-1].is_string and binder.duration(arguments[-1]) is None
+    zone = _zone(arguments.pop(), binder) if is_local else ""
     has_offset = kind != "session" and len(arguments) == len(FORMS[kind]) + 1
     offset = binder.duration(arguments.pop()) if has_offset else 0
     if len(arguments) != len(FORMS[kind]) or offset is None:
@@ -109,7 +145,19 @@ def lengths_of(call: Node, binder: Binder) -> tuple[int, int, int]:
         problem = f"the size of this HOP, {seconds(size)}, is no multiple of its step, {seconds(step)}"
         fix = "Write the step before the size" if size < step else f"Use a size such as {seconds(size // step * step)}"
         raise QueryRefused(at(call.expressions[3], problem), fix)
-    return step, size, offset % step
+    if zone and (step % HOUR or offset % HOUR):
+        fix = "Leave the zone out: shorter windows begin at the same moments in every zone"
+        raise QueryRefused(at(call.expressions[-1], "windows in a time zone must be made of whole hours"), fix)
+    return step, size, offset % step, zone
+
+
+def _zone(name: Node, binder: Binder) -> str:
+    try:
+        binder.value(f"timezone({text(name)}, now())")
+    except duckdb.Error:
+        fix = "Write a name such as 'Europe/Berlin' or 'America/New_York'"
+        raise QueryRefused(at(name, f"there is no time zone {text(name)}"), fix) from None
+    return name.name
 
 
 def with_windows(rows: Relation, window: Window) -> Relation:
@@ -148,12 +196,23 @@ def group_text(keys: Sequence[str]) -> Node:
     return verbatim(f"CAST(json_array({listed(keys)}) AS VARCHAR)")
 
 
+def ends_of_local(keys: Sequence[Node], times: Mapping[str, Time]) -> list[Node]:
+    """For keys that start a window of local time, its end. Such windows differ in length, so only that is exact."""
+    starts = [time for key in keys if isinstance(key, exp.Column) and (time := times.get(key.name)) and time.local]
+    end = times.get(STOP)
+    return [column(STOP)] if end and any(start.window == end.window for start in starts) else []
+
+
 def bounds_behind(key: Node, times: Mapping[str, Time], unit: int = 1) -> list[Node]:
     """The bounds of windows that a key such as `epoch(window_end)` tells apart, if it shows times to this `unit`."""
     key = unwrapped(key)
     if isinstance(key, exp.Column):
         time = times.get(key.name)
         return [key] if time and time.window and time.grain % unit == 0 else []
+    if isinstance(key, exp.AtTimeZone) and isinstance(key.this, exp.Column):
+        time = times.get(key.this.name)
+        zone, grain = time.local if time and time.local else ("", 1)
+        return [key.this] if zone and zone == key.args["zone"].name and grain % unit == 0 else []
     if isinstance(key, exp.Struct):
         return [bound for pair in key.expressions for bound in bounds_behind(pair.expression, times, unit)]
     if isinstance(key, exp.Cast):

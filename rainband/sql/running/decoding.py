@@ -14,8 +14,10 @@ import pyarrow.json
 
 from rainband.formats import Csv, Fields, JoinedLines, Json
 from rainband.sources import Block
+from rainband.sql.connectors import json_form
 from rainband.sql.database import Function, connect, not_null, typed
-from rainband.sql.plan import INPUT, NUMBER, Table
+from rainband.sql.plan import INPUT, NUMBER, JsonForm, Table
+from rainband.sql.running.new_fields import new_field
 from rainband.sql.running.steps import Step, as_table
 from rainband.sql.running.tables import UNFIT, Arrow, TableMaker
 from rainband.sql.syntax import listed, quote
@@ -25,13 +27,17 @@ NANOSECONDS = r"(\.\d{6})\d+"
 
 
 class TableDecoder:
-    """`fields` are those of the source's rows."""
+    """`fields` are those of the source's rows. `left_out` names the first field that guessed types have missed."""
 
     def __init__(self, table: Table, fields: Sequence[str], functions: Sequence[Function] = ()) -> None:
         self.connection = connect(functions)
         self.maker = TableMaker(self.connection, table.stored)
         self.schema = self.maker.schema
-        self.places = [list(fields).index(name) for name in table.as_in_source().stored]
+        self.json_form = json_form(table)
+        names = table.as_in_source().stored
+        self.guessed = dict(zip(names, self.schema.types, strict=True)) if table.is_guessed else {}
+        self.left_out = ""
+        self.places = [list(fields).index(name) for name in names]
         kinds = " ".join(table.stored.values())
         has_other_fields = "metadata" in table.options or table.renamed
         self.is_plain = not has_other_fields and not any(kind in kinds for kind in SPELLED_OTHERWISE)
@@ -42,17 +48,24 @@ class TableDecoder:
         """The good rows, and for each bad record its block, its index there, and its error."""
         table = self._at_once(blocks)
         if table is None:
-            table, errors = self.of_rows([row for block in blocks for row in block.decode()])
+            self._look_for_new_fields(blocks)
+            rows = [row for block in blocks for row in block.decode()]
+            table, errors = self.of_rows(rows, "text" if blocks[0].columns else None)
         else:
             table, errors = self._completed(table, range(len(table)), {})
         places = [(block, index) for block in blocks for index in range(len(block))] if errors else []
         return table, [(*places[index], error) for index, error in sorted(errors.items())]
 
-    def of_rows(self, rows: Sequence[Any]) -> tuple[Arrow, dict[int, Exception]]:
+    def _look_for_new_fields(self, blocks: Sequence[Block]) -> None:
+        for block in blocks if self.guessed else ():
+            self.left_out = self.left_out or new_field(block, self.guessed)
+
+    def of_rows(self, rows: Sequence[Any], form: JsonForm | None = None) -> tuple[Arrow, dict[int, Exception]]:
         """The good rows and the errors by index, of what a source has decoded: rows, errors, and None to skip."""
         errors = {index: row for index, row in enumerate(rows) if isinstance(row, Exception)}
         good = [index for index, row in enumerate(rows) if isinstance(row, tuple)]
-        table, problems = self.maker.table([[rows[index][place] for place in self.places] for index in good])
+        values = [[rows[index][place] for place in self.places] for index in good]
+        table, problems = self.maker.table(values, form or self.json_form)
         errors.update({good[index]: ValueError(problem) for index, problem in problems.items()})
         return self._completed(table, [index for index in good if index not in errors], errors)
 
@@ -69,6 +82,7 @@ class TableDecoder:
         layout, columns = blocks[0].layout, blocks[0].columns
         with suppress(*UNFIT, KeyError):
             if all(isinstance(block.records, pa.RecordBatch) for block in blocks):
+                self._look_for_new_fields(blocks)
                 return self._cast(pa.Table.from_batches([block.records for block in blocks]))
             if not self.is_plain or any((block.layout, block.columns) != (layout, columns) for block in blocks):
                 return None
@@ -108,7 +122,7 @@ class TableDecoder:
 
         if not data.startswith(b"{"):
             raise ValueError("it is not an object")
-        table = read("ignore")
+        table = read("error" if self.guessed and not self.left_out else "ignore")
         table.validate(full=True)  # that its text is UTF-8
         if missing := [name for name in table.column_names if table[name].null_count]:
             if any(Fields(missing).places_in(read("infer").column_names[table.num_columns :])):

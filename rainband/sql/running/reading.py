@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from copy import copy
 from dataclasses import replace
 from datetime import UTC, datetime
 from math import inf
@@ -10,11 +11,13 @@ from typing import Any
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
+from rainband import Config, RainbandError, TopologyContext
 from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
 from rainband.sql.connectors import own_option
 from rainband.sql.database import Function
-from rainband.sql.plan import END, SECOND, TIME, WATERMARK, Table
+from rainband.sql.plan import END, LARGEST_VALUE, SECOND, TIME, WATERMARK, Table
 from rainband.sql.running.decoding import TableDecoder, size_of
 from rainband.sql.running.streams import BATCH
 from rainband.sql.running.tables import Arrow, with_column
@@ -23,6 +26,8 @@ from rainband.sql.wording import error_in_sql
 BATCH_BYTES = 2_000_000
 FEW_ROWS = 1000
 AHEAD_MAX_S = 300  # as for every spout, a time further ahead of the real clock moves no watermark
+REMINDER_S = 60
+RECORD_BYTES_MAX = 64 << 20
 
 
 def with_watermarks(rows: Arrow, table: Table, newest: int, latest: int) -> tuple[Arrow, int]:
@@ -87,6 +92,7 @@ class TableReader(Reader):
         if self.is_small_and_due():
             self.source.decode_together()
         table, bad = self.source.decoder.decode(self.blocks) if self.tidy is None else (self.tidy, [])
+        self.source.report_left_out()
         records: list[Any] = [error_in_sql(error) for _, _, error in bad]
         if len(table):
             self.has_good_row = True
@@ -102,6 +108,8 @@ class TableReader(Reader):
             return rows, 0.0
         latest = round((datetime.now(UTC).timestamp() + AHEAD_MAX_S) * SECOND)
         rows, self.newest = with_watermarks(rows, self.table, self.newest, latest)
+        if not self.table.ends and (earliest := pc.min(rows[TIME]).as_py() or 0) > latest:
+            self.source.report_ahead((earliest - latest) / SECOND + AHEAD_MAX_S)
         return rows, None if self.newest == -END else (self.newest - self.table.delay) / SECOND
 
     def lag(self) -> int | None:
@@ -124,7 +132,8 @@ class TableSource(Source):
         self.spout = table.spout
         self.functions = functions
         self.readers: set[TableReader] = set()
-        self.decoded_at = -inf
+        self.decoded_at = self.reminded_at = -inf
+        self.has_reported = False
         self.inner: Source = table.spout.make_source()
         for name in ("ends", "follow_s", "blocking", "sequential", "replays", "delivery_guarantee"):
             setattr(self, name, getattr(self.inner, name))
@@ -133,8 +142,26 @@ class TableSource(Source):
         super().start(context)
         context.task.count_rows()
         self.decoder = TableDecoder(self.table, self.spout.outputs, self.functions)
-        self.inner.context = replace(context, decoder=self.spout.source_context(context.task).decoder)
+        decoder = self.spout.source_context(context.task).decoder
+        self.inner.context = replace(context, task=_for_single_records(context.task), decoder=decoder)
         self.inner.start(self.inner.context)
+
+    def report_left_out(self) -> None:
+        if self.decoder.left_out and not self.has_reported:
+            self.has_reported = True
+            problem = f"{self.decoder.left_out}, but the first rows do not, so all such fields are left out"
+            self.context.task.report_error(RainbandError(problem, "List the columns in CREATE TABLE, or use JSON"))
+
+    def report_ahead(self, ahead_s: float) -> None:
+        """All rows of a batch are that far in the future."""
+        if self.context.now() >= self.reminded_at + REMINDER_S:
+            self.reminded_at, (name,) = self.context.now(), self.table.times
+            problem = f"{name} is {ahead_s / 3600:.1f} hours ahead of the real clock, so it moves no watermark"
+            fix = (
+                "Times without a zone are UTC. If these are local times, give the watermark to a column such as "
+                f"moment AS {name} AT TIME ZONE 'Asia/Tokyo'"
+            )
+            self.context.task.report_error(RainbandError(f"no window over {self.table.name} closes: {problem}", fix))
 
     def block_of(self, records: Sequence[Any] | Block) -> Block:
         if isinstance(records, Block):
@@ -189,6 +216,15 @@ class TableSpout(SourceSpout):
 
     def make_source(self) -> TableSource:
         return TableSource(self.table, self.functions)
+
+
+def _for_single_records(task: TopologyContext) -> TopologyContext:
+    """A query raises the limit of values for its tables. Unless the user has set one, a record has the usual limit."""
+    ((name, raised),) = LARGEST_VALUE.items()
+    if task.config[name] == raised:
+        task = copy(task)
+        task.config = Config.layer(task.config, {name: RECORD_BYTES_MAX})
+    return task
 
 
 def _watermark(values: Sequence[Any], stream: str) -> Any:

@@ -134,7 +134,7 @@ class Run(StatefulBolt, operator=RunOperator):
         fields = self.context.fields(*stream)
         if fields not in (BATCH, RELEASE):
             return [[row.get(name) for name in fields]]
-        table, problems = self.makers[stream].table([[row[name] for name in self.feeds[stream].columns]])
+        table, problems = self.makers[stream].table([[row[name] for name in self.feeds[stream].columns]], "text")
         if problems:
             raise ValueError(problems[0])
         return [[table, 0.0] if fields == BATCH else [0, None, None, [table]]]

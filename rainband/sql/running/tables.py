@@ -19,7 +19,7 @@ import pyarrow as pa
 from rainband import stable_hash
 from rainband.formats import named_values, text_of
 from rainband.sql.database import Connection, empty
-from rainband.sql.plan import Columns
+from rainband.sql.plan import Columns, JsonForm
 
 Arrow = Any  # pyarrow.Table, which has no types
 BUCKETS_MAX = 64
@@ -97,15 +97,15 @@ class TableMaker:
         self.kinds = relation.types
         self.schema = relation.to_arrow_table().schema
 
-    def table(self, rows: Sequence[Sequence[object]]) -> tuple[Arrow, dict[int, str]]:
+    def table(self, rows: Sequence[Sequence[object]], form: JsonForm = "values") -> tuple[Arrow, dict[int, str]]:
         """A table of the rows that fit, and by its index, why each of the others does not."""
         problems: dict[int, str] = {}
         columns = list(zip(*rows, strict=True)) or [()] * len(self.kinds)
-        arrays = [self._array(values, place, problems) for place, values in enumerate(columns)]
+        arrays = [self._array(values, place, form, problems) for place, values in enumerate(columns)]
         table = pa.Table.from_arrays(arrays, schema=self.schema)
         return without(table, list(problems)), problems
 
-    def _array(self, values: Sequence[object], place: int, problems: dict[int, str]) -> Any:
+    def _array(self, values: Sequence[object], place: int, form: JsonForm, problems: dict[int, str]) -> Any:
         field, kind = self.schema[place], self.kinds[place]
         # Arrow would take a number for microseconds, and cut a fraction off.
         types = set(map(type, values))
@@ -116,7 +116,7 @@ class TableMaker:
         plain = []
         for index, value in enumerate(values):
             try:
-                plain.append(_plain(value, kind))
+                plain.append(_plain(value, kind, form))
                 pa.scalar(plain[-1], field.type)
             except UNFIT as error:
                 problems[index] = f"column '{field.name}': {value!r:.80} is no {kind} ({error})"
@@ -128,26 +128,28 @@ def without(table: Arrow, indexes: Sequence[int]) -> Arrow:
     return table.take(np.delete(np.arange(len(table)), indexes)) if indexes else table
 
 
-def _plain(value: Any, kind: Any) -> Any:
+def _plain(value: Any, kind: Any, form: JsonForm) -> Any:
     """The value as Arrow takes it for a type of DuckDB."""
     if value is None:
         return None
     if value is msgspec.UNSET:
         raise ValueError("its source has not sent it; in PostgreSQL, set REPLICA IDENTITY FULL")
     if isinstance(value, Enum):
-        return _plain(value.value, kind)
+        return _plain(value.value, kind, form)
     if str(kind) == "JSON":
-        is_encoded = isinstance(value, str) and value.startswith(("{", "["))
-        return msgspec.json.encode(json.loads(value) if is_encoded else value).decode()
+        if isinstance(value, str) and (form == "text" or (form == "either" and value.startswith(("{", "[")))):
+            with suppress(ValueError):  # then it is a string
+                value = json.loads(value)
+        return msgspec.json.encode(value).decode()
     if kind.id == "varchar" and not isinstance(value, str | bytes):
         return msgspec.json.encode(value).decode() if isinstance(value, dict | list) else text_of(value)
     if kind.id == "struct" and (named := named_values(value)) is not None:
-        return {name: _plain(named.get(name), part) for name, part in kind.children}
+        return {name: _plain(named.get(name), part, form) for name, part in kind.children}
     if kind.id in ("list", "array") and not isinstance(value, str | dict):
-        return [_plain(item, kind.children[0][1]) for item in value]
+        return [_plain(item, kind.children[0][1], form) for item in value]
     if kind.id == "map":
         (_, keys), (_, items) = kind.children
-        return [(_plain(key, keys), _plain(item, items)) for key, item in dict(value).items()]
+        return [(_plain(key, keys, form), _plain(item, items, form)) for key, item in dict(value).items()]
     if kind.id == "decimal":
         return EXACT.quantize(Decimal(str(value)), Decimal(1).scaleb(-dict(kind.children)["scale"]))
     if kind.id.startswith("timestamp") and not isinstance(value, datetime):

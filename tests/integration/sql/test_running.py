@@ -1,7 +1,10 @@
 """Late rows, bad rows, silence and deploys."""
 
 import sqlite3
+from collections import Counter
 from contextlib import closing
+from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -205,3 +208,43 @@ def test_a_table_that_is_far_ahead_waits_for_the_other(tmp_path, cluster):
     append(tmp_path / "b.jsonl", at(500))
     cluster.advance(5)
     assert running.statistics().components["a"].emitted == 100_000
+
+
+@pytest.mark.parametrize(
+    ("zone", "day"),
+    [("Europe/Berlin", "2024-03-30"), ("America/New_York", "2024-11-02"), ("Asia/Kolkata", "2024-01-01")],
+)
+def test_a_local_day_closes_at_its_midnight_however_long_it_is(tmp_path, cluster, zone, day):
+    first = datetime.fromisoformat(day).replace(tzinfo=ZoneInfo(zone))
+    times = [first.astimezone(UTC) + timedelta(hours=hour) for hour in range(80)]
+    times = [time for time in times if time <= first + timedelta(days=3)]
+    source = table(tmp_path, "a", [{"t": time} for time in times], delay_s=0, follow=True)
+    days = f"(window_start AT TIME ZONE '{zone}')::DATE"
+    cluster.submit(topology_of(source + f"SELECT {days}, count(*) FROM TUMBLE(a, t, '1 day', '{zone}') GROUP BY 1"))
+    cluster.advance(3)
+    assert written() == list(Counter([time.astimezone(first.tzinfo).date() for time in times[:-1]]).items())
+
+
+def test_local_weeks_may_hop_and_begin_on_monday(tmp_path):
+    script = table(tmp_path, "a", [{"t": "2024-03-31 22:30:00+00"}])
+    query = "SELECT window_start FROM HOP(a, t, '7 days', '14 days', '4 days', 'Europe/Berlin') GROUP BY window_start"
+    assert run(script + query).rows == [
+        (datetime(2024, 3, 24, 23, tzinfo=UTC),),
+        (datetime(2024, 3, 31, 22, tzinfo=UTC),),
+    ]
+
+
+def test_local_times_that_are_taken_for_utc_are_named_with_the_fix(tmp_path, cluster):
+    in_tokyo = datetime.now(UTC).replace(tzinfo=None) + timedelta(hours=9)
+    rows = [{"clock": in_tokyo - timedelta(seconds=seconds)} for seconds in (60, 0)]
+    script = table(tmp_path, "a", rows, columns="clock TIMESTAMP, t AS clock", follow=True) + COUNTS
+    running = cluster.submit(topology_of(script))
+    cluster.advance(3)
+    (error,) = running.errors()
+    assert "9.0 hours ahead" in str(error)
+    assert "AT TIME ZONE" in str(error)
+    running.kill()
+    cluster.advance(3)
+    cluster.submit(topology_of(script.replace("AS clock", "AS clock AT TIME ZONE 'Asia/Tokyo'")))
+    cluster.advance(3)
+    assert [count for _, count in written()] == [1]

@@ -1,10 +1,14 @@
 """`rainband sql`, `.sql` files, and the files that they read."""
 
+import gzip
+import io
 import json
+import sys
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from pathlib import Path
 
+import pyarrow as pa
 import pytest
 from pyarrow import parquet
 
@@ -117,3 +121,48 @@ def test_an_unknown_time_in_json_names_a_fix_that_json_has(tmp_path, written):
     (letter,) = run(table(tmp_path, "a", [{"t": written}]) + "FROM a").dead
     assert "moment AS strptime(text, '%d/%m/%Y %H:%M')" in letter.error
     assert "EventTime" not in letter.error
+
+
+def test_a_json_column_has_strings_in_json_and_documents_in_csv(tmp_path):
+    texts = ["[WARN] full", "[7]", "7"]
+    query = "SELECT json_type(k) FROM a"
+    script = table(tmp_path, "a", [{"k": text} for text in texts], columns="k JSON", delay_s=None)
+    assert run(script + query).rows == [("VARCHAR",)] * 3
+    Path("a.csv").write_text("\n".join(["k", *texts]))
+    assert run(script.replace(".jsonl", ".csv") + query).rows == [("VARCHAR",), ("ARRAY",), ("UBIGINT",)]
+
+
+@pytest.mark.parametrize("flags", [["--json"], []], ids=["json", "table"])
+def test_output_that_takes_only_ascii(monkeypatch, flags):
+    monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(io.BytesIO(), "ascii"))
+    assert command(["sql", *flags, "SELECT 'Zoë 🙂' AS name"]) == 0
+    printed = sys.stdout.buffer.getvalue()
+    assert json.loads(printed) == {"name": "Zoë 🙂"} if flags else b"Zo\\xeb" in printed
+
+
+@pytest.mark.parametrize(
+    ("last", "field"),
+    [({"user": {"id": 1, "plan": "x"}}, "user.plan"), ({"items": [{"n": 1, "m": 2}]}, "items.m"), ({"x": 1}, "x")],
+)
+def test_a_field_that_the_guess_has_missed_is_named(capsys, last, field):
+    usual = {"user": {"id": 1}, "items": [{"n": 1}]}
+    Path("a.jsonl").write_text(f"{json.dumps(usual)}\n")
+    Path("b.jsonl").write_text(f"{json.dumps(usual)}\n{json.dumps(usual | last)}\n")
+    command(["sql", "--json", "SELECT count(user) AS n FROM '*.jsonl'"])
+    printed = capsys.readouterr()
+    assert f"b.jsonl line 2 has the field {field}," in printed.err
+    assert json.loads(printed.out) == {"n": 3}
+
+
+def test_a_nested_field_of_a_later_parquet_file_is_named(capsys):
+    parquet.write_table(pa.table({"user": [{"id": 1}]}), "a.parquet")
+    parquet.write_table(pa.table({"user": [{"id": 2, "plan": "x"}]}), "b.parquet")
+    command(["sql", "FROM '*.parquet'"])
+    assert "has the field user.plan," in capsys.readouterr().err
+
+
+def test_a_line_has_the_limit_that_it_has_outside_sql():
+    Path("a.txt.gz").write_bytes(gzip.compress(b"x" * (1 << 20)) * 70 + gzip.compress(b"\nshort\n"))
+    result = run("CREATE TABLE a (line TEXT) WITH (connector = 'file', path = 'a.txt.gz', format = 'lines'); FROM a")
+    assert result.rows == [("short",)]
+    assert "topology.max.value.bytes (67,108,864)" in result.dead[0].error

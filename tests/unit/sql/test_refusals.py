@@ -34,7 +34,13 @@ REFUSED = {
     "WITH RECURSIVE ^r AS (SELECT 1) FROM r": "recursive",
     "SELECT (SELECT ^max(v) FROM totals WHERE totals.k = a.k) FROM a": "correlated",
     "CREATE TABLE x (k TEXT) WITH (connector = 'kafka', server = ^'x')": "Did you mean servers?",
-    "CREATE TABLE ^x (k TEXT) WITH (connector = 'kafka', format = 'debezium_json')": "updates or deletions",
+    "CREATE TABLE x WITH (connector = 'kafka', format = 'debezium'); INSERT INTO ^x FROM a": "cannot be written",
+    "FROM TUMBLE(a, ^t AT TIME ZONE 'Asia/Tokyo', INTERVAL 1 DAY)": "TUMBLE(table, t, INTERVAL 1 DAY, 'Asia/Tokyo')",
+    "FROM TUMBLE(a, t, INTERVAL 1 DAY, ^'Europe/Berln')": "no time zone",
+    "FROM TUMBLE(a, t, INTERVAL 5 MINUTE, ^'Europe/Berlin')": "whole hours",
+    "INSERT INTO totals SELECT k, count(*) FROM a WHERE ^t > now() - INTERVAL 1 HOUR GROUP BY k": "current time",
+    "INSERT INTO totals SELECT k, count(*) FILTER (^t::DATE = current_date) FROM a GROUP BY k": "current time",
+    "INSERT INTO totals SELECT k, sum(v) FROM (SELECT *, age(t) x FROM a) WHERE ^x < '1 h' GROUP BY k": "current time",
     "CREATE FUNCTION f AS ^'nowhere.f' LANGUAGE PYTHON": "cannot be imported",
     "PIVOT ^totals ON k USING sum(v)": "ON column IN",
     "CREATE TABLE x (k TEXT) WITH (connector = 'print') ^SELECT k FROM a": "Expecting ;",
@@ -61,3 +67,25 @@ def test_refused_with_place_and_fix(query):
     assert str(refused.value).startswith(f"line 5, column {query.index('^') + 1}: ")
     assert REFUSED[query] in str(refused.value)
     assert refused.value.fix
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "".join([f"CREATE VIEW v{n + 1} AS FROM v{n} UNION ALL FROM v{n};" for n in range(30)]) + "FROM v30",
+        "WITH " + ", ".join([f"v{n + 1} AS (FROM v{n} UNION FROM v{n})" for n in range(30)]) + " FROM v30",
+        "SELECT v AS x0, " + ", ".join([f"x{n} + x{n} AS x{n + 1}" for n in range(40)]) + " FROM v0",
+        "SELECT " + " + ".join(["v"] * 2000) + " FROM v0",
+    ],
+    ids=["views", "with", "aliases", "long sum"],
+)
+def test_a_short_script_cannot_stand_for_a_huge_query(script):
+    with pytest.raises(QueryRefused, match=r"too large|too deeply"):
+        Query(TABLES + "CREATE VIEW v0 AS SELECT v FROM a;" + script)
+
+
+@pytest.mark.parametrize("kind", ["BIGINT", "SMALLINT", "TEXT", "DECIMAL(20, 2)", "DOUBLE"])
+def test_the_key_of_a_running_total_may_have_another_type(kind):
+    sink = f"CREATE TABLE sums (v {kind} PRIMARY KEY, n INT, seen DATE) WITH (connector = 'print');"
+    query = Query(TABLES + sink + "INSERT INTO sums SELECT v, count(*), max(now()) FROM a GROUP BY v")
+    assert "sums-totals" in query.explain()
