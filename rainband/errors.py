@@ -139,6 +139,12 @@ class RowGivenUp(RainbandError):
         self.message_id = message_id
 
 
+class Notice(RainbandError):
+    """Something that the user should know, although nothing has failed. It is recorded, not raised or counted."""
+
+    code = "notice"
+
+
 class Refused(RainbandError):
     """The cluster has refused a request, and has changed nothing."""
 

@@ -77,13 +77,13 @@ class FirstErrors:
 
     def __init__(self, report: Callable[[str], None]) -> None:
         self.report = report
-        self.seen = (0, 0)
+        self.seen = (0, 0, 0)
         self.by_component: dict[str, ErrorRecord] = {}
         self.notices: set[ErrorRecord] = set()
 
     def update(self, running: Running, statistics: Statistics) -> None:
         """Report new errors. Call it whenever there are new statistics."""
-        seen = statistics.errors, statistics.restarts
+        seen = statistics.errors, statistics.restarts, int(statistics.uptime_s)  # no counter shows a new notice
         if seen == self.seen:
             return
         self.seen = seen

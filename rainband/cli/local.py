@@ -274,7 +274,8 @@ def _summarise(
     for line in filter(None, [*late_rows(statistics), evictions(statistics)]):
         print_text(line)
     for error, count in group_errors(errors, statistics):
-        if count > 1 or verbose or first_errors.by_component.get(error.component) != error:
+        is_shown = error in first_errors.notices or first_errors.by_component.get(error.component) == error
+        if count > 1 or verbose or not is_shown:
             print_note(describe_error(error, count))
         if verbose and error.traceback:
             print_note(error.traceback.rstrip())

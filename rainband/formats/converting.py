@@ -6,7 +6,7 @@ import json
 import re
 import typing
 from base64 import b64decode
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -22,6 +22,7 @@ from rainband.formats.fields import Field, Fields, attempt, without_none
 from rainband.formats.spelling import Spelling, time_of_day
 
 NUMBERS = (int, float, Decimal)
+COLLECTIONS = (list, set, frozenset, dict, Sequence, Mapping)
 NULLS = {"", "na", "n/a", "#n/a", "null", "none", "nat", "\\n", "-"}
 TRUTHS = {
     **dict.fromkeys(("true", "t", "yes", "y", "1"), True),
@@ -112,6 +113,12 @@ class Converter:
             return self._of_text(str(given))
         if isinstance(self.kind, type(Enum)):
             return self.kind(given)
+        if self.kind in (datetime, date, timedelta) and type(given) is not self.kind:
+            return _as_time(given, self.kind)
+        if isinstance(given, list) and self._takes_map(given):
+            if len(pairs := dict(given)) < len(given):
+                raise ValueError("the map has a key twice")
+            given = pairs
         if isinstance(given, list) and None in self._parts:
             return list(map(self._parts[None].value, given))
         if isinstance(given, dict) and self._parts:
@@ -119,10 +126,16 @@ class Converter:
             return {key: part.value(given[key]) if part else given[key] for key, part in parts.items()}
         return given
 
+    def _takes_map(self, items: list[Any]) -> bool:
+        """Whether a dict or a model is wanted, and these are the pairs as which Arrow gives a MAP."""
+        is_dict = (typing.get_origin(self.kind) or self.kind) in (dict, Mapping)
+        is_model = bool(items and self._parts) and None not in self._parts
+        return (is_dict or is_model) and all(type(item) is tuple and len(item) == 2 for item in items)
+
     @cached_property
     def _parts(self) -> dict[str | None, Converter]:
         """For the fields of a model by their keys, or under None for all items of a collection."""
-        if typing.get_origin(self.kind) in (list, set, frozenset, dict) and typing.get_args(self.kind):
+        if typing.get_origin(self.kind) in COLLECTIONS and typing.get_args(self.kind):
             item = self.field._replace(type=typing.get_args(self.kind)[-1])
             return {None: Converter(item, self.fields, self.times)}
         with suppress(UsageError):  # it is no model
@@ -199,6 +212,16 @@ def _with_durations(value: Any) -> Any:
         return list(map(_with_durations, value))
     is_duration = isinstance(value, str) and re.fullmatch(r"(-?\d+ days?, )?[12]?\d:\d\d:[\d.]+", value)
     return _duration(value) if is_duration else value
+
+
+def _as_time(given: Any, kind: type) -> Any:
+    """A time of pandas as one of Python, without its nanoseconds. A date and its midnight stand for each other."""
+    if type(given).__name__ == "Timedelta":
+        return given.to_pytimedelta()
+    if isinstance(given, datetime) and given == given:  # pandas' NaT is a datetime
+        moment = datetime.combine(given.date(), given.timetz())
+        return moment.date() if kind is date and moment.time() == time() else moment
+    return datetime.combine(given, time()) if kind is datetime and type(given) is date else given
 
 
 def _whole(number: str) -> int:

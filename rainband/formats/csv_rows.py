@@ -55,6 +55,8 @@ class CsvDecoder:
         uses_numbered = fields.model is None or (set(distinct(self.names)) - set(self.names)) & set(fields.names)
         found = fields.places_in(distinct(self.names) if uses_numbered else self.names)
         self.problem = self._problem(found)
+        if not self.problem:
+            fields.note_names(self.names)
         self.places = [places[0] if places else None for places in found]
         by_place = dict(zip(self.places, fields.read, strict=True))
         self.columns = [by_place[place].name if place in by_place else "" for place in range(len(self.names))]

@@ -30,6 +30,8 @@ class Decoder:
         self._keys = frozenset([field.key for field in fields.read])
         self._decimals = {plain_name(each.field.key) for each in self.converters if each.kind is Decimal}
         self._places: tuple[list[str], list[list[int]]] = ([], [[] for _ in fields.read])
+        skips = event_time.field if event_time is not None and event_time.missing == "skip" else None
+        self._needed = next((field.key for field in fields.read if field.name == skips), None)
         if isinstance(format, Lines | Raw) and len(fields.read) != 1:
             raise UsageError(
                 f"{type(format).__name__}() gives one value for each row, but the fields are {list(fields.names)}",
@@ -122,7 +124,7 @@ class Decoder:
             found.update({key: exact[key] for key in found if plain_name(key) in self._decimals})
         return found
 
-    def _of_object(self, record: Any) -> Row:
+    def _of_object(self, record: Any) -> Row | None:
         width = len(self.converters)
         named = named_values(record)
         if named is not None and (width > 1 or self.fields.model is not None or self._keys <= named.keys()):
@@ -136,7 +138,11 @@ class Decoder:
             return tuple(values)
         return tuple([each.value(value) for each, value in zip(self.converters, values, strict=True)])
 
-    def _of_mapping(self, record: Mapping[Any, Any]) -> Row:
+    def _of_mapping(self, record: Mapping[Any, Any]) -> Row | None:
+        if self._needed is not None and self._needed not in record and not self._has_time(record):
+            return None
+        if self.fields.on_left_out is not None and not self._keys.issuperset(record):
+            self.fields.note_names([str(key) for key, value in record.items() if value is not None])
         if self._keys <= record.keys():
             return tuple([each.value(record[each.field.key]) for each in self.converters])
         keys, values, row = list(map(str, record)), list(record.values()), []
@@ -151,6 +157,9 @@ class Decoder:
                 fix = "Correct the name, or give the field a default with of="
                 raise ValueError(f"it has no field {each.field.key!r}, only {keys!r:.300}. {fix}")
         return tuple(row)
+
+    def _has_time(self, record: Mapping[Any, Any]) -> bool:
+        return plain_name(self._needed or "") in {plain_name(str(key)) for key in record}
 
 
 def named_values(record: Any) -> Mapping[Any, Any] | None:

@@ -6,7 +6,7 @@ import dataclasses
 import re
 import typing
 import unicodedata
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from types import NoneType, UnionType
 from typing import Any, NamedTuple
@@ -16,9 +16,19 @@ from msgspec import UNSET
 
 from rainband import UsageError
 
+LEFT_OUT_MAX = 20  # names that are reported, because keys may be data
+
 Row = tuple[Any, ...]
 Decoded = Row | Exception | None
 """What becomes of a record: a row, the error that makes it a dead letter, or None if it is skipped."""
+
+
+class BadRecord(ValueError):
+    """Stands for a record with a value that Python cannot hold. `raw` shows it in its dead letter."""
+
+    def __init__(self, why: str, raw: object) -> None:
+        super().__init__(why)
+        self.raw = raw
 
 
 class Field(NamedTuple):
@@ -36,8 +46,12 @@ class Fields:
     With `optional`, missing values of a row without a model are None. Raises UsageError.
     """
 
+    on_left_out: Callable[[list[str]], None] | None = None
+    """If the fields were guessed, it is called with the names in the data that no field reads, once for each name."""
+
     def __init__(self, outputs: Sequence[str] = (), of: type[Any] | None = None, *, optional: bool = False) -> None:
         self.model = of
+        self._left_out: set[str] = set()
         self.is_pydantic = hasattr(of, "model_validate")
         if of is None:
             self.read = [Field(name, name, Any, NoneType if optional else None) for name in outputs]
@@ -89,6 +103,16 @@ class Fields:
             if not places and field.default is None:
                 fix = "Correct the name, or give the field a default with of="
                 raise UsageError(f"{what} has no column {field.key!r}, only {list(names)!r:.300}", fix)
+
+    def note_names(self, names: Iterable[str]) -> None:
+        """Say that a record or a header has these names, so that `on_left_out` hears of new ones."""
+        if self.on_left_out is None or len(self._left_out) >= LEFT_OUT_MAX:
+            return
+        new = [name for name in names if name and name not in self.types and name not in self._left_out]
+        read = {place for places in self.places_in(new) for place in places} if new else ()
+        if new := [name for place, name in enumerate(new) if place not in read][:LEFT_OUT_MAX]:
+            self._left_out.update(new)
+            self.on_left_out(new)
 
     def places_in(self, names: Sequence[str]) -> list[list[int]]:
         """For each field, where `names` has it: spelled exactly, or else with other case, spaces or punctuation."""

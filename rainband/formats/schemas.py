@@ -19,6 +19,7 @@ from typing import IO, Any
 from rainband import UsageError
 from rainband.extras import missing_extra
 from rainband.formats.exactness import check_kept, deeply_plain, exact_avro
+from rainband.formats.fields import BadRecord
 from rainband.formats.kinds import Avro, Format, Json, Parquet, Protobuf
 
 TIMEOUT_S = 5
@@ -83,9 +84,27 @@ def merge_avro(files: Iterable[bytes], target: IO[bytes]) -> None:
     _fastavro().writer(target, first.writer_schema, chain(first, chain.from_iterable(readers)), codec="deflate")
 
 
-def avro_records(file: IO[bytes]) -> Iterator[Record]:
+def avro_records(file: IO[bytes]) -> Iterator[Record | BadRecord]:
     """The records of an Avro file."""
-    yield from _fastavro().reader(file)
+    blocks = _fastavro().block_reader(file)
+    for block in blocks:
+        try:
+            yield from list(block)
+        except (ArithmeticError, ValueError):  # such as a time beyond the year 9999
+            yield from _one_by_one(block, blocks.metadata["avro.schema"])
+
+
+def _one_by_one(block: Any, schema: str) -> Iterator[Record | BadRecord]:
+    """Without its logical types, the schema finds the end of each record, whatever its values mean."""
+    avro, stream = _fastavro(), io.BytesIO(data := block.bytes_.getvalue())
+    full = avro.parse_schema(json.loads(schema))
+    bare = avro.parse_schema(json.loads(schema, object_hook=lambda part: part | {"logicalType": None}))
+    for _ in range(block.num_records):
+        start, raw = stream.tell(), avro.schemaless_reader(stream, bare, handle_unicode_errors="replace")
+        try:
+            yield avro.schemaless_reader(io.BytesIO(data[start : stream.tell()]), full)
+        except (ArithmeticError, ValueError) as error:
+            yield BadRecord(f"Python cannot hold one of its values: {error}", raw)
 
 
 def _registered_encoder(format: Avro | Protobuf | Json, client: Any, topic: str) -> Callable[[Record], Any]:

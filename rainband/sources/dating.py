@@ -8,7 +8,7 @@ from math import isfinite
 from operator import attrgetter, itemgetter
 from typing import Any
 
-from rainband import EventTime
+from rainband import EventTime, ValueRefused
 from rainband.formats.fields import Decoded, Row, attempt
 from rainband.sources.contract import Block
 
@@ -25,6 +25,7 @@ class Dating:
         if isinstance(event_time, str):
             self.how = EventTime(event_time)
         self.place = fields.index(self.how.field) if self.how.field in fields else None
+        self.previous = 0.0
 
     def times(self, block: Block, rows: list[Decoded]) -> Sequence[float | None] | None:
         """The time of each record, or None if the spout has none. A row whose time is none is replaced by its error."""
@@ -33,12 +34,26 @@ class Dating:
         if self.place is None and block.times is not None:
             return block.times()
         if self.place is not None and isinstance(times := attempt(self._of_column, rows), list):
+            self.previous = times[-1] if times else self.previous
             return times
         times = [attempt(self.of_row, row) if isinstance(row, tuple) else None for row in rows]
+        known = [time for time in times if isinstance(time, float)]
+        self.previous = self.previous or (known[0] if known else 0.0)
         for index, time in enumerate(times):
             if isinstance(time, Exception):
-                rows[index], times[index] = time, None
+                rows[index], times[index] = self._undated(rows[index], time)
+            elif time is not None:
+                self.previous = time
         return times
+
+    def _undated(self, row: Any, error: Exception) -> tuple[Decoded, float | None]:
+        """What becomes of a row whose time cannot be read, and its time."""
+        if self.place is None or not _is_missing(row[self.place]):
+            return error, None
+        if self.how.missing is None:
+            fix = f'If that is normal, write event_time=EventTime("{self.how.field}", missing="skip") or "previous"'
+            return ValueRefused(f"event_time is {row[self.place]!r}, which is not a time", fix), None
+        return (None, None) if self.how.missing == "skip" else (row, self.previous)
 
     def of_row(self, row: Row) -> float | None:
         if self.place is not None:
@@ -58,3 +73,7 @@ class Dating:
         if kinds == {datetime} and all(map(attrgetter("tzinfo"), values)):
             return list(map(datetime.timestamp, values))
         return list(map(self.how.seconds, values))
+
+
+def _is_missing(value: object) -> bool:
+    return value is None or (isinstance(value, str) and not value.strip())

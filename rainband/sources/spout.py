@@ -13,6 +13,11 @@ from rainband.sources.contract import Source, SourceContext
 from rainband.sources.dating import Dating
 from rainband.sources.partitions import Partitions
 
+LEFT_OUT = (
+    "left out of every row: {}. The fields were taken from the first records, which lack this. "
+    "Name the fields that you want with outputs=[...] or of=Model"
+)
+
 
 class SourceSpout(ReliableSpout):
     """Emits the rows of `source`. It spreads the partitions over its tasks, finds new ones, keeps their positions and
@@ -73,6 +78,8 @@ class SourceSpout(ReliableSpout):
         """What its source is started with. `without` are fields that the source fills itself."""
         names = [name for name in self.default_fields() if name not in without]
         fields = Fields(names, self.__model, optional=self.__guessed)
+        if self.__guessed:
+            fields.on_left_out = lambda found: task.report_notice(LEFT_OUT.format(", ".join(map(repr, found))))
         event_time = self.event_time if isinstance(self.event_time, EventTime) else None
         return SourceContext(task, Decoder(fields, self.__format, event_time))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 
 from rainband.config.settings import Config
-from rainband.errors import UsageError, describe_error, did_you_mean
+from rainband.errors import Notice, UsageError, describe_error, did_you_mean
 from rainband.metrics.user import Counter, Gauge, Observations, UserMetrics
 from rainband.topology.feed import Feed
 from rainband.topology.mailbox import Mailbox
@@ -84,6 +84,10 @@ class TopologyContext:
             )
         if self._report_error is not None:
             self._report_error(error)
+
+    def report_notice(self, text: str) -> None:
+        """Show a text among the errors, without counting an error. Each call is shown, so say each thing once."""
+        self.report_error(Notice(text))
 
     def report_outage(self, reason: str | BaseException | None) -> None:
         """Say that this task cannot work, for example because its server is down. Pass None once it works again.

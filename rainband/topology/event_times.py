@@ -16,6 +16,7 @@ SECONDS_MAX = 1e11  # the year 5138 in seconds, but 1973 in milliseconds
 NUMBER = re.compile(r"[+-]?\d+(\.\d*)?([eE][+-]?\d+)?")
 COMPACT_DATE = re.compile(r"(19|20)\d\d(0[1-9]|1[012])[0-3]\d")
 RFC_2822 = re.compile(r"(\w{3}, *)?\d\d? +\w{3} +\d+ +\d\d?:\d\d(:\d\d)?(\s+(?![AP]M)([+-]\d{4}|[A-Z]+)( \(.*\))?)?")
+CTIME = re.compile(r"\w{3} \w{3} +\d\d? \d\d:\d\d:\d\d( (?![AP]M)([+-]\d{4}|[A-Z]+))? \d{4}")  # also of `date`, tweets
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -25,6 +26,9 @@ class EventTime:
 
     `unit` is that of numbers since 1970: "s", "ms", "us" or "ns". `format` is a strptime format, for text that is
     neither ISO 8601 nor RFC 2822. `zone` is the time zone of times without one, such as "America/New_York".
+
+    A record without a time is a dead letter. With `missing`, the spouts of `rainband.sources` "skip" it instead, or
+    emit it with the time of the "previous" record.
     """
 
     field: str
@@ -32,8 +36,11 @@ class EventTime:
     unit: str | None = None
     format: str | None = None
     zone: str | tzinfo | None = None
+    missing: str | None = None
 
     def __post_init__(self) -> None:
+        if self.missing not in (None, "skip", "previous"):
+            raise UsageError(f"EventTime: missing is {self.missing!r:.80}", 'Write "skip" or "previous"')
         if self.unit is not None and self.unit not in PER_SECOND:
             raise UsageError(f"EventTime: unit is {self.unit!r:.80}", 'Write "s", "ms", "us" or "ns"')
         if self.format is not None and "%" not in self.format:
@@ -107,11 +114,11 @@ class EventTime:
 
 
 def standard_time(text: str) -> datetime:
-    """The time in ISO 8601 or RFC 2822 text. Raises ValueError."""
+    """The time in ISO 8601 or RFC 2822 text, or as in "Wed Mar 04 10:00:00 +0000 2026". Raises ValueError."""
     try:
         return datetime.fromisoformat(text.upper().replace(" UTC", "Z"))
     except ValueError:
-        if not RFC_2822.fullmatch(text):  # the parser below would take "PM" for a zone
+        if not (RFC_2822.fullmatch(text) or CTIME.fullmatch(text)):  # the parser below would take "PM" for a zone
             raise
     from email.utils import parsedate_to_datetime
 

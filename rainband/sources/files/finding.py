@@ -14,6 +14,8 @@ from rainband.buckets import has_buckets
 from rainband.extras import missing_extra
 
 NOT_DATA = (".", "_", "~$", "Thumbs.db", "desktop.ini")  # in a folder: hidden files, markers of writers, and locks
+# In a folder or a glob: what a program is still writing, and will rename.
+UNFINISHED = re.compile(r"(\._COPYING_|\.crdownload|\.filepart|[^./]\.[A-Za-z]\w*\.(part|partial|tmp))$")
 VERSIONS = ("ETag", "etag", "mtime", "LastModified", "last_modified", "modify", "created")
 
 
@@ -38,7 +40,12 @@ class LocalFiles:
         self.folder = folder
 
     def matching(self, followed: bool = False) -> list[Entry]:
-        found = [entry for pattern in self.patterns for entry in in_order(self._entries(self._paths(pattern)))]
+        found = [
+            entry
+            for pattern in self.patterns
+            for entry in in_order(self._entries(self._paths(pattern)))
+            if not _is_unfinished(entry.path, pattern)
+        ]
         named = set(map(os.path.normpath, self.patterns))
 
         def identity(entry: Entry) -> object:
@@ -57,6 +64,10 @@ class LocalFiles:
         patterns = [os.path.join(glob.escape(folder), "*") for folder in folders]
         paths = [path for pattern in patterns for path in glob.glob(pattern, root_dir=self.folder)]
         return list(self._entries(filter(is_wanted, paths)))
+
+    def again(self, entry: Entry) -> Entry:
+        """The file as it is now, unless it is gone."""
+        return next(self._entries([entry.path]), entry)
 
     def open(self, entry: Entry) -> IO[bytes]:
         return open(os.path.join(self.folder, entry.path), "rb", buffering=0)
@@ -104,7 +115,7 @@ class RemoteFiles:
             path: Entry(path, info["size"] or -1, version=str([info[key] for key in VERSIONS if key in info][:1]))
             for pattern in self.patterns
             for path, info in self._listed(pattern).items()
-            if info["type"] == "file" and info["size"] != 0
+            if info["type"] == "file" and info["size"] != 0 and not _is_unfinished(path, pattern)
         }
         return in_order(entries.values())
 
@@ -137,6 +148,11 @@ Files = LocalFiles | RemoteFiles
 def in_order(entries: Iterable[Entry]) -> list[Entry]:
     """By name, with part-9 before part-10."""
     return sorted(entries, key=lambda entry: re.sub(r"\d+", lambda digits: digits[0].zfill(20), entry.path))
+
+
+def _is_unfinished(path: str, pattern: str) -> bool:
+    """Whether the name is that of an upload or a download under way, and the pattern does not ask for such names."""
+    return bool(UNFINISHED.search(path)) and not pattern.endswith(path.rpartition(".")[2])
 
 
 def _unless_gone(error: OSError) -> None:

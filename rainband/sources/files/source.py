@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from math import inf
 from typing import Any
 from zlib import crc32
 
@@ -18,7 +19,7 @@ from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.files.finding import Entry, Files, LocalFiles
 from rainband.sources.files.streams import HEAD, Content, Damaged
-from rainband.sources.files.tables import TableRecords
+from rainband.sources.files.tables import Rewritten, TableRecords
 from rainband.sources.files.text import Replaced, TextOptions, TextRecords, refusal
 from rainband.sources.files.tracking import Position, Tracked, Tracker, family_of, path_of
 
@@ -35,6 +36,8 @@ OPEN_MAX, REMOTE_OPEN_MAX = 128, 16
 FOLLOW_S, REMOTE_FOLLOW_S = 0.25, 5.0
 LISTED_PER_S = 1000  # files, so that a full folder does not keep the worker busy
 SETTLE_S = 2.0  # a followed file that cannot be read in parts must be unchanged for so long
+PATIENCE_S = 60.0  # so long a writer may pause before a followed file counts as damaged, or its last line is reported
+SETTLE_FIX = "pass settle_s= to FileSpout: the seconds after which an unchanged file counts as complete"
 
 
 def format_of(path: str, given: Format | None, width: int) -> Format | None:
@@ -65,13 +68,21 @@ def decode_text_again(context: SourceContext, raw: Any, state: Any) -> Decoded:
 
 
 class FileSource(Source):
-    """`find` gives the files, and `shown` names them for people."""
+    """`find` gives the files, and `shown` names them for people. `settle_s` is that of FileSpout."""
 
     sequential = True
 
     def __init__(
-        self, find: Callable[[SourceContext], Files], shown: str, follow: bool, remote: bool, options: TextOptions
+        self,
+        find: Callable[[SourceContext], Files],
+        shown: str,
+        follow: bool,
+        remote: bool,
+        options: TextOptions,
+        settle_s: float | None = None,
     ) -> None:
+        self.settle_s = settle_s
+        self.listed_at = 0.0
         self.find = find
         self.shown = shown
         self.options = options
@@ -92,7 +103,7 @@ class FileSource(Source):
                 self.tracker.add(name, Position(*position))
 
     def partitions(self) -> list[str]:
-        matching = self.files.matching(followed=not self.ends)
+        matching, self.listed_at = self.files.matching(followed=not self.ends), self.context.now()
         if self.ends and not matching and not self.tracker.used:
             raise UsageError(f"no file matches {self.shown} on this worker", "Correct the path, or pass follow=True")
         self.follow_s = max(REMOTE_FOLLOW_S if self.blocking else FOLLOW_S, len(matching) / LISTED_PER_S)
@@ -151,12 +162,20 @@ class FileReader(Reader):
         self.bytes_read = 0.0
         entry, known = file.entry, file.position
         is_read = entry is not None and (entry.size, entry.changed_at) == (known.read_size, known.changed_at)
+        if entry is not None and known.offset < entry.size and not source.ends and not source.blocking:
+            is_read = is_read and isinstance(source.format_of(entry), TABLES)  # a last line may have been held back
         self.exhausted = entry if is_read and known.read_size >= 0 else None  # there is no more until it changes
+        self.unchanged = entry, source.listed_at  # how the file is, and since when it has been listed so
+        self.stalled: Entry | None = None  # like this, it ends in mid-record, perhaps because its writer pauses
 
     def read(self, limit: int) -> Block | tuple[()]:
         file, entry, block = self.file, self.file.entry, None
+        if entry != self.unchanged[0]:
+            self.unchanged = entry, self.source.listed_at
+            if isinstance(self.records, TableRecords):
+                self.close()  # what it has read ahead is of the file as it was
         is_readable = self.records is not None if file.is_gone else entry != self.exhausted
-        if entry is not None and is_readable and not self._is_being_written(entry):
+        if entry is not None and is_readable and not self._waits(entry):
             block = self._take(entry, limit)
             self.position = tuple(file.position)
         if block is None and file.is_gone:
@@ -167,7 +186,7 @@ class FileReader(Reader):
 
     def lag(self) -> int:
         entry = self.file.entry
-        if entry is None or entry == self.exhausted:
+        if entry is None or entry in (self.exhausted, self.stalled):
             return 0
         return round(max(0, entry.size - self.bytes_read) * self.source.records_read / self.source.bytes_read)
 
@@ -177,10 +196,22 @@ class FileReader(Reader):
             self.records.content.close()
             self.records = None
 
-    def _is_being_written(self, entry: Entry) -> bool:
-        if self.source.ends or abs(datetime.now(UTC).timestamp() - entry.changed_at) > SETTLE_S:
-            return False
-        return isinstance(self.source.format_of(entry), TABLES)
+    def _is_quiet(self, entry: Entry, usual_s: float) -> bool:
+        """Whether the file has been unchanged for `settle_s`, or without that for `usual_s`."""
+        source = self.source
+        if source.ends or source.files.are_whole:
+            return True
+        listed_s = source.listed_at - self.unchanged[1]
+        if source.settle_s is not None:  # rows depend on it, so the clock of a file server is not trusted
+            return listed_s >= source.settle_s
+        age_s = abs(datetime.now(UTC).timestamp() - entry.changed_at) if entry.changed_at else -inf
+        return max(listed_s, age_s) > usual_s
+
+    def _waits(self, entry: Entry) -> bool:
+        """Whether the file may still be being written, and reading it now would be in vain or too early."""
+        if entry == self.stalled:
+            return not self.file.is_gone and not self._is_quiet(entry, PATIENCE_S)
+        return not self._is_quiet(entry, SETTLE_S) and isinstance(self.source.format_of(entry), TABLES)
 
     def _take(self, entry: Entry, limit: int) -> Block | None:
         source, file = self.source, self.file
@@ -188,13 +219,21 @@ class FileReader(Reader):
             records = self._open(entry)
             final = source.ends or source.files.are_whole or bool(records.content.compression)
             block = records.take(entry.path, limit, final)
+            if block is None and not final and self._has_last_record(records, entry):
+                block = records.take(entry.path, limit, True)
+        except Rewritten:
+            self.close()
+            file.position = Position(inode=entry.inode, changed_at=entry.changed_at)
+            notice = f"{entry.path} has changed since it was emitted, and is emitted again"
+            source.context.task.report_notice(f"{notice}. If its writer had only paused, {SETTLE_FIX}")
+            return self._take(entry, limit)
         except (Replaced, FileNotFoundError) as error:
             self._lose(entry, isinstance(error, Replaced))
             return None
         except Damaged as error:
             return self._give_up(entry, error)
         if block is None:
-            self._exhaust(entry)
+            self._reach_end(records, entry)
             if final or source.blocking or isinstance(records, TableRecords):
                 self.close()
             return None
@@ -206,6 +245,26 @@ class FileReader(Reader):
             source.records_read += len(block)
             source.bytes_read += max(0.0, self.bytes_read - before)
         return block
+
+    def _has_last_record(self, records: Records, entry: Entry) -> bool:
+        """Whether a followed file ends with a record that is complete, although it has no line break."""
+        if not isinstance(records, TextRecords) or not records.unfinished():
+            return False
+        return records.is_whole_object() or (self.source.settle_s is not None and self._is_quiet(entry, inf))
+
+    def _reach_end(self, records: Records, entry: Entry) -> None:
+        source, tell = self.source, self.source.context.task.report_notice
+        if not source.ends and records.unfinished():
+            if self._is_quiet(entry, PATIENCE_S):
+                notice = f"the last row of {entry.path} is held back, because it has no line break or an open quote"
+                tell(f"{notice}. If such files are complete, {SETTLE_FIX}")
+                self.exhausted = entry  # but not in its position, since the row is lost if the file is removed
+            self.stalled = entry
+            return
+        if source.ends and isinstance(source.files, LocalFiles) and source.files.again(entry).size != entry.size:
+            notice = f"{entry.path} was still being written, so its end may be missing or cut off"
+            tell(f"{notice}. Read it when it is complete, or pass follow=True")
+        self._exhaust(entry)
 
     def _head(self, records: Records) -> tuple[int, int]:
         head, known = records.content.head, self.file.position
@@ -245,19 +304,21 @@ class FileReader(Reader):
     def _give_up(self, entry: Entry, error: Damaged) -> Block | None:
         raw = self.records.unfinished() if self.records else ""
         self.close()
-        if not self.source.ends and abs(datetime.now(UTC).timestamp() - entry.changed_at) <= SETTLE_S:
-            return None  # it is still being compressed
+        if not self._is_quiet(entry, PATIENCE_S):
+            self.stalled = entry  # it may still be being copied or compressed
+            return None
         self._exhaust(entry)
         return refusal(raw, f"{entry.path} line {self.file.position.line}", error)
 
     def _leave(self) -> Block | None:
         """End a file that is gone, and say what is lost with it."""
         file, position = self.file, self.file.position
+        raw = self.records.unfinished() if self.records else ""
         had_more = file.entry.size > max(position.read_size, 0) if file.entry else position.read_size < 0
+        had_more = had_more and not (raw and file.entry == self.stalled)  # the dead letter below has all of it
         if had_more or (file.entry is None and file.was_replaced and position.head_size):
             how = "replaced or truncated" if file.was_replaced else "removed"
             self.source.context.report_gap(f"{file.path} was {how}: what it had from line {position.line} on is lost")
-        raw = self.records.unfinished() if self.records else ""
         self.close()
         self.ended, self.position = True, None
         self.source.tracker.files.pop(file.name, None)

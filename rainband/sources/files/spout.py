@@ -18,10 +18,10 @@ from rainband.formats.fields import Fields, attempt
 from rainband.formats.schemas import avro_records
 from rainband.sources.contract import Block, Source, SourceContext
 from rainband.sources.files.finding import Files, LocalFiles, RemoteFiles
+from rainband.sources.files.parquet import parquet_file, values_in
 from rainband.sources.files.source import TABLES, FileSource, format_of, records_of
 from rainband.sources.files.standard_input import StandardInput, pipe
 from rainband.sources.files.streams import PIECE, Content
-from rainband.sources.files.tables import parquet_file, values_in
 from rainband.sources.files.text import Layout, TextOptions
 from rainband.sources.spout import SourceSpout
 
@@ -35,11 +35,15 @@ class FileSpout(SourceSpout):
 
     The name of a file decides its format and compression. Without `outputs` and `of`, the fields are those of the first
     file. With `follow`, it reads on as files grow, appear and are rotated; otherwise it finishes after the last.
+    A followed file that is unchanged for `settle_s` seconds counts as complete: only then is a last line without a line
+    break emitted, or a file that cannot be read in parts.
 
     `encoding` is for files that are not UTF-8, UTF-16 or Windows-1252. With `errors="replace"`, a row with invalid
     bytes is read, instead of becoming a dead letter. `settings` are passed to fsspec, and `secret` names a secret with
     more of them, one `name=value` per line. With `check=False`, the files need only exist where the workers run.
     """
+
+    _settle_s: float | None = None
 
     def __init__(
         self,
@@ -55,10 +59,14 @@ class FileSpout(SourceSpout):
         settings: Mapping[str, Any] | None = None,
         secret: str = "",
         check: bool = True,
+        settle_s: float | None = None,
     ) -> None:
         paths = [path] if isinstance(path, str | os.PathLike) else path
         self._paths = [os.path.expanduser(os.fspath(each).removeprefix("file://")) for each in paths]
         _check_arguments(self._paths, format, encoding, errors)
+        if settle_s is not None and not (isinstance(settle_s, int | float) and settle_s >= 0):
+            raise UsageError(f"FileSpout: settle_s is {settle_s!r:.80}", "Write a number of seconds, such as 30")
+        self._settle_s = settle_s
         self._shown = ", ".join(self._paths[:3])
         self._is_remote = "://" in self._paths[0]
         self._folder = "" if self._is_remote or all(map(os.path.isabs, self._paths)) else os.getcwd()
@@ -80,7 +88,7 @@ class FileSpout(SourceSpout):
     def make_source(self) -> Source:
         if self._process:
             return StandardInput(self._process, self._text)
-        return FileSource(self._files, self._shown, self._follow, self._is_remote, self._text)
+        return FileSource(self._files, self._shown, self._follow, self._is_remote, self._text, self._settle_s)
 
     def sample(self, limit: int) -> Block | None:
         """Up to `limit` records of the first file that has any, read here and now, and not converted by `of`."""
@@ -121,7 +129,7 @@ class FileSpout(SourceSpout):
                 if isinstance(format, Parquet):
                     names = list(dict.fromkeys([*parquet_file(file).schema_arrow.names, *values_in(path)]))
                 elif isinstance(format, Avro):
-                    names = list(next(avro_records(file), ()))
+                    names = list(next((each for each in avro_records(file) if isinstance(each, dict)), ()))
                 else:
                     head = content.read(size := PIECE if isinstance(format, Csv) else JSON_HEAD)
                     names = _names_in_text(Layout(head, len(head) < size, format, None, self._text))

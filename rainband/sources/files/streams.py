@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import codecs
 import io
-from contextlib import ExitStack
+import os
+from contextlib import ExitStack, suppress
 from importlib import import_module
 from typing import IO, Any
 
@@ -19,7 +20,8 @@ MARKS = {
     codecs.BOM_UTF16_BE: "utf-16",
 }
 PIECE = 1 << 16
-HEAD = 4096  # bytes at the beginning, by which a file is recognised
+HEAD = 8192  # bytes at the beginning, by which a file is recognised
+HOLE_KEPT = 4096  # zeros of a hole that belong to the head, because stored positions have only these in their checksum
 # Bytes that an encoding does not allow become invalid UTF-8, so that only their own record is a dead letter.
 codecs.register_error("rainband-invalid", lambda error: ("\udcff", getattr(error, "end", 0)))
 
@@ -35,13 +37,17 @@ def compression_of(path: str) -> str:
 
 
 class Content:
-    """Reads `file` from its beginning, and closes it. With `is_text`, UTF-16 and a named `encoding` become UTF-8."""
+    """Reads `file` from its beginning, and closes it. With `is_text`, UTF-16 and a named `encoding` become UTF-8.
+
+    A log that is truncated while its writer keeps its offset begins with a hole of zeros. Most of that is passed over,
+    so text begins at the offset `start`.
+    """
 
     def __init__(self, file: IO[bytes], path: str, is_text: bool, encoding: str | None = None) -> None:
         self.file = file
         self.compression = compression_of(path)
         self.encoding = encoding
-        self.offset = 0
+        self.start = self.offset = 0
         self.head = b""
         self._stack = ExitStack()
         self._stack.callback(file.close)
@@ -61,6 +67,7 @@ class Content:
         pieces, have = [self._ahead], len(self._ahead)
         while have < size and (piece := self._piece(max(size - have, 4))):
             if self._detects:
+                piece = self._past_hole(piece)
                 self._detect(piece)
             if self._decoder is not None:
                 piece = self._decoder.decode(piece).encode(errors="surrogateescape")
@@ -70,8 +77,8 @@ class Content:
             raise self._damage
         data = b"".join(pieces)
         data, self._ahead = data[:size], data[size:]
-        if self.offset <= len(self.head) < HEAD:
-            self.head += data[len(self.head) - self.offset : HEAD - self.offset]
+        if (at := self.offset - self.start) <= len(self.head) < HEAD:
+            self.head += data[len(self.head) - at : HEAD - at]
         self.offset += len(data)
         return data
 
@@ -115,6 +122,19 @@ class Content:
                 raise missing_extra("A .zst file", "pyarrow", "parquet") from None
             return pyarrow.CompressedInputStream(self.file, "zstd").read
         return self.file.read
+
+    def _past_hole(self, piece: bytes) -> bytes:
+        zeros = 0
+        while piece and not piece.lstrip(b"\0"):
+            zeros += len(piece)
+            if not self.compression:
+                with suppress(OSError, ValueError):  # not every file knows where its holes are
+                    zeros = self.file.seek(zeros, os.SEEK_DATA)
+            piece = self._piece(PIECE)
+        data = piece.lstrip(b"\0")
+        zeros += len(piece) - len(data)
+        self.start = self.offset = max(0, zeros - HOLE_KEPT)
+        return bytes(zeros - self.start) + data
 
     def _detect(self, start: bytes) -> None:
         self._detects = False

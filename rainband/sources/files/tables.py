@@ -3,26 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from importlib import import_module
+from functools import partial
 from itertools import islice
-from typing import IO, Any
-from urllib.parse import unquote
+from typing import Any
+from zlib import crc32
 
-from rainband.extras import missing_extra
 from rainband.formats import Avro, Format, Parquet
 from rainband.formats.decoding import Decoder
-from rainband.formats.fields import Decoded
+from rainband.formats.fields import BadRecord, Decoded
 from rainband.formats.schemas import avro_records
 from rainband.sources.contract import Block
+from rainband.sources.files.parquet import ParquetRows, record_at
 from rainband.sources.files.streams import Content, Damaged, is_damage
-from rainband.sources.files.text import BLOCK_BYTES
 
-ROWS_MAX = 65_536
 AVRO_ROWS = 1000
 
 
+class Rewritten(Exception):
+    """A file that was emitted as one record has other bytes now."""
+
+
 class TableRecords:
-    """Reads `content` from row `offset`."""
+    """Reads `content` from row `offset`. `check` is the checksum of a file that was emitted whole, or 0 if unknown."""
 
     def __init__(self, content: Content, format: Format, decoder: Decoder, bytes_max: int) -> None:
         self.content = content
@@ -32,11 +34,12 @@ class TableRecords:
         self.offset, self.line, self.check = 0, 1, 0
         self.rows = 0  # of the whole file, if known
         self.batch: Any = ()
-        self.batches = self._parquet() if isinstance(format, Parquet) else self._others()
+        self.batches: Iterator[Any] | None = None
 
     def take(self, path: str, limit: int, final: bool) -> Block | None:
-        """The next records, or None after the last. Raises Damaged."""
+        """The next records, or None after the last. Raises Damaged, Rewritten."""
         try:
+            self.batches = self.batches or self._batches(path)
             self.batch = self.batch or next(self.batches, ())
         except Exception as error:
             if not is_damage(error):
@@ -47,16 +50,13 @@ class TableRecords:
         records, self.batch, first = self.batch[:limit], self.batch[limit:], self.offset + 1
         self.offset += len(records)
         is_arrow = isinstance(self.format, Parquet)
-        for name, value in values_in(path).items() if is_arrow else ():
-            if name not in records.schema.names:
-                arrow = import_module("pyarrow")
-                records = records.append_column(name, arrow.repeat(arrow.scalar(value, arrow.string()), len(records)))
+        record = partial(record_at, records) if is_arrow else records.__getitem__
         return Block(
             records,
             self._of_arrow if is_arrow else self.decoder.objects,
             lambda index: f"{path} row {first + index}",
-            raw=(lambda index: records.slice(index, 1).to_pylist()[0]) if is_arrow else None,
-            state=lambda index: (path, None),
+            raw=lambda index: found.raw if isinstance(found := record(index), BadRecord) else found,
+            state=lambda index: None if isinstance(record(index), BadRecord) else (path, None),
             layout=self.format if is_arrow else None,
         )
 
@@ -68,45 +68,40 @@ class TableRecords:
 
     def _of_arrow(self, batch: Any) -> list[Decoded]:
         fields = self.decoder.fields
-        if fields.model is None and set(fields.names) <= set(batch.schema.names):
-            return list(zip(*[batch[name].to_pylist() for name in fields.names], strict=True))
-        return self.decoder.objects(batch.to_pylist())
+        try:
+            if fields.model is None and set(fields.names) <= set(batch.schema.names):
+                return list(zip(*[batch[name].to_pylist() for name in fields.names], strict=True))
+            records = batch.to_pylist()
+        except (ArithmeticError, ValueError):  # such as a time beyond the year 9999
+            records = [record_at(batch, index) for index in range(len(batch))]
+        return self.decoder.objects(records)
 
-    def _parquet(self) -> Iterator[Any]:
-        file, skipped = parquet_file(self.content.file), self.offset
-        self.rows, names = file.metadata.num_rows, file.schema_arrow.names
-        places = self.decoder.fields.places_in(names)
-        columns = [names[found[0]] for found in places] if all(places) else None  # an error names all that there are
-        for number in range(file.num_row_groups):
-            group = file.metadata.row_group(number)
-            if skipped >= group.num_rows:
-                skipped -= group.num_rows
-                continue
-            size = max(1, min(ROWS_MAX, group.num_rows * BLOCK_BYTES // max(group.total_byte_size, 1)))
-            for batch in file.iter_batches(size, [number], columns, use_threads=False):
-                if skipped < len(batch):
-                    yield batch[skipped:]
-                skipped = max(0, skipped - len(batch))
+    def _batches(self, path: str) -> Iterator[Any]:
+        if isinstance(self.format, Parquet):
+            rows = ParquetRows(self.content.file, path, self.decoder.fields)
+            self.rows = rows.count
+            return rows.batches(self.offset)
+        return self._avro() if isinstance(self.format, Avro) else self._whole()
 
-    def _others(self) -> Iterator[Sequence[Any]]:
-        if isinstance(self.format, Avro):
-            records = islice(avro_records(self.content.file), self.offset, None)
-            yield from iter(lambda: list(islice(records, AVRO_ROWS)), [])
-        elif self.offset == 0:
-            if len(whole := self.content.read(self.bytes_max + 1)) > self.bytes_max:
-                raise ValueError(f"it is larger than topology.max.value.bytes ({self.bytes_max:,})")
+    def _avro(self) -> Iterator[Sequence[Any]]:
+        batch: list[Any] = []
+        try:
+            for record in islice(avro_records(self.content.file), self.offset, None):
+                batch.append(record)
+                if len(batch) == AVRO_ROWS:
+                    yield batch
+                    batch = []
+        except Exception:
+            yield from filter(None, [batch])  # the rows before the damage
+            raise
+        yield batch
+
+    def _whole(self) -> Iterator[Sequence[Any]]:
+        if len(whole := self.content.read(self.bytes_max + 1)) > self.bytes_max:
+            raise ValueError(f"it is larger than topology.max.value.bytes ({self.bytes_max:,})")
+        check = crc32(whole, 1)  # which is not 0 for an empty file
+        if self.offset == 0:
+            self.check = check
             yield [whole]
-
-
-def values_in(path: str) -> dict[str, str | None]:
-    """The columns that a Parquet file has only in the names of its folders, as in trips/zone=north/1.parquet."""
-    pairs = [folder.split("=", 1) for folder in path.split("/")[:-1] if "=" in folder]
-    return {unquote(name): None if value == "__HIVE_DEFAULT_PARTITION__" else unquote(value) for name, value in pairs}
-
-
-def parquet_file(file: IO[bytes]) -> Any:
-    try:
-        import pyarrow.parquet
-    except ImportError:
-        raise missing_extra("Parquet", "pyarrow", "parquet") from None
-    return pyarrow.parquet.ParquetFile(file, buffer_size=1 << 18, pre_buffer=False)
+        elif self.check not in (0, check):
+            raise Rewritten

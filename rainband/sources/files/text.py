@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import codecs
+import json
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -21,7 +21,9 @@ BLOCK_BYTES = 2 << 20
 TAIL = 256  # bytes before a position, by which it is recognised
 SHOWN = 1000  # bytes of a record that is too large
 BINARY = (b"PK\3\4", b"\xd0\xcf\x11\xe0", b"\x1f\x8b", b"PAR1\x15", b"%PDF-", b"\x89PNG", b"\xff\xd8\xff", b"Obj\1")
+BEFORE_TEXT = re.compile(rb"\xef\xbb\xbf|\0+(?=[^\0])")  # a byte order mark, or the hole in a truncated log
 NOT_WESTERN = re.compile(rb"[\xa1-\xff]{4}|[\x81\x8d\x8f\x90\x9d]")
+CUT = "it is the rest of a line whose beginning was emitted, because the file seemed complete"
 NOT_UTF_8 = 'it is not UTF-8. Name the encoding of the file, for example with FileSpout(..., encoding="cp1251")'
 
 
@@ -45,7 +47,7 @@ class Layout:
         if head.startswith(BINARY):
             raise Damaged("it is not text. Save a spreadsheet as CSV, or give the file the suffix of its format")
         self.errors = options.errors
-        self.start = len(codecs.BOM_UTF8) if head.startswith(codecs.BOM_UTF8) else 0
+        self.start = found.end() if (found := BEFORE_TEXT.match(head)) else 0
         self.is_utf_8 = options.encoding is not None or not head.decode(errors="ignore").isascii()
         self.is_western = head.isascii() or not (self.is_utf_8 or NOT_WESTERN.search(head))
         self.ends_with_cr = b"\r" in head[: len(head) - (not final)] and b"\n" not in re.sub(rb'"[^"]*"', b"", head)
@@ -97,6 +99,7 @@ class TextRecords:
         self.csv: CsvDecoder | None = None
         self.buffer = b""
         self.tail = b""
+        self.is_in_line = False  # the last record was taken without its line break
         self.too_large: tuple[bytes, int] | None = None  # the beginning and the line of a record that is being skipped
 
     def take(self, path: str, limit: int, final: bool) -> Block | None:
@@ -107,6 +110,8 @@ class TextRecords:
             return None
         wanted, at_end = min(max(PIECE, 128 * limit), BLOCK_BYTES), False
         while self.too_large is None:
+            if self.is_in_line and (block := self._rest_of_line(path, layout, final and at_end)):
+                return block
             split = layout.splitter.split(layout.with_line_feeds(self.buffer), limit, final and at_end)
             if split.records:
                 return self._block(path, layout, split)
@@ -120,7 +125,13 @@ class TextRecords:
 
     def unfinished(self) -> str:
         """The beginning of a record whose end has not come."""
-        return self.buffer[:SHOWN].strip(b"[], \r\n").decode(errors="replace") if self.layout else ""
+        rest = self.buffer if self.layout else self.buffer.rpartition(b"\n")[2]  # which follows the header
+        return rest[:SHOWN].strip(b"[], \r\n\x1a\0").decode(errors="replace")
+
+    def is_whole_object(self) -> bool:
+        """Whether the unfinished line is a JSON object, which shows its end without a line break."""
+        is_json = self.layout is not None and isinstance(self.layout.format, Json)
+        return is_json and isinstance(attempt(json.loads, self.buffer), dict)
 
     def share_read(self, size: int) -> float:
         """How much of a file of this size lies before the position, roughly."""
@@ -131,7 +142,8 @@ class TextRecords:
         head = self.buffer
         layout = Layout(head, final and len(head) < PIECE, self.format, self.decoder.fields, self.options)
         has_record = layout.sample or b"\n" in layout.with_line_feeds(head[layout.start :])
-        if not (final or has_record or len(head) >= PIECE or self.offset):
+        is_object = isinstance(layout.format, Json) and head.rstrip().endswith(b"}")
+        if not (final or has_record or is_object or len(head) >= PIECE or self.offset):
             return None
         if isinstance(layout.format, Csv):
             sample = [layout.text(record) for record in layout.sample]
@@ -141,15 +153,19 @@ class TextRecords:
         self.layout = layout
         if self.offset:
             self._return_to(self.offset)
+            self._note_end(layout)
         else:
+            self.offset = self.content.start
             self._consume(layout, layout.start)
         return layout
 
     def _return_to(self, offset: int) -> None:
         start = max(0, offset - TAIL)
-        if start > len(self.buffer):
+        if start < self.content.start:
+            raise Replaced
+        if start > self.content.offset:
             self.content.move_to(start)
-        data = self.buffer[start:]
+        data = self.buffer[start - self.content.start :]
         data += self.content.read(TAIL) if len(data) < offset - start else b""
         self.tail, self.buffer = data[: offset - start], data[offset - start :]
         if crc32(self.tail) != self.check:
@@ -173,6 +189,20 @@ class TextRecords:
         self.check = crc32(self.tail)
         self.buffer = self.buffer[size:]
 
+    def _note_end(self, layout: Layout) -> None:
+        has_lines = not isinstance(layout.format, Json)  # half an object is refused anyway
+        self.is_in_line = has_lines and not layout.with_line_feeds(self.tail).endswith(b"\n")
+
+    def _rest_of_line(self, path: str, layout: Layout, final: bool) -> Block | None:
+        """A file that seemed complete has grown. If it goes on with the missing line break, nothing was cut."""
+        split, line = LineSplitter().split(layout.with_line_feeds(self.buffer), 1, final), self.line
+        if not split.records:
+            return None
+        self._consume(layout, split.size)
+        self._note_end(layout)
+        rest = layout.text(split.records[0][:SHOWN])
+        return refusal(rest, f"{path} line {line}", ValueError(CUT)) if rest.strip() else None
+
     def _skip(self, path: str, layout: Layout, final: bool) -> Block | None:
         assert self.too_large is not None
         while (end := layout.splitter.skip(layout.with_line_feeds(self.buffer))) < 0:
@@ -182,6 +212,7 @@ class TextRecords:
                     return None
                 break
         self._consume(layout, max(end, 0))
+        self._note_end(layout)
         (start, line), self.too_large = self.too_large, None
         return refusal(layout.text(start), f"{path} line {line}", self._size_error())
 
@@ -201,6 +232,7 @@ class TextRecords:
             for index in [index for index, record in enumerate(records) if len(record) > self.options.bytes_max]:
                 records[index], refused[index] = records[index][:SHOWN], self._size_error()
         self._consume(layout, split.size)
+        self._note_end(layout)
         found = self.csv.layout if self.csv else layout.format
         return Block(
             records,

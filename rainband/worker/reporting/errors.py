@@ -66,7 +66,8 @@ class ErrorReports:
         self.fresh.append(msgspec.structs.replace(record, traceback=text))
 
     def tell(self, component: str, task: int, text: str, wall: float) -> None:
-        """Report a text that explains many errors without being one. It is neither counted nor held back."""
+        """Report a text that is no error itself, but may explain many. It is neither counted nor held back."""
+        text = without_surrogates(text)[:2000]
         self.fresh.append(ErrorRecord(component, task, self.host, self.port, wall, text, count=0))
 
     def give_up(self, component: str, task: int, reason: str, row: str, wall: float) -> None:

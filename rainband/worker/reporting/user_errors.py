@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rainband.clock import Clock
-from rainband.errors import FailTuple, RowGivenUp
+from rainband.errors import FailTuple, Notice, RowGivenUp
 from rainband.topology import advice
 from rainband.topology.plan import Plan
 from rainband.topology.streams import DEAD_LETTERS
@@ -31,6 +31,9 @@ class UserErrors:
     def report(self, task: int, error: BaseException, tup: Tuple | None) -> None:
         """Record an error, and let the test kit raise it."""
         component = self.plan.component_of.get(task, "")
+        if isinstance(error, Notice):
+            self.reports.tell(component, task, error.message, self.clock.wall())
+            return
         if isinstance(error, RowGivenUp):
             row = f"{describe_tuple(tup)}, message id {error.message_id!r:.80}"
             self.reports.give_up(component, task, error.message, row, self.clock.wall())

@@ -1,14 +1,23 @@
 """Followed files grow and are rotated, while the spout runs or while it is down. Each line counts once."""
 
 import gzip
+import io
 import os
+import shutil
+import zlib
 from random import Random
 
+import pyarrow.parquet
 import pytest
 
-from kit.reading import keeping, kept
-from rainband import LocalCluster
+from kit.reading import Keep, keeping, kept
+from rainband import LocalCluster, complete_topology
+from rainband.formats import Raw
 from rainband.sources import FileSpout
+from rainband.sources.files.streams import HEAD, Content
+from rainband.sources.files.tracking import Position
+
+SELDOM = {"topology.checkpoint.interval.secs": 5}
 
 
 class Log:
@@ -89,3 +98,130 @@ def test_a_file_that_was_overwritten_meanwhile_is_a_gap(cluster, tmp_path, follo
     assert kept(running) == [("old",), ("all new",)]
     assert "a.log was replaced or truncated" in running.errors()[0].error
     assert running.statistics().components["rows"].counters["gaps"] == 1
+
+
+def append(path, data):
+    with path.open("ab") as file:
+        file.write(data)
+
+
+def told(running):
+    return [error.error for error in running.errors()]
+
+
+@pytest.mark.parametrize("rows", ["", "1,2\n"])
+def test_a_last_row_without_a_line_break_is_reported_and_settle_s_releases_it(cluster, tmp_path, rows):
+    (tmp_path / "a.csv").write_text(f"a,b\n{rows}3,4")
+    (tmp_path / "empty.csv").write_text("a,b\n")
+    running = cluster.submit(keeping(FileSpout(tmp_path / "*.csv", follow=True), config=SELDOM))
+    cluster.advance(5)
+    assert told(running) == []
+    cluster.advance(60)
+    [notice] = told(running)
+    assert ("a.csv is held back" in notice, "settle_s=" in notice, ("3", "4") in kept(running)) == (True, True, False)
+    running.kill(wait_s=0, savepoint=tmp_path / "saved")
+    spout = FileSpout(tmp_path / "*.csv", follow=True, settle_s=2)
+    running = cluster.submit(keeping(spout), start_from=tmp_path / "saved")
+    cluster.advance(4)
+    assert (kept(running), told(running)) == ([("1", "2")] * bool(rows) + [("3", "4")], [])
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("rest", ["", "teen"])
+def test_a_file_that_grows_after_it_has_settled_gives_no_row_for_the_rest_of_a_line(cluster, tmp_path, rest, restarts):
+    (path := tmp_path / "a.log").write_text("one\nsix")
+    topology = keeping(FileSpout(path, follow=True, settle_s=1))
+    running = cluster.submit(topology)
+    cluster.advance(3)
+    if restarts:
+        running.kill(wait_s=0, savepoint=tmp_path / "saved")
+        running = cluster.submit(topology, start_from=tmp_path / "saved")
+    append(path, f"{rest}\r\nten\n".encode())
+    cluster.advance(2)
+    assert kept(running) == [("one",), ("six",), ("ten",)]
+    assert [letter.values["raw"] for letter in running.dead_letters().letters] == [rest] * bool(rest)
+
+
+def test_a_json_object_needs_no_line_break(cluster, tmp_path):
+    running = cluster.submit(keeping(FileSpout(tmp_path, outputs=["n"], follow=True)))
+    for piece, count in [(b'{"n": 1}', 1), (b'\n{"n": 2, "m": {}', 1), (b"}", 2), (b'\n{"n": 3}\n', 3)]:
+        append(tmp_path / "a.jsonl", piece)
+        cluster.advance(1)
+        assert (kept(running), told(running)) == ([(1,), (2,), (3,)][:count], [])
+
+
+@pytest.mark.parametrize("count", [3, 3000])
+def test_the_hole_in_a_truncated_log_is_no_text(cluster, tmp_path, count):
+    (logs := tmp_path / "logs").mkdir()
+    topology, lines = keeping(FileSpout(logs / "app.log", follow=True)), []
+    running = cluster.submit(topology)
+    with (logs / "app.log").open("w", buffering=1) as log:
+        for rotation in range(1, 5):
+            for _ in range(2):
+                print(*(new := [f"line {len(lines) + n}" for n in range(count)]), sep="\n", file=log)
+                lines += new
+                cluster.advance(1)
+                running.kill(wait_s=0, savepoint=tmp_path / "saved")
+                running = cluster.submit(topology, start_from=tmp_path / "saved")
+            shutil.copy(log.name, logs / f"app.log.{rotation}")
+            os.truncate(log.name, 0)
+    cluster.advance(2)
+    assert (sorted(kept(running)), told(running)) == (sorted(zip(lines)), [])
+
+
+@pytest.mark.parametrize("hole", [0, 100, 100_000])
+def test_a_position_that_knows_a_file_by_its_first_4096_bytes_still_finds_it(hole):
+    data = bytes(hole) + b"line\n" * 2000
+    position = Position(head_size=4096, head_check=zlib.crc32(data[:4096]))
+    assert position.fits(Content(io.BytesIO(data), "a.log", True).read(HEAD))
+
+
+def test_a_whole_file_is_emitted_again_if_it_grows_unless_settle_s_has_waited_for_that(cluster, tmp_path):
+    for settle_s, sizes in [(None, [9000, 18_000]), (6, [18_000])]:
+        path = tmp_path / f"{settle_s}.bin"
+        running = cluster.submit(keeping(FileSpout(path, format=Raw(), follow=True, settle_s=settle_s)))
+        for piece, pause_s in [(b"a" * 9000, 4), (b"b" * 9000, 8)]:
+            append(path, piece)
+            cluster.advance(pause_s)
+        path.touch()
+        cluster.advance(8)
+        assert [len(value) for (value,) in kept(running)] == sizes
+        assert ["is emitted again" in text for text in told(running)] == [True] * (len(sizes) - 1)
+        running.kill(wait_s=0)
+
+
+@pytest.mark.parametrize("name", ["a.parquet", "a.jsonl.gz"])
+@pytest.mark.parametrize("completes", [True, False])
+def test_a_copy_that_pauses_is_damaged_only_after_a_minute(cluster, tmp_path, name, completes):
+    rows = [{"n": n} for n in range(300)]
+    pyarrow.parquet.write_table(pyarrow.Table.from_pylist(rows), table := io.BytesIO())
+    text = "".join(f'{{"n": {row["n"]}}}\n' for row in rows)
+    data = gzip.compress(text.encode()) if name.endswith("gz") else table.getvalue()
+    running = cluster.submit(keeping(FileSpout(tmp_path, outputs=["n"], follow=True), config=SELDOM))
+    append(tmp_path / name, data[:400])
+    cluster.advance(10)
+    append(tmp_path / name, data[400:] * completes)
+    cluster.advance(10 if completes else 60)
+    assert (kept(running) == list(zip(range(300))), running.statistics().dead_letters) == (completes, not completes)
+
+
+@pytest.mark.parametrize("suffix", ["._COPYING_", ".part", ".tmp"])
+def test_a_file_with_the_name_of_an_upload_waits_for_its_real_name(cluster, tmp_path, suffix):
+    (upload := tmp_path / f"a.log{suffix}").write_text("one\n")
+    running = cluster.submit(keeping(FileSpout(tmp_path, outputs=["line"], follow=True)))
+    cluster.advance(1)
+    assert (kept(running), len(FileSpout(tmp_path / f"*{suffix}").sample(5))) == ([], 1)
+    upload.rename(tmp_path / "a.log")
+    cluster.advance(1)
+    assert kept(running) == [("one",)]
+
+
+def test_a_file_that_grows_while_it_is_read_once_is_reported(tmp_path):
+    class Grow(Keep):
+        def execute(self, tup):
+            if tup[0] == "0":
+                append(tmp_path / "a.log", b"half a li")
+
+    (tmp_path / "a.log").write_text("".join(f"{n}\n" for n in range(3000)))
+    done = complete_topology(keeping(FileSpout(tmp_path / "a.log"), bolt=Grow()))
+    assert ["a.log was still being written" in error.error for error in done.errors()] == [True]

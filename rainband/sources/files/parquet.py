@@ -1,0 +1,108 @@
+"""Reads a Parquet file in batches, with the columns and times that Spark, Hive and pandas have put into it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from importlib import import_module
+from typing import IO, Any
+from urllib.parse import unquote
+
+from rainband.extras import missing_extra
+from rainband.formats.fields import BadRecord, Fields, attempt
+from rainband.sources.files.text import BLOCK_BYTES, SHOWN
+
+ROWS_MAX = 65_536
+
+
+class ParquetRows:
+    """The columns of a file that `fields` read. `path` may have more of them in its folders."""
+
+    def __init__(self, file: IO[bytes], path: str, fields: Fields) -> None:
+        self.stream = file
+        self.file = parquet_file(file)
+        self.count: int = self.file.metadata.num_rows
+        stored = self.file.schema_arrow.names
+        constants = {name: value for name, value in values_in(path).items() if name not in stored}
+        # If the index of a data frame counts in equal steps, pandas stores only its start and its step.
+        indexes = (self.file.schema_arrow.pandas_metadata or {}).get("index_columns", ())
+        ranges = {each["name"]: each for each in indexes if isinstance(each, dict) and isinstance(each["name"], str)}
+        ranges = {name: each for name, each in ranges.items() if name not in stored and self._covers_file(each)}
+        names = [*stored, *constants, *ranges]
+        fields.note_names(names)
+        places = fields.places_in(names)
+        is_lacking = any(not at and not field.default for field, at in zip(fields.read, places, strict=True))
+        wanted = {names[place] for at in places for place in at}
+        if is_lacking or not wanted:  # the error of each row then names all that there are
+            wanted = set(names)
+        self.columns = [name for name in stored if name in wanted] or stored[:1]
+        self.constants = constants
+        self.ranges = {name: each for name, each in ranges.items() if name in wanted}
+
+    def batches(self, first: int) -> Iterator[Any]:
+        """Arrow's record batches, from the row with this index on."""
+        at = 0
+        for number in range(self.file.num_row_groups):
+            group = self.file.metadata.row_group(number)
+            if at + group.num_rows <= first:
+                at += group.num_rows
+                continue
+            size = max(1, min(ROWS_MAX, group.num_rows * BLOCK_BYTES // max(group.total_byte_size, 1)))
+            for batch in self._group(number, size):
+                if at + len(batch) > first:
+                    yield self._completed(batch, at)[max(0, first - at) :]
+                at += len(batch)
+
+    def _covers_file(self, index: dict[str, Any]) -> bool:
+        """Writers that split or join frames may keep the metadata of another one."""
+        return len(range(index["start"], index["stop"], index["step"])) == self.count
+
+    def _group(self, number: int, size: int) -> Iterator[Any]:
+        """INT96 has both the year 9999 and nanoseconds, but no type of Arrow has. So it is read in both units."""
+        batches = self.file.iter_batches(size, [number], self.columns, use_threads=False)
+        times = [each.path for each in self.file.schema if each.physical_type == "INT96" and each.path in self.columns]
+        if not times:
+            yield from batches
+            return
+        finer = parquet_file(self.stream, "ns", self.file.metadata).iter_batches(size, [number], times, False)
+        for batch, fine in zip(batches, finer, strict=True):
+            for name in times:
+                with suppress(ValueError):  # a time is too far away for nanoseconds
+                    if not batch[name].cast(fine[name].type).equals(fine[name]):
+                        batch = batch.set_column(batch.schema.get_field_index(name), name, fine[name])
+            yield batch
+
+    def _completed(self, batch: Any, first: int) -> Any:
+        arrow = import_module("pyarrow")
+        for name, value in self.constants.items():
+            batch = batch.append_column(name, arrow.repeat(arrow.scalar(value, arrow.string()), len(batch)))
+        for name, index in self.ranges.items():
+            labels = range(index["start"], index["stop"], index["step"])[first : first + len(batch)]
+            batch = batch.append_column(name, arrow.array(labels, arrow.int64()))
+        return batch
+
+
+def record_at(batch: Any, index: int) -> dict[str, Any] | BadRecord:
+    """One row of a batch by its column names."""
+    row = batch.slice(index, 1)
+    values = {name: attempt(lambda column: column[0].as_py(), row[name]) for name in row.schema.names}
+    bad = {name: " ".join(str(row[name]).split())[2:-2] for name in values if isinstance(values[name], Exception)}
+    for name, shown in bad.items():
+        return BadRecord(f"Python cannot hold the value of {name!r}, {shown[:SHOWN]}: {values[name]}", values | bad)
+    return values
+
+
+def values_in(path: str) -> dict[str, str | None]:
+    """The columns that a Parquet file has only in the names of its folders, as in trips/zone=north/1.parquet."""
+    pairs = [folder.split("=", 1) for folder in path.split("/")[:-1] if "=" in folder]
+    return {unquote(name): None if value == "__HIVE_DEFAULT_PARTITION__" else unquote(value) for name, value in pairs}
+
+
+def parquet_file(file: IO[bytes], int96_unit: str = "us", metadata: Any = None) -> Any:
+    try:
+        import pyarrow.parquet
+    except ImportError:
+        raise missing_extra("Parquet", "pyarrow", "parquet") from None
+    return pyarrow.parquet.ParquetFile(
+        file, metadata=metadata, buffer_size=1 << 18, pre_buffer=False, coerce_int96_timestamp_unit=int96_unit
+    )
