@@ -10,7 +10,9 @@ Nimbus adds them up over restarts, and subtracts an earlier report to see what h
 - `sums`: adds and subtracts reports of workers.
 - `summary`: turns them into numbers for people.
 - `diagnosis`: what limits the speed.
-- `trends`, `health`: the last minute, and the verdict: healthy, degraded or failing.
+- `trends`: the last minute.
+- `proofs`, `health`: what a healthy topology must show, and the verdict: healthy, degraded or failing.
+- `terms`: what the verdict and the advice know of the plan.
 
 The shape of `Statistics`
 

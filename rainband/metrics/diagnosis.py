@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from rainband.metrics.terms import USUAL_TERMS, ComponentTerms, Terms
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import (
     Cause,
@@ -37,11 +38,13 @@ FAILS_MIN = 1.0  # per second
 WAITS = 0.15  # of the time in calls that neither compute nor wait for a processor
 STARVED = 0.4  # of the time without a processor, although there is work
 QUEUE_S = 1.0  # of work that waits for a busy task: it does not keep up
+SOME_WORK = 0.1  # of the time: a task that is busy for less does not fill its worker
 LAG_S = 10.0  # of rows that wait in a source: the topology does not keep up
 UNEVEN = 10  # the slowest hundredth of calls, as a multiple of the usual one: then both are shown
+UNDIVIDED = "Its grouping or topology.max.task.parallelism keeps it from more tasks. Change that, or make it faster."
 
 
-def diagnose(statistics: Statistics, has_budget: bool = False) -> Diagnosis:
+def diagnose(statistics: Statistics, has_budget: bool = False, terms: Terms = USUAL_TERMS) -> Diagnosis:
     """Find what limits the topology, judging by its last seconds. With `has_budget`, its state is on disk."""
     if (still := _not_at_work(statistics)) is not None:
         return still
@@ -54,16 +57,19 @@ def diagnose(statistics: Statistics, has_budget: bool = False) -> Diagnosis:
         text = f"`{raising}` pauses, because its next_tuple raises errors."
         return Diagnosis(Cause.FAILING, text, f"See: rainband errors {statistics.name} {raising}", raising)
     held_back = max(spouts.values(), key=lambda spout: spout.blocked)
-    loads = [load for load in statistics.worker_loads if load.loop >= FULL or load.cpu + load.starved >= FULL_CPU]
-    places = {(load.host, load.port) for load in loads}
+    places = full_places(statistics)
+    loads = [load for load in statistics.worker_loads if (load.host, load.port) in places]
     waits_for_turn = any(task.component in spouts and (task.host, task.port) in places for task in statistics.tasks)
     beside = [task for task in statistics.tasks if task.concurrency > 0 and task.busy >= FULL]
     # A queue takes a while to fill, and until then no spout is held back.
-    piles_up = any(task.queued > task.concurrency + QUEUE_S * task.executed_per_s for task in beside)
+    crowded = [task for task in statistics.tasks if (task.host, task.port) in places and task.busy >= SOME_WORK]
+    piles_up = any(task.queued > task.concurrency + QUEUE_S * task.executed_per_s for task in beside + crowded)
+    if (sink := _slow_writes(statistics, terms)) is not None:
+        return sink
     if held_back.blocked < HELD_BACK and not waits_for_turn and not piles_up:
         return _slow_source(max(spouts.values(), key=lambda spout: (spout.busy, spout.emitted_per_s)))
     if beside:
-        return _slow_bolt(statistics, max(beside, key=lambda task: task.busy).component, [])
+        return _slow_bolt(statistics, max(beside, key=lambda task: task.busy).component, [], terms)
     parts: dict[str, float] = {}
     for task in statistics.tasks:
         if task.concurrency == 0 and (task.host, task.port) in places:
@@ -72,8 +78,15 @@ def diagnose(statistics: Statistics, has_budget: bool = False) -> Diagnosis:
         return (_full_budget(statistics) if has_budget else None) or _pending_limit(statistics, held_back)
     first, *others = sorted(parts, key=lambda name: parts[name], reverse=True)
     if parts[first] < MOST * sum(parts.values()) and _hot_task(statistics, first) is None:
-        return _few_workers(statistics, loads, {name: parts[name] / sum(parts.values()) for name in (first, others[0])})
-    return _slow_source(spouts[first]) if first in spouts else _slow_bolt(statistics, first, loads)
+        shares = {name: parts[name] / sum(parts.values()) for name in (first, others[0])}
+        return _few_workers(statistics, loads, shares, terms)
+    return _slow_source(spouts[first]) if first in spouts else _slow_bolt(statistics, first, loads, terms)
+
+
+def full_places(statistics: Statistics) -> set[tuple[str, int]]:
+    """The hosts and ports of the workers whose loops have no room left."""
+    loads = statistics.worker_loads
+    return {(load.host, load.port) for load in loads if load.loop >= FULL or load.cpu + load.starved >= FULL_CPU}
 
 
 def _not_at_work(statistics: Statistics) -> Diagnosis | None:
@@ -91,7 +104,7 @@ def _not_at_work(statistics: Statistics) -> Diagnosis | None:
         ended = next((worker for worker in statistics.workers if worker.note and worker.state != "RUNNING"), None)
         why = f"; the one on {ended.host}:{ended.port} ended: {ended.note}" if ended is not None else ""
         cure = f"See: rainband errors {statistics.name}" if why else ""
-        return Diagnosis(Cause.MISSING_WORKERS, f"{running} of {wanted} workers run{why}.", cure)
+        return Diagnosis(Cause.MISSING_WORKERS, sentence(f"{running} of {wanted} workers run{why}"), cure)
     if statistics.window_s < WINDOW_MIN_S or not any(c.kind == "spout" for c in statistics.components.values()):
         return Diagnosis(Cause.STARTING, "It has just started.")
     return None
@@ -101,11 +114,11 @@ def how_to_add_slots(count: int) -> str:
     return f"To add them: rainband supervisor --slots {count} --nimbus HOST:PORT"
 
 
-def stuck_workers(name: str, silent_s: Mapping[str, float]) -> Diagnosis:
-    """Explain that workers have been silent for so many seconds, which makes all their numbers old."""
+def stuck_workers(name: str, silent_s: Mapping[str, float], component: str = "") -> Diagnosis:
+    """Explain that workers have been silent for so many seconds, because of a call of `component` if that is known."""
     workers = listed([f"{worker} for {seconds:.0f} s" for worker, seconds in silent_s.items()])
-    text = f"A call does not return, and blocks its worker: {workers}. All numbers are older than that."
-    return Diagnosis(Cause.FAILING, text, f"See: rainband stacks {name}")
+    text = f"A call{component and f' of `{component}`'} does not return, and blocks its worker: {workers}."
+    return Diagnosis(Cause.FAILING, text, f"See: rainband stacks {name}", component)
 
 
 def waits_for_hosts(supervisors: Sequence[str]) -> Diagnosis:
@@ -145,7 +158,19 @@ def _slow_source(spout: ComponentStatistics) -> Diagnosis:
     return Diagnosis(Cause.SLOW_SOURCE, text, cure, name)
 
 
-def _slow_bolt(statistics: Statistics, name: str, loads: Sequence[WorkerLoad]) -> Diagnosis:
+def _slow_writes(statistics: Statistics, terms: Terms) -> Diagnosis | None:
+    """Explain that batches pile up at a sink. It writes outside the loop, so no task looks busy."""
+    for name, sink in statistics.components.items():
+        behind_s = sink.row_age_s - sink.call_s
+        if sink.call_s and not sink.retrying and behind_s > LAG_S + 2 * terms.checkpoint_interval_s:
+            text = f"`{name}` is the bottleneck: rows wait {sink.row_age_s:.0f} s for its writes."
+            cure = "Raise topology.checkpoint.interval.secs for fewer and larger writes"
+            cure += ", or give it more tasks." if terms.of(name).divides else "."
+            return Diagnosis(Cause.SLOW_SINK, text, cure, name)
+    return None
+
+
+def _slow_bolt(statistics: Statistics, name: str, loads: Sequence[WorkerLoad], terms: Terms) -> Diagnosis:
     """Explain that `name` fills the loops of `loads`, or cannot start more calls outside its loop."""
     hot = _hot_task(statistics, name)
     if hot is not None:
@@ -154,7 +179,8 @@ def _slow_bolt(statistics: Statistics, name: str, loads: Sequence[WorkerLoad]) -
         why = f"task {hot.task} gets {percent(part)} of its tuples, because of the key '{key}'"
         text = f"`{name}` is the bottleneck: {why}."
         cure = "More tasks will not help. Use partial_key_grouping, or a key that divides them better."
-        if statistics.components[name].state is not None:  # its keys cannot be split
+        known = terms.of(name)
+        if statistics.components[name].state is not None or known.is_sink or known.is_step:  # keys cannot be split
             cure = "More tasks will not help. Use a key that divides them better, or combine them in a bolt before it."
         return Diagnosis(Cause.HOT_KEY, text, cure, name, hot.task, key)
     tasks = [task for task in statistics.tasks if task.component == name]
@@ -166,31 +192,38 @@ def _slow_bolt(statistics: Statistics, name: str, loads: Sequence[WorkerLoad]) -
     waiting = _waiting_for(statistics, name)
     text += f"; {listed(waiting)} wait{'s' if len(waiting) == 1 else ''} for it." if waiting else "."
     sink = not any(edge.source == name for edge in statistics.edges)
-    return Diagnosis(Cause.SLOW_SINK if sink else Cause.SLOW_BOLT, text, _cure(statistics, tasks, loads), name)
+    cure = _cure(statistics, tasks, loads, terms.of(name))
+    return Diagnosis(Cause.SLOW_SINK if sink else Cause.SLOW_BOLT, text, cure, name)
 
 
-def _cure(statistics: Statistics, tasks: Sequence[TaskStatistics], loads: Sequence[WorkerLoad]) -> str:
+def _cure(
+    statistics: Statistics, tasks: Sequence[TaskStatistics], loads: Sequence[WorkerLoad], known: ComponentTerms
+) -> str:
     """How to let more calls of a component run at the same time."""
     concurrency = tasks[0].concurrency
     if concurrency > 1:
-        return f"Raise its max_in_flight, which is {concurrency}, or give it more tasks."
+        return f"Raise its max_in_flight, which is {concurrency}{', or give it more tasks' if known.divides else ''}."
     if concurrency == 1:
-        return "Give it more tasks: each has its own thread."
+        return "Give it more tasks: each has its own thread." if known.divides else UNDIVIDED
     idle = [load.loop - load.cpu - load.starved for load in loads]
     if idle and sum(idle) / len(idle) >= WAITS:
         if statistics.components[tasks[0].component].state is not None:  # a bolt with state cannot leave its loop
             return "Its calls wait rather than compute: do the waiting in an async or blocking bolt before or after it."
-        return "Its calls wait rather than compute: make them async, or set blocking = True and give it more tasks."
-    return _more_workers(statistics, loads, tasks[0].component, len(tasks))
+        more = " and give it more tasks" if known.divides else ""
+        return f"Its calls wait rather than compute: make them async, or set blocking = True{more}."
+    if not known.divides and len(tasks) <= statistics.workers_wanted:
+        return _full_machine(loads) or UNDIVIDED
+    return _more_workers(statistics, loads, tasks[0].component, len(tasks), known.most_tasks)
 
 
-def _more_workers(statistics: Statistics, loads: Sequence[WorkerLoad], name: str, tasks: int) -> str:
+def _more_workers(statistics: Statistics, loads: Sequence[WorkerLoad], name: str, tasks: int, most_tasks: int) -> str:
     if full := _full_machine(loads):
         return full
     if tasks > statistics.workers_wanted:
         return f"Spread it over more workers: rainband rebalance {statistics.name} -n {statistics.workers_wanted + 1}"
     more = statistics.workers_wanted + 1
-    return f"Give it more tasks and workers: rainband rebalance {statistics.name} -n {more} -e {name}={more}"
+    executors = min(more, most_tasks)
+    return f"Give it more tasks and workers: rainband rebalance {statistics.name} -n {more} -e {name}={executors}"
 
 
 def _full_machine(loads: Sequence[WorkerLoad]) -> str:
@@ -201,12 +234,15 @@ def _full_machine(loads: Sequence[WorkerLoad]) -> str:
     return f"Its machine is full: workers there wait for a processor {percent(starved)} of the time. Add a machine."
 
 
-def _few_workers(statistics: Statistics, loads: Sequence[WorkerLoad], parts: Mapping[str, float]) -> Diagnosis:
+def _few_workers(
+    statistics: Statistics, loads: Sequence[WorkerLoad], parts: Mapping[str, float], terms: Terms
+) -> Diagnosis:
     """Explain that no component stands out in the full loops. `parts` are those that take most of their time."""
     full = "The worker is" if len(loads) == 1 else f"{len(loads)} workers are"
     shares = listed([f"{percent(part)} of the time for `{name}`" for name, part in parts.items()])
     tasks = max(component.tasks for component in statistics.components.values())
-    cure = _more_workers(statistics, loads, next(iter(parts)), max(tasks, len(statistics.components)))
+    name = next(iter(parts))
+    cure = _more_workers(statistics, loads, name, max(tasks, len(statistics.components)), terms.of(name).most_tasks)
     return Diagnosis(Cause.FEW_WORKERS, f"{full} full, and no bolt alone is to blame: {shares}.", cure)
 
 
@@ -269,3 +305,9 @@ def milliseconds(seconds: float) -> str:
 def listed(names: Sequence[str]) -> str:
     """a, b and c."""
     return " and ".join([", ".join(names[:-1]), names[-1]] if len(names) > 1 else names)
+
+
+def sentence(text: str) -> str:
+    """The text on one line, with a full stop unless it ends as a sentence already."""
+    text = " ".join(text.split())
+    return text if text.endswith((".", "?", "!")) else f"{text}."

@@ -1,17 +1,23 @@
 """Decides whether a topology is healthy, degraded or failing, and says why. Pure.
 
 `diagnosis` names what limits the speed, and every topology has such a limit. This names what is wrong.
+
+A topology is healthy only while it passes the `proofs`. The causes that are known here say more than a failed proof, so
+they take its place. They also find what loses rows without stopping anything, such as dead letters.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from functools import partial
 
 import msgspec
 
-from rainband.metrics.diagnosis import FAILS, FAILS_MIN, FULL, HELD_BACK, how_to_add_slots, listed, percent
-from rainband.metrics.trends import LATELY_S, STUCK_S, Lately, Trend
+from rainband.metrics import proofs
+from rainband.metrics.diagnosis import FAILS, FAILS_MIN, FULL, HELD_BACK, how_to_add_slots, percent, sentence
+from rainband.metrics.proofs import degraded, failing
+from rainband.metrics.proofs import rows as rows
+from rainband.metrics.terms import USUAL_TERMS, Terms
+from rainband.metrics.trends import STUCK_S, Lately, Trend
 from rainband.records.health import Finding, Health, Verdict
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import TopologyStatus
@@ -22,36 +28,71 @@ CRASH_LOOP = 3  # recent restarts, even if all workers run at this moment
 MANY_ROWS = 10  # fewer rows may all be bad by chance
 SOME_FAIL = 0.05  # of the tuples
 BACKLOG_S = 3.0  # a backlog that takes less time to process is not worth a word
-SILENT_S = 10.0
 ROOM_TO_GROW = 0.5  # of the memory in use
+STOPS_ALL = {"silent", "crash_loop", "missing_workers", "stuck", "no_checkpoint"}
+FAILURES = {"tuples_fail", "trees_fail", "dead_letters"}
+# For each kind of failed proof, the kinds of findings that explain it, besides those that stop everything.
+EXPLAINED_BY = {
+    "tuples_fail": FAILURES,
+    "trees_fail": FAILURES,
+    "old_rows": {"tuples_fail"},
+    "standstill": {"old_rows", "source_down"},
+}
 
-failing = partial(Finding, Verdict.FAILING)
-degraded = partial(Finding, Verdict.DEGRADED)
 
+def with_health(
+    now: Statistics,
+    lately: Lately,
+    has_state: bool = False,
+    overdue_s: float = 0.0,
+    write_error: str = "",
+    terms: Terms = USUAL_TERMS,
+) -> Statistics:
+    """Add the verdict. `overdue_s` is the age of the last checkpoint, if the next should long have come.
 
-def with_health(now: Statistics, lately: Lately, has_state: bool = False, overdue_s: float = 0.0) -> Statistics:
-    """Add the verdict. `overdue_s` is the age of the last checkpoint, if the next should long have come."""
-    findings = list(of_workers(now, lately, has_state))
-    for component in now.components.values():
-        trend = lately.trends.get(component.component, Trend())
-        if not now.drained and (obstacle := obstacle_of(now, component, trend)) is not None:
+    `write_error` says who fails to store checkpoints, and why.
+    """
+    findings = [*proofs.of_reports(now), *of_workers(now, lately, has_state)]
+    for name, component in now.components.items():
+        if not now.drained and (obstacle := obstacle_of(now, component, lately.of(name), terms)) is not None:
             findings.append(obstacle)
-        findings += given_up(now.name, component, trend)
-    findings += of_progress(now, lately, overdue_s)
+        findings += given_up(now.name, component, lately.of(name))
+    if write_error:
+        text = sentence(f"No checkpoint succeeds, because {write_error}")
+        cure = "Make room or repair the storage. It then continues, and nothing is lost."
+        findings.append(failing("no_checkpoint", text, cure))
     if has_state:
         findings += of_memory(now.workers)
+    unproved = [*proofs.of_checkpoints(now, lately, overdue_s), *proofs.of_rows(now, lately, terms)]
+    # A bolt that fails every row explains why the trees of its spout fail, so it comes first.
+    unproved.sort(key=lambda found: found.kind == "trees_fail")
+    for found in [] if now.drained else [*unproved, *proofs.of_event_time(now, lately, terms)]:
+        if not any(explains(known, found) for known in findings):
+            findings.append(found)
     if not findings:
         return now
     # Trees fail at the spout because of what is wrong below it, so that comes first.
     findings.sort(key=lambda found: (found.verdict is not Verdict.FAILING, found.kind == "trees_fail"))
     worst, diagnosis = findings[0], now.diagnosis
-    if diagnosis.cause in (Cause.SLOW_SOURCE, Cause.PENDING_LIMIT):
+    if worst.kind == "silent" and worst.verdict is Verdict.FAILING and diagnosis.cause is not Cause.MISSING_WORKERS:
+        diagnosis = Diagnosis(Cause.FAILING, worst.text, worst.cure, worst.component)  # the numbers are too old to tell
+    elif diagnosis.cause in (Cause.SLOW_SOURCE, Cause.PENDING_LIMIT):
         # These two are concluded from idle components, and something that is broken is idle too.
         if worst.verdict is Verdict.FAILING:
             diagnosis = Diagnosis(Cause.FAILING, worst.text, worst.cure, worst.component)
         elif diagnosis.cause is Cause.SLOW_SOURCE and now.components[diagnosis.component].busy < FULL:
             diagnosis = Diagnosis(Cause.DEGRADED, worst.text, worst.cure, worst.component)
     return msgspec.structs.replace(now, health=Health(worst.verdict, tuple(findings)), diagnosis=diagnosis)
+
+
+def explains(known: Finding, unproved: Finding) -> bool:
+    """Whether a failed proof would add nothing to a known finding. It is never hidden behind a milder one."""
+    if known.verdict is Verdict.FAILING and known.kind in STOPS_ALL:
+        return True
+    if (known.kind, known.component) == (unproved.kind, unproved.component):
+        return True
+    is_as_bad = known.verdict is Verdict.FAILING or unproved.verdict is Verdict.DEGRADED or known.kind == "dead_letters"
+    return is_as_bad and known.kind in EXPLAINED_BY.get(unproved.kind, ())
 
 
 def crash_loop(now: Statistics) -> str:
@@ -61,15 +102,15 @@ def crash_loop(now: Statistics) -> str:
 
 
 def of_workers(now: Statistics, lately: Lately, has_state: bool) -> Iterator[Finding]:
-    """Workers that crash, are missing or do not report."""
+    """Workers that crash or are missing."""
     see_errors = f"See: rainband errors {now.name} -v"
     running = f"{now.workers_running} of {now.workers_wanted} workers run"
     if reason := crash_loop(now):
-        yield failing("crash_loop", f"A worker keeps crashing: {reason}.", see_errors)
+        yield failing("crash_loop", sentence(f"A worker keeps crashing: {reason}"), see_errors)
     elif lately.crashes >= CRASH_LOOP:
         yield failing("crash_loop", f"Workers keep crashing: {lately.crashes} restarts in a row.", see_errors)
     elif never := next((w for w in now.workers if w.note and w.state is WorkerState.CRASHED and not w.restarts), None):
-        text = f"The worker on {never.host}:{never.port} cannot start: {never.note}."
+        text = sentence(f"The worker on {never.host}:{never.port} cannot start: {never.note}")
         yield failing("missing_workers", text, "Its supervisor keeps trying.")
     elif now.shortage:
         yield failing("missing_workers", f"{running}: {now.shortage}.", "Start a supervisor with these resources.")
@@ -79,11 +120,11 @@ def of_workers(now: Statistics, lately: Lately, has_state: bool) -> Iterator[Fin
     elif now.workers_running < now.workers_wanted and now.status in (TopologyStatus.ACTIVE, TopologyStatus.INACTIVE):
         is_gone = len(now.workers) < now.workers_wanted and now.uptime_s >= STUCK_S  # one that starts has reported
         found = failing if is_gone and (has_state or not now.workers_running) else degraded
-        yield found("missing_workers", f"{running}.", see_errors if is_gone or now.restarts else "")
-    if now.silent:
-        found = failing if max(now.silent.values()) >= SILENT_S else degraded
-        silent = listed([f"{name} for {seconds:.0f} s" for name, seconds in now.silent.items()])
-        yield found("silent", f"There is no report from {silent}.", f"See: rainband stacks {now.name}")
+        if not is_gone and now.uptime_s >= STUCK_S and any(w.state is WorkerState.STARTING for w in now.workers):
+            text = f"{running}; a worker is still in open or prepare, or loads its state."
+            yield found("missing_workers", text, f"See: rainband stacks {now.name}")
+        else:
+            yield found("missing_workers", f"{running}.", see_errors if is_gone or now.restarts else "")
     if lately.lost:
         cure = "Give the spout position() and seek(), so that it reads them again."
         yield degraded("lost_rows", f"A worker died and lost {rows(lately.lost)}.", cure)
@@ -98,32 +139,32 @@ def of_memory(workers: Sequence[WorkerHeartbeat]) -> Iterator[Finding]:
             yield degraded("low_memory", text, "Set or lower topology.state.memory.mb, to keep state on disk.")
 
 
-def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend) -> Finding | None:
+def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend, terms: Terms) -> Finding | None:
     """The worst thing that keeps a component from its work."""
     name, is_spout = component.component, component.kind == "spout"
-    see_errors, see_stacks = f"See: rainband errors {now.name} {name}", f"See: rainband stacks {now.name}"
+    see_errors = f"See: rainband errors {now.name} {name}"
     if component.outage:
         kind, state = ("source_down", "is down") if is_spout else ("stuck", "is stuck")
-        why = " ".join(component.outage.split()).rstrip(".")
-        return failing(kind, f"`{name}` {state}: {why}.", see_errors, name)
+        return failing(kind, sentence(f"`{name}` {state}: {component.outage}"), see_errors, name)
     if component.raising:
         found = degraded if component.emitted_per_s else failing
         return found("source_down", f"`{name}` pauses, because its next_tuple raises errors.", see_errors, name)
-    if component.call_s >= STUCK_S:
-        text = f"`{name}` is stuck: a write has not returned for {component.call_s:.0f} s."
-        return failing("stuck", text, see_stacks, name)
+    if (stuck := proofs.stuck_call(now, component, terms)) is not None:
+        return stuck
     failures = failures_of(now, component)
     if failures is not None and (failures.verdict is Verdict.FAILING or not trend.dead_letters):  # else said twice
         return failures
-    is_off_loop = any(task.concurrency for task in now.tasks if task.component == name)
-    if trend.stands and is_off_loop and not is_spout and component.blocked < HELD_BACK:
-        return failing("stuck", f"`{name}` is stuck: no call has succeeded for {STUCK_S:.0f} s.", see_stacks, name)
     if not trend.backlog_grows:
         return None
     if component.lag is not None and component.lag > max(MANY_ROWS, BACKLOG_S * component.emitted_per_s):
         text = f"`{name}` falls behind: its lag has grown to {rows(component.lag)}."
         return degraded("growing_lag", text, "", name)
-    if component.busy >= FULL and component.queued > max(MANY_ROWS, BACKLOG_S * component.executed_per_s):
+    if terms.of(name).is_sink:  # its queue also grows from one checkpoint to the next
+        is_behind = component.call_s > 0 and component.row_age_s > STUCK_S + 2 * terms.checkpoint_interval_s
+    else:
+        is_pressed = component.blocked >= HELD_BACK or proofs.works_off_queue(now, component)
+        is_behind = is_pressed and component.queued > max(MANY_ROWS, BACKLOG_S * component.executed_per_s)
+    if is_behind:
         text = f"`{name}` falls behind: its queue has grown to {rows(component.queued)}."
         return degraded("growing_queue", text, "", name)
     return None
@@ -158,25 +199,12 @@ def given_up(topology: str, component: ComponentStatistics, trend: Trend) -> Ite
         yield (failing if trend.late >= most else degraded)("late_rows", text, cure, name)
 
 
-def of_progress(now: Statistics, lately: Lately, overdue_s: float) -> Iterator[Finding]:
-    """Rows flow in, but no results can come out."""
-    if stopped := next((worker for worker in now.workers if worker.write_error), None):
-        text = f"No checkpoint succeeds, because a worker on {stopped.host} {stopped.write_error}."
-        yield failing("no_checkpoint", text, "Make room or repair the storage. It then continues, and nothing is lost.")
-    # An idle topology makes no checkpoints, so the age of the last one alone says nothing.
-    elif overdue_s and any(trend.awaits_acks for trend in lately.trends.values()):
-        text = f"No checkpoint has been completed for {overdue_s:.0f} s, so no sink writes."
-        yield failing("no_checkpoint", text, f"See: rainband checkpoints {now.name}")
-    clocks = [one.event_clock for one in now.components.values() if one.state and one.executed_per_s]
-    if now.standstill and any(clock is not None and clock.still_s >= LATELY_S for clock in clocks):
-        yield degraded("standstill", now.standstill)
-
-
 def lateness_advice(component: ComponentStatistics) -> str:
     """The sentence that says how to keep a component's late rows, or ''."""
     needed_s = component.lateness_needed_s
-    return "" if needed_s is None else f"lateness_s = {needed_s:.0f} would have kept them."
-
-
-def rows(count: int) -> str:
-    return f"{count:,} row{'' if count == 1 else 's'}"
+    if needed_s is None:
+        return "A replayed row is late if its window has closed." if component.got_replays else ""
+    setting = f"lateness_s = {needed_s:.0f}"
+    if component.is_sql:
+        setting = f"{needed_s:.0f} s more in the INTERVAL of the WATERMARK"
+    return f"{setting} would have kept them{', except replayed ones' if component.got_replays else ''}."

@@ -18,15 +18,24 @@ def standstill(components: Mapping[str, ComponentStatistics]) -> str:
     waiting = [name for name, component in components.items() if waits_for_time(component)]
     if not waiting:
         return ""
-    name = max(waiting, key=lambda name: clock_of(components, name).still_s)
-    seconds = clock_of(components, name).still_s
+    return explanation(components, max(waiting, key=lambda name: clock_of(components, name).still_s))
+
+
+def explanation(components: Mapping[str, ComponentStatistics], name: str) -> str:
+    """Why the clock of this component stands still."""
+    why = reason(components, origin_of(components, name))
+    return f"Event time has stood still for {clock_of(components, name).still_s:.0f} s, so no window closes: {why}."
+
+
+def origin_of(components: Mapping[str, ComponentStatistics], name: str) -> str:
+    """The component at the beginning of the chain that `name` waits for."""
     passed = {name}
     while (above := clock_of(components, name).held_by) in components.keys() - passed:
         if clock_of(components, above).still_s < STILL_S:
             break  # its time advances, so it is still processing what was due
         name = above
         passed.add(name)
-    return f"Event time has stood still for {seconds:.0f} s, so no window closes: {reason(components, name)}."
+    return name
 
 
 def waits_for_time(component: ComponentStatistics) -> bool:
@@ -46,4 +55,8 @@ def reason(components: Mapping[str, ComponentStatistics], name: str) -> str:
     """What the component at the beginning of the chain waits for."""
     held_by = clock_of(components, name).held_by
     held_by = f"`{held_by}`" if held_by in components else held_by
-    return f"`{name}` waits for {held_by}" if held_by else f"`{name}` has emitted nothing newer"
+    if held_by:
+        return f"`{name}` waits for {held_by}"
+    if components[name].kind == "spout" and not components[name].emitted_per_s:
+        return f"`{name}` is silent, and is waited for until its idle_s is over. If it is often silent, lower idle_s"
+    return f"`{name}` has emitted nothing newer"

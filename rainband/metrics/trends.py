@@ -14,6 +14,7 @@ STEPS = 12
 LATELY_S = STEPS * STEP_S
 STUCK_STEPS = 6
 STUCK_S = STUCK_STEPS * STEP_S
+FAILED_MIN = 3
 
 
 @dataclass(slots=True)
@@ -23,6 +24,8 @@ class Counts:
     emitted: int = 0
     executed: int = 0
     acked: int = 0
+    failed: int = 0
+    timed_out: int = 0
     pending: int = 0
     dead_letters: int = 0
     late: int = 0
@@ -31,15 +34,23 @@ class Counts:
 
 @dataclass(slots=True)
 class Trend:
-    """What a component did in the last minute. `stands`: it has had a backlog for STUCK_S, and finished nothing."""
+    """What a component did in the last minute."""
 
     emitted: int = 0
     executed: int = 0
+    acked: int = 0
+    failed: int = 0
+    timed_out: int = 0
     dead_letters: int = 0
     late: int = 0
     backlog_grows: bool = False
-    stands: bool = False
     awaits_acks: bool = False  # for all of the minute
+    keeps_emitting: bool = False  # in both halves of the minute
+    keeps_failing: bool = False  # likewise
+
+    @property
+    def only_fails(self) -> bool:
+        return self.keeps_failing and self.failed >= FAILED_MIN and not self.acked
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +60,9 @@ class Lately:
     trends: Mapping[str, Trend] = field(default_factory=dict)
     crashes: int = 0
     lost: int = 0
+
+    def of(self, component: str) -> Trend:
+        return self.trends.get(component) or Trend()
 
 
 class WorkerTrends:
@@ -77,6 +91,8 @@ def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
         counts.emitted += task.emitted
         counts.executed += task.executed
         counts.acked += task.acked
+        counts.failed += task.failed
+        counts.timed_out += task.timed_out
         counts.pending += task.pending
         counts.dead_letters += task.dead_letters
         counts.late += task.late
@@ -93,13 +109,16 @@ def trends_of(workers: Iterable[WorkerTrends]) -> dict[str, Trend]:
             trend, first = found.setdefault(name, Trend()), steps[0]
             trend.emitted += max(0, now.emitted - first.emitted)
             trend.executed += max(0, now.executed - first.executed)
+            trend.acked += max(0, now.acked - first.acked)
+            trend.failed += max(0, now.failed - first.failed)
+            trend.timed_out += max(0, now.timed_out - first.timed_out)
             trend.dead_letters += max(0, now.dead_letters - first.dead_letters)
             trend.late += max(0, now.late - first.late)
             trend.backlog_grows |= grows([step.backlog for step in steps])
             trend.awaits_acks |= len(steps) > STEPS and first.pending > 0 and first.acked == now.acked
-            trend.stands |= len(steps) > STUCK_STEPS and all(
-                step.backlog > 0 and step.acked == now.acked for step in steps[-STUCK_STEPS - 1 :]
-            )
+            middle = steps[max(0, len(steps) - STUCK_STEPS - 1)]
+            trend.keeps_emitting |= first.emitted < middle.emitted < now.emitted
+            trend.keeps_failing |= first.failed < middle.failed < now.failed
     return found
 
 

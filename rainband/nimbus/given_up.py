@@ -62,6 +62,7 @@ def with_tallies(statistics: Statistics, tallies: Mapping[str, Tally], plan: Pla
         components[name] = msgspec.structs.replace(
             components[name], dead_letters=tally.dead_letters, late=tally.late, lateness_needed_s=needed_s,
             got_replays=got_replays(name, tallies, plan),
+            is_sql=plan.components[name].type_name.startswith("rainband.sql."),
         )  # fmt: skip
     whole = sum(tallies.values(), Tally())
     return msgspec.structs.replace(

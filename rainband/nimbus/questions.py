@@ -9,7 +9,7 @@ import msgspec
 
 from rainband.cluster.store import Store
 from rainband.config.settings import Config
-from rainband.metrics.diagnosis import stuck_workers, waits_for_hosts
+from rainband.metrics.diagnosis import waits_for_hosts
 from rainband.metrics.health import with_health
 from rainband.metrics.trends import LATELY_S
 from rainband.nimbus import views
@@ -17,6 +17,7 @@ from rainband.nimbus.capacity import Capacity
 from rainband.nimbus.checkpoints import TopologyCheckpoints
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.statistics import TopologyStatistics
+from rainband.nimbus.terms import terms_of
 from rainband.nimbus.worker_questions import WorkerQuestions
 from rainband.records.checkpoints import CheckpointSummary
 from rainband.records.questions import Answers, GetAnswers
@@ -112,14 +113,18 @@ class Questions:
         )
         if self._registry.awaits_any(entry.supervisors):
             statistics = msgspec.structs.replace(statistics, partial=True)
-        if silent := self._registry.silent_s(entry.supervisors, now):
+        if silent := self._registry.silent_s(entry.supervisors, now) or reports.silent_s(now):
             statistics = msgspec.structs.replace(statistics, silent=silent)
-        elif stuck := reports.silent_s(now):
-            statistics = msgspec.structs.replace(statistics, silent=stuck, diagnosis=stuck_workers(entry.name, stuck))
         if away := self._hosts_awaited(entry):
             statistics = msgspec.structs.replace(statistics, diagnosis=waits_for_hosts(away))
         overdue_s = self._checkpoint_overdue_s(entry, statistics, wall) if entry.plan.has_state else 0.0
-        return with_health(statistics, reports.lately(now), entry.plan.has_state, overdue_s)
+        error, terms = self._write_error(entry), terms_of(entry.plan)
+        return with_health(statistics, reports.lately(now), entry.plan.has_state, overdue_s, error, terms)
+
+    def _write_error(self, entry: TopologyEntry) -> str:
+        """Who keeps failing to store its checkpoints and why, or ''."""
+        known = self._checkpoints.get(entry.topology_id, TopologyCheckpoints())
+        return self._statistics_of[entry.topology_id].write_error(entry) or known.write_error
 
     def _checkpoint_overdue_s(self, entry: TopologyEntry, statistics: Statistics, wall: float) -> float:
         """For how long the workers have run without a checkpoint, or 0 while that is normal."""
@@ -145,7 +150,7 @@ class Questions:
     def _get_checkpoints(self, request: GetCheckpoints, now: float, wall: float) -> Response:
         entry = self._find(request.name)
         known = self._checkpoints.get(entry.topology_id, TopologyCheckpoints())
-        error = self._statistics_of[entry.topology_id].write_error(entry) or known.write_error
+        error = self._write_error(entry)
         failing = [CheckpointSummary(known.number + 1, wall, dropped=error)] if error else []
         return Checkpoints((*known.recent, *failing))
 

@@ -30,6 +30,7 @@ from rainband.nimbus.prober import Prober
 from rainband.nimbus.quiescence import QuiescenceProof
 from rainband.nimbus.recent_reports import RecentReports
 from rainband.nimbus.rescaling import renumbered
+from rainband.nimbus.terms import terms_of
 from rainband.records.heartbeats import EdgeCount, ErrorRecord, StreamCount, TaskCount, WorkerHeartbeat, WorkerState
 from rainband.records.history import SavedTotals
 from rainband.records.placement import Slot, TopologyStatus
@@ -359,7 +360,8 @@ class TopologyStatistics:
         found = with_tallies(found, summed([entry.row.tallies, self.tallies(entry, own)]), entry.plan)
         still = standstill(found.components) if found.status is TopologyStatus.ACTIVE and not found.drained else ""
         has_budget = entry.plan.config.get("topology.state.memory.mb") is not None
-        return msgspec.structs.replace(found, diagnosis=diagnose(found, has_budget), standstill=still)
+        diagnosis = diagnose(found, has_budget, terms_of(entry.plan))
+        return msgspec.structs.replace(found, diagnosis=diagnosis, standstill=still)
 
     def tallies(self, entry: TopologyEntry, totals: Iterable[TaskCount] | None = None) -> dict[str, Tally]:
         """The rows that were given up, without those in the topology's row (see `given_up`)."""

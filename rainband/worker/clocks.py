@@ -18,6 +18,8 @@ from rainband.worker.trees.event_time import BEGINNING, END, RESTORED, SEND_S, E
 if TYPE_CHECKING:
     from rainband.worker.worker import Worker
 
+ZONES_S = 15 * 3600.0  # no local time is further ahead of UTC
+
 
 class WorkerClocks:
     """`restored_trees` are the trees of the tuples that were in flight at the checkpoint from which the worker started.
@@ -123,10 +125,13 @@ class WorkerClocks:
     def report_ahead(self, task: int, clock: SpoutClock) -> None:
         """Report rows whose time is far ahead. They do not advance the clock, so windows stay open."""
         rows, clock.ahead = clock.ahead, 0
+        fix = "Use seconds since 1970, not milliseconds"
+        if clock.last_ahead < self.worker.clock.wall() + ZONES_S:
+            fix = "If these are local times, give them their time zone. Otherwise check the clock of their source"
         error = ValueRefused(
             f"the event_time of {rows} row{'s' * (rows != 1)} is far ahead of the real clock, for example "
             f"{clock.last_ahead:g}: event time does not advance",
-            "Use seconds since 1970, not milliseconds",
+            fix,
         )
         self.worker.user_errors.report(task, error, None)
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from rainband.errors import NotDelivered
 from rainband.messaging.link import Link
 from rainband.messaging.links import Links
+from rainband.topology.components import MailboxBolt, StatefulBolt
 from rainband.worker.flow.emitters import ManualEmitter
 from rainband.worker.offloop.bolts import OffLoopBoltTask
 from rainband.worker.offloop.emits import runs_off_loop
@@ -76,15 +77,25 @@ class SlowCalls:
                 continue
             if runner is not None and _is_slow(runner) and local_task.component not in self._told:
                 self._told.add(local_task.component)
-                what, fix = f"a call took {runner.slow_s:.1f} s and blocked its whole worker", "make the call async def"
+                what = f"a call took {runner.slow_s:.1f} s and blocked its whole worker"
                 if runs_off_loop(local_task.instance):
                     what = f"an async call blocked all other async calls in its worker for {runner.slow_s:.1f} s"
-                    fix = "use an async library"
-                lines.append(
-                    f"component '{local_task.component}', task {local_task.task}: {what}. "
-                    f"Set blocking = True on its class, or {fix}"
-                )
+                fix = how_to_unblock(local_task.instance)
+                lines.append(f"component '{local_task.component}', task {local_task.task}: {what}. {fix}")
         return lines
+
+
+def how_to_unblock(instance: object) -> str:
+    """Advice for a slow call that this kind of component may follow."""
+    if isinstance(instance, StatefulBolt):
+        return "A bolt with state runs on its worker's loop: move the slow part into prepare, or into a bolt before it"
+    if isinstance(instance, MailboxBolt):
+        return "Move the slow part into the thread to which it passes its tuples"
+    is_step = type(instance).__module__ == "rainband.streams.bolts"
+    blocking = "blocking=True in its step" if is_step else "blocking = True on its class"
+    if runs_off_loop(instance):
+        return f"Use an async library, or write it without async and set {blocking}"
+    return f"Set {blocking}, or make the call async def"
 
 
 def _is_slow(runner: BoltTask | SpoutTask) -> bool:

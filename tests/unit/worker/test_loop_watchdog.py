@@ -5,16 +5,19 @@ from __future__ import annotations
 import asyncio
 import threading
 
+import pytest
+
 from kit.bench import Bench
 from kit.parts import ReliableNumbers
 from rainband.clock import SystemClock
 from rainband.topology.builder import TopologyBuilder
-from rainband.topology.components import Bolt
+from rainband.topology.components import Bolt, MailboxBolt, StatefulBolt
+from rainband.topology.state import State
 from rainband.topology.tuples import Tuple
 from rainband.worker.offloop.call import CallResults, OffLoopCall
 from rainband.worker.offloop.loop_watchdog import LoopWatchdog
 from rainband.worker.offloop.runners import AsyncCallRunner
-from rainband.worker.reporting.diagnostics import SlowCalls
+from rainband.worker.reporting.diagnostics import SlowCalls, how_to_unblock
 
 
 def test_a_task_that_runs_again_and_again_does_not_block() -> None:
@@ -88,10 +91,19 @@ def test_it_is_told_once_with_the_fix() -> None:
     (line,) = slow.check([made])
     assert line == (
         f"component 'bolt', task {made.task}: an async call blocked all other async calls in its worker for "
-        "3.0 s. Set blocking = True on its class, or use an async library"
+        "3.0 s. Use an async library, or write it without async and set blocking = True on its class"
     )
     assert slow.check([made]) == []
     worker.offloop.close()
+
+
+class Counts(StatefulBolt):
+    times = State(0)
+
+
+@pytest.mark.parametrize(("instance", "may_block"), [(Bolt(), True), (Counts(), False), (MailboxBolt(), False)])
+def test_blocking_is_advised_only_where_it_is_allowed(instance, may_block) -> None:
+    assert ("blocking = True" in how_to_unblock(instance)) is may_block
 
 
 def test_one_call_that_waited_for_a_busy_machine_is_not_told() -> None:

@@ -1,0 +1,150 @@
+"""What a topology must show to count as healthy. Pure.
+
+1. Its reports are fresh.
+2. Its oldest row under way does not keep ageing.
+3. Its checkpoints complete.
+4. Its event time moves when rows come.
+
+These hold whatever the cause of a fault is, also for causes that nobody has thought of. Each function yields a finding
+if its proof fails. Waiting on purpose is no fault: for input, a window, a batch, or a bolt that works off its queue.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from rainband.metrics.diagnosis import HELD_BACK, full_places, listed, stuck_workers
+from rainband.metrics.standstill import clock_of, explanation, origin_of, waits_for_time
+from rainband.metrics.terms import Terms
+from rainband.metrics.trends import LATELY_S, STUCK_S, Lately
+from rainband.records.health import Finding, Verdict
+from rainband.records.statistics import ComponentStatistics, Statistics
+
+SILENT_S = 10.0
+SLOWER = 2.0  # a call is stuck once it has taken so many times as long as any before it
+MINUTE_S = 60.0
+
+failing = partial(Finding, Verdict.FAILING)
+degraded = partial(Finding, Verdict.DEGRADED)
+
+
+def of_reports(now: Statistics) -> Iterator[Finding]:
+    """Supervisors and workers that do not report."""
+    component_of = {task.task: task.component for task in now.tasks}
+    blockers = {f"{worker.host}:{worker.port}": component_of.get(worker.blocked_by) for worker in now.workers}
+    if blocker := next(filter(None, map(blockers.get, now.silent)), None):
+        said = stuck_workers(now.name, now.silent, blocker)
+        yield failing("silent", said.text, said.cure, blocker)
+    elif now.silent:
+        found = failing if max(now.silent.values()) >= SILENT_S else degraded
+        silent = listed([f"{name} for {seconds:.0f} s" for name, seconds in now.silent.items()])
+        yield found("silent", f"There is no report from {silent}.", f"See: rainband stacks {now.name}")
+
+
+def stuck_call(now: Statistics, component: ComponentStatistics, terms: Terms) -> Finding | None:
+    """A call outside the worker's loop that does not return. Before any has returned, the message timeout counts."""
+    name, longest_s = component.component, component.longest_call_s
+    if component.call_age_s < max(STUCK_S, terms.timeout_s if longest_s is None else SLOWER * longest_s):
+        return None
+    what = "a write" if component.call_s else "a call"
+    text = f"`{name}` is stuck: {what} has not returned for {component.call_age_s:.0f} s."
+    return failing("stuck", text, f"See: rainband stacks {now.name}", name)
+
+
+def of_rows(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Finding]:
+    """Rows that do not get through. A row that is emitted again is as young as a new one, so its failures count."""
+    see_errors, see_trace = f"See: rainband errors {now.name}", f"See: rainband trace {now.name}"
+    for name, component in now.components.items():
+        trend, age_s, is_spout = lately.of(name), component.row_age_s, component.kind == "spout"
+        if trend.only_fails and not trend.timed_out:
+            text = f"No row of `{name}` has succeeded in the last minute, but {trend.failed:,} tries have failed."
+            yield failing("trees_fail" if is_spout else "tuples_fail", text, see_errors, name)
+        elif trend.timed_out:
+            text = f"{rows(trend.timed_out)} of `{name}` timed out in the last minute, after {terms.timeout_s:g} s."
+            cure = f"If rows may take that long, raise topology.message.timeout.secs. {see_trace}"
+            yield (failing if trend.only_fails else degraded)("trees_fail", text, cure, name)
+        elif is_spout and is_overdue(now, component, terms):
+            found = degraded if component.latency.count else failing
+            yield found("old_rows", f"A row of `{name}` has been under way for {age_s:.0f} s.", see_trace, name)
+        elif not is_spout and not component.call_s and age_s > LATELY_S + 2 * terms.checkpoint_interval_s:
+            yield failing("old_rows", f"Rows have waited {age_s:.0f} s for `{name}` to write them.", see_errors, name)
+
+
+def is_overdue(now: Statistics, spout: ComponentStatistics, terms: Terms) -> bool:
+    """Whether the oldest row of a spout is older than the bolts below it can explain."""
+    if terms.times_out or spout.row_age_s < max(STUCK_S, terms.timeout_s):
+        return False
+    explained_s = 0.0
+    for name in terms.of(spout.component).below & now.components.keys():
+        bolt = now.components[name]
+        # With timeouts turned off, a ManualBolt may keep tuples for as long as it likes.
+        keeps_tuples = not terms.has_state and bolt.executed > bolt.acked + bolt.failed
+        if keeps_tuples or (not terms.of(name).is_sink and works_off_queue(now, bolt)):
+            return False
+        explained_s += terms.of(name).batch_s + max(bolt.row_age_s, bolt.call_age_s, bolt.longest_call_s or 0.0)
+    return spout.row_age_s >= max(STUCK_S, terms.timeout_s) + explained_s
+
+
+def works_off_queue(now: Statistics, bolt: ComponentStatistics) -> bool:
+    """Whether tuples wait for a bolt that is at work. Then it is a bottleneck, and a fault only if its queue grows."""
+    full = full_places(now)
+    tasks = [task for task in now.tasks if task.component == bolt.component and task.queued]
+    is_busy = any(task.busy >= HELD_BACK or (task.busy and (task.host, task.port) in full) for task in tasks)
+    return bolt.queued > bolt.retrying and (is_busy or bolt.call_age_s > 0)
+
+
+def of_checkpoints(now: Statistics, lately: Lately, overdue_s: float) -> Iterator[Finding]:
+    """An idle topology makes no checkpoints, so the age of the last one counts only if rows have waited meanwhile."""
+    sinks_wait = any(one.kind != "spout" and one.row_age_s >= LATELY_S for one in now.components.values())
+    if overdue_s and (sinks_wait or any(trend.awaits_acks for trend in lately.trends.values())):
+        text = f"No checkpoint has been completed for {overdue_s:.0f} s, so no sink writes."
+        yield failing("no_checkpoint", text, f"See: rainband checkpoints {now.name}")
+
+
+def of_event_time(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Finding]:
+    """The first bolt whose windows, timers or ordered tuples wait for a clock that rows do not move."""
+    if not now.standstill:
+        return
+    components = now.components
+    for name in filter(lambda name: waits_for_time(components[name]), components):
+        spouts = {one for one in components if components[one].kind == "spout" and name in terms.of(one).below}
+        if (spout := undated(now, spouts)) is not None and clock_of(components, name).clock is None:
+            text = f"No window of `{name}` closes: `{spout}` has emitted rows, but none has moved its event time."
+            cure = "Their times may be missing, or far ahead of the real clock, as local times taken for UTC are."
+            yield failing("standstill", text, f"{cure} See: rainband errors {now.name} {spout}", spout)
+            return
+        origin = origin_of(components, name)
+        if any(lately.of(spout).keeps_emitting for spout in spouts) and is_late(now, name, origin):
+            held_by = clock_of(components, origin).held_by
+            cure = f"See: rainband errors {now.name} {origin}" if components[origin].errors else ""
+            if held_by.startswith("partition "):
+                cure = f"If that partition has no rows, lower the idle_s of `{origin}`. {cure}".strip()
+            yield degraded("standstill", explanation(components, name), cure, origin)
+            return
+
+
+def undated(now: Statistics, spouts: set[str]) -> str | None:
+    """One of these spouts that has finished rows and waits for no partition, but has no event time."""
+    for task in now.tasks:
+        clock = task.event_clock
+        if task.component in spouts and task.acked and clock is not None and clock.clock is None and not clock.held_by:
+            return task.component
+    return None
+
+
+def is_late(now: Statistics, name: str, origin: str) -> bool:
+    """Whether the clock of a bolt should have moved by now.
+
+    Times that are whole minutes may be hours or dates, which stand still by nature. They are late once a result is.
+    """
+    clock, at_origin = clock_of(now.components, name), clock_of(now.components, origin).clock
+    if clock.clock is None or at_origin is None or at_origin % MINUTE_S:
+        return clock.still_s >= LATELY_S
+    clocks = [task.event_clock for task in now.tasks if task.component == name and task.event_clock is not None]
+    due = min([one.due for one in clocks if one.due is not None], default=float("inf"))
+    return clock.still_s >= LATELY_S + max(0.0, due - clock.clock)
+
+
+def rows(count: int) -> str:
+    return f"{count:,} row{'' if count == 1 else 's'}"

@@ -1,0 +1,40 @@
+"""What the plan of a topology says about its components, as far as verdicts and advice depend on it. Pure."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class ComponentTerms:
+    """`below` are the components that its tuples can reach. It `waits` if it has windows, timers or ordered input.
+
+    It `divides` if more tasks are allowed and would share its work. `batch_s` is how long it may wait for a full batch.
+    """
+
+    below: frozenset[str] = frozenset()
+    is_sink: bool = False
+    is_step: bool = False  # of a stream, so its options are arguments and not attributes of a class
+    waits: bool = False
+    divides: bool = True
+    most_tasks: int = sys.maxsize  # that a rebalance accepts
+    batch_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """`timeout_s` is topology.message.timeout.secs. With `times_out`, a row that takes longer fails."""
+
+    components: Mapping[str, ComponentTerms] = field(default_factory=dict)
+    timeout_s: float = 30.0
+    times_out: bool = True
+    has_state: bool = False
+    checkpoint_interval_s: float = 1.0
+
+    def of(self, component: str) -> ComponentTerms:
+        return self.components.get(component) or ComponentTerms()
+
+
+USUAL_TERMS = Terms()
