@@ -17,7 +17,7 @@ PACKAGE = Path(__file__).resolve().parent.parent / "rainband"
 
 # Each line may import the lines above it; names on one line may import each other (no cycles all the same).
 LAYERS = (
-    ("errors", "build", "extras", "buckets"),
+    ("errors", "build", "extras", "buckets", "models"),
     ("clock", "config", "records"),
     ("metrics",),
     ("groupings",),
@@ -210,7 +210,7 @@ def layer_faults(path: Path, tree: ast.AST) -> Iterator[str]:
                 yield f"{where}: {top} belongs to {', '.join(sorted(HOMES[top]))}"
             continue
         for target in {rest[0]} if rest else {name if name in RANK else "" for name in names}:
-            if room in LIBRARIES and target not in {"", "extras", "buckets", room, *libraries_below(room)}:
+            if room in LIBRARIES and target not in {"", "extras", "buckets", "models", room, *libraries_below(room)}:
                 yield f"{where}: {room} is a library on the names users import, and may not know {target}"
             elif room not in LIBRARIES and RANK[target] > RANK[room]:
                 yield f"{where}: {room} may not know {target or 'rainband itself'}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import is_dataclass, replace
+from dataclasses import replace
 from decimal import Decimal
 from functools import cached_property
 from typing import Any
@@ -17,6 +17,7 @@ from rainband.formats.converting import converters_of
 from rainband.formats.csv_rows import CsvDecoder
 from rainband.formats.fields import Decoded, Fields, Row, attempt, plain_name
 from rainband.formats.kinds import Csv, Format, Json, Lines, Raw
+from rainband.models import family_of, field_names
 
 
 class Decoder:
@@ -169,9 +170,7 @@ def named_values(record: Any) -> Mapping[Any, Any] | None:
         return None
     if isinstance(record, Mapping):
         return record
-    if is_dataclass(kind):
+    if hasattr(kind, "__dataclass_fields__"):  # its class variables count too
         return {name: getattr(record, name, None) for name in kind.__dataclass_fields__}
-    for attribute in ("__struct_fields__", "model_fields", "_fields"):
-        if hasattr(kind, attribute):
-            return {name: getattr(record, name) for name in getattr(kind, attribute)}
-    return {each.name: getattr(record, each.name) for each in getattr(kind, "__attrs_attrs__", ())} or None
+    names = field_names(kind)
+    return {name: getattr(record, name) for name in names} if names or family_of(kind) else None

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import re
 import typing
 import unicodedata
@@ -15,6 +14,17 @@ import msgspec
 from msgspec import UNSET
 
 from rainband import UsageError
+from rainband.models import (
+    DATACLASS,
+    PYDANTIC,
+    STRUCT,
+    TYPED_DICT,
+    Default,
+    default_of,
+    family_of,
+    field_names,
+    model_fields,
+)
 
 LEFT_OUT_MAX = 20  # names that are reported, because keys may be data
 
@@ -58,8 +68,8 @@ class Fields:
         else:
             self.read = list(_fields_of(of))
         self.types = {field.name: field.type for field in self.read}
-        if dataclasses.is_dataclass(of):  # __post_init__ may compute more
-            self.types = {field.name: _hints(of)[field.name] for field in dataclasses.fields(of)}
+        if of is not None and family_of(of) == DATACLASS:  # __post_init__ may compute more
+            self.types = {name: _hints(of)[name] for name in field_names(of)}
         self.names = tuple(outputs or self.types)
         if unknown := [name for name in self.names if name not in self.types]:
             raise UsageError(f"outputs has {unknown[0]!r}, but of= has only {list(self.types)}", "Leave outputs out")
@@ -156,37 +166,27 @@ def _fields_of(model: Any) -> Iterator[Field]:
     fix = "Pass the class of a dataclass, a msgspec Struct, a pydantic model or a TypedDict"
     if not isinstance(model, type):
         raise UsageError(f"of is {model!r:.80}, which is not a class", fix)
-    if hasattr(model, "model_fields"):
-        for name, info in model.model_fields.items():
-            aliases = getattr(info.validation_alias, "choices", [info.validation_alias])
-            key = next((alias for alias in aliases if isinstance(alias, str)), name)
-            yield Field(name, key, info.annotation, None if info.is_required() else lambda: UNSET)
-        return
-    hints = _hints(model)
-    if issubclass(model, msgspec.Struct):
+    if not (family := family_of(model)):
+        raise UsageError(f"of is {model.__name__}, which declares no fields", fix)
+    hints = {} if family == PYDANTIC else _hints(model)
+    if family == STRUCT:
         for each in msgspec.structs.fields(model):
-            yield Field(each.name, each.encode_name, each.type, _default(each, msgspec.NODEFAULT))
-    elif dataclasses.is_dataclass(model):
-        for field in dataclasses.fields(model):
-            if field.init:
-                yield Field(field.name, field.name, hints[field.name], _default(field, dataclasses.MISSING))
-    elif hasattr(model, "__required_keys__"):
-        for name, kind in hints.items():
+            yield Field(each.name, each.encode_name, each.type, _alone(default_of(each)))
+        return
+    for name, default, _, declared in model_fields(model):
+        kind = hints.get(name, Any)
+        if family == PYDANTIC:
+            aliases = getattr(declared.validation_alias, "choices", [declared.validation_alias])
+            key = next((alias for alias in aliases if isinstance(alias, str)), name)
+            yield Field(name, key, declared.annotation, None if default is None else lambda: UNSET)
+        elif family == TYPED_DICT:
             mark = typing.get_origin(kind)
             kind = typing.get_args(kind)[0] if mark in (typing.Required, typing.NotRequired) else kind
-            required = mark is typing.Required or (mark is not typing.NotRequired and name in model.__required_keys__)
+            is_listed = name in vars(model)["__required_keys__"]
+            required = mark is typing.Required or (mark is not typing.NotRequired and is_listed)
             yield Field(name, name, kind, None) if required else Field(name, name, kind | None, NoneType)
-    elif hasattr(model, "__attrs_attrs__"):
-        import attr
-
-        for one in model.__attrs_attrs__:
-            default = getattr(one.default, "factory", partial(_same, one.default))
-            yield Field(one.name, one.name, hints.get(one.name, Any), None if one.default is attr.NOTHING else default)
-    elif hasattr(model, "_fields") and hasattr(model, "_field_defaults"):
-        defaults = {name: partial(_same, value) for name, value in model._field_defaults.items()}
-        yield from [Field(name, name, hints.get(name, Any), defaults.get(name)) for name in model._fields]
-    else:
-        raise UsageError(f"of is {model.__name__}, which declares no fields", fix)
+        elif family != DATACLASS or declared.init:
+            yield Field(name, name, kind, _alone(default))
 
 
 def _hints(model: type) -> dict[str, Any]:
@@ -197,11 +197,6 @@ def _hints(model: type) -> dict[str, Any]:
         raise UsageError(f"of={model.__name__}: {error}", fix) from None
 
 
-def _default(field: Any, missing: object) -> Callable[[], Any] | None:
-    if field.default is not missing:
-        return partial(_same, field.default)
-    return None if field.default_factory is missing else field.default_factory
-
-
-def _same(value: object) -> object:
-    return value
+def _alone(default: Default) -> Callable[[], Any] | None:
+    """Defaults are needed before there is an instance."""
+    return None if default is None else partial(default, None)

@@ -22,6 +22,7 @@ from uuid import UUID
 import msgspec
 
 from rainband import Tuple
+from rainband.models import ATTRS, DATACLASS, family_of, field_names
 
 Columns = dict[str, list[Any]]
 """The values of some rows, by field."""
@@ -98,14 +99,12 @@ def plain(value: Any) -> Any:
 
 def _of_model(value: Any) -> Any:
     kind: Any = type(value)
-    if dataclasses.is_dataclass(kind):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(kind)}
+    if family_of(kind) in (DATACLASS, ATTRS):
+        return {name: getattr(value, name) for name in field_names(kind)}
     if isinstance(value, msgspec.Struct):
         config = value.__struct_config__
         tag = {} if config.tag is None else {config.tag_field: config.tag}
         return tag | dict(zip(kind.__struct_encode_fields__, msgspec.structs.astuple(value), strict=True))
-    if hasattr(kind, "__attrs_attrs__"):
-        return {field.name: getattr(value, field.name) for field in kind.__attrs_attrs__}
     if hasattr(kind, "model_dump"):  # it knows which fields are excluded, and their serializers
         return plain(value.model_dump(serialize_as_any=True, warnings=False))
     if isinstance(value, Mapping):

@@ -18,7 +18,6 @@ A value that is equal only to itself (NaN, also deep inside) or has no canonical
 
 from __future__ import annotations
 
-import dataclasses
 import sys
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -32,6 +31,7 @@ import msgspec
 from mypy_extensions import i64
 
 from rainband.errors import ValueRefused
+from rainband.models import ATTRS, DATACLASS, PYDANTIC, STRUCT, family_of, field_names
 
 HASH_VERSION: Final = 2
 WORD_MASK: Final = 0xFFFFFFFF
@@ -137,12 +137,9 @@ def _canonical(key: object, depth: int) -> bytes:
         return _builtin(key, base, depth)
     if isinstance(key, Enum):
         return _enum(key)
-    if isinstance(key, msgspec.Struct):
-        return _struct(key, depth)
-    if dataclasses.is_dataclass(key) and not isinstance(key, type):
-        return _dataclass(key, depth)
-    if hasattr(key, "__attrs_attrs__") or hasattr(key, "__pydantic_fields_set__"):
-        return _model(key, depth)
+    family = family_of(type(key))
+    if family in (STRUCT, DATACLASS, ATTRS, PYDANTIC):
+        return _model(key, family, depth)
     plain = _from_library(key)
     if plain is not None:
         return _canonical(plain, depth)
@@ -241,46 +238,28 @@ def _enum(key: Enum) -> bytes:
     return _framed(b"E", [_name(kind), member.encode()])
 
 
-def _struct(key: msgspec.Struct, depth: int) -> bytes:
-    kind = type(key)
+def _model(key: object, family: str, depth: int) -> bytes:
+    kind: Any = type(key)
     _require_hashable(key)
-    plain = _inherits(kind, msgspec.Struct, "__eq__") and kind.__struct_config__.eq
-    if not plain or depth >= DEPTH_MAX:
+    if not _generated_eq(kind, family) or depth >= DEPTH_MAX:
         raise _refused(key)
-    return _framed(b"S", [_name(kind), *[_canonical(getattr(key, name), depth + 1) for name in kind.__struct_fields__]])
+    parts = [_canonical(getattr(key, name), depth + 1) for name in field_names(kind, True)]
+    return _framed(b"S" if family == STRUCT else b"C", [_name(kind), *parts])
 
 
-def _dataclass(key: object, depth: int) -> bytes:
-    kind = type(key)
-    _require_hashable(key)
-    if not _generated_eq(kind) or depth >= DEPTH_MAX:
-        raise _refused(key)
-    fields = dataclasses.fields(key)  # type: ignore[arg-type]
-    return _framed(b"C", [_name(kind), *[_canonical(getattr(key, f.name), depth + 1) for f in fields if f.compare]])
-
-
-def _generated_eq(kind: type) -> bool:
-    """Whether @dataclass generated the `==` of `kind`, which compares the type and the compared fields."""
+def _generated_eq(kind: Any, family: str) -> bool:
+    """Whether the library generated the `==` of a model, which compares the type and the compared fields."""
+    if family == STRUCT:
+        return bool(_inherits(kind, msgspec.Struct, "__eq__") and kind.__struct_config__.eq)
+    if family == ATTRS:
+        return "__attrs_attrs__" in vars(kind) and not _inherits(kind, object, "__eq__")
+    if family == PYDANTIC:
+        return bool(kind.__eq__.__module__.startswith("pydantic."))
     parameters = getattr(kind, "__dataclass_params__", None)
     code = getattr(kind.__eq__, "__code__", None)
     # dataclasses generates it in a function of this name. The file name is lost when a script's classes are pickled.
     generated = code is not None and code.co_qualname == "__create_fn__.<locals>.__eq__"
     return bool(parameters is not None and parameters.eq and generated)
-
-
-def _model(key: Any, depth: int) -> bytes:
-    """An instance of attrs or pydantic, if its `==` is the one that the library has made."""
-    kind: Any = type(key)
-    _require_hashable(key)
-    if hasattr(kind, "__attrs_attrs__"):
-        names = [field.name for field in kind.__attrs_attrs__ if field.eq and field.eq_key is None]
-        plain = "__attrs_attrs__" in vars(kind) and not _inherits(kind, object, "__eq__")
-    else:
-        names = list(kind.model_fields)
-        plain = kind.__eq__.__module__.startswith("pydantic.")
-    if not plain or depth >= DEPTH_MAX:
-        raise _refused(key)
-    return _framed(b"C", [_name(kind), *[_canonical(getattr(key, name), depth + 1) for name in names]])
 
 
 def _from_library(key: Any) -> object:

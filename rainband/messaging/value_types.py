@@ -7,7 +7,6 @@ directories given to `trust_code`. So a peer can name a class, but cannot send o
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import importlib
 import re
 import sys
@@ -18,10 +17,9 @@ from importlib.machinery import PathFinder
 from operator import itemgetter
 from typing import Any
 
-import msgspec
-
 from rainband.errors import ValueRefused
 from rainband.messaging.columns import columns_of, shapes
+from rainband.models import ATTRS, DATACLASS, NAMED_TUPLE, PYDANTIC, STRUCT, TYPED_DICT, family_of, field_names
 
 KNOWN_MAX = 4096
 NAME_CHARS_MAX = 512
@@ -33,10 +31,6 @@ OWN_MODULES = ("rainband.streams.elements",)  # with classes of values; a worker
 
 ENUM = "enum"
 FLAG = "flag"
-NAMED_TUPLE = "named tuple"
-STRUCT = "struct"
-DATACLASS = "dataclass"  # or a class of attrs
-PYDANTIC = "pydantic model"
 
 _code_directories: list[str] = []
 
@@ -203,18 +197,10 @@ def _inspect(kind: type) -> KnownClass | str:
 def _form(kind: type) -> tuple[str, tuple[str, ...]]:
     if issubclass(kind, Enum):
         return (FLAG if issubclass(kind, Flag) else ENUM), ()
-    if issubclass(kind, tuple):
-        fields = getattr(kind, "_fields", None)
-        return (NAMED_TUPLE, tuple(fields)) if fields is not None else ("", ())
-    if issubclass(kind, msgspec.Struct):
-        return STRUCT, kind.__struct_fields__
-    if dataclasses.is_dataclass(kind):
-        return DATACLASS, tuple([field.name for field in dataclasses.fields(kind)])
-    if hasattr(kind, "__attrs_attrs__"):
-        return DATACLASS, tuple([field.name for field in kind.__attrs_attrs__])
-    if hasattr(kind, "__pydantic_fields_set__") and hasattr(kind, "model_fields"):
-        return PYDANTIC, tuple(kind.model_fields)
-    return "", ()
+    family = family_of(kind)
+    if issubclass(kind, tuple) != (family == NAMED_TUPLE) or family in ("", TYPED_DICT):
+        return "", ()
+    return DATACLASS if family == ATTRS else family, field_names(kind)
 
 
 def named_class(name: str) -> KnownClass:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import typing
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import is_dataclass
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -14,6 +13,7 @@ from typing import Any
 from uuid import UUID
 
 from rainband.formats import Fields
+from rainband.models import family_of
 from rainband.sql.syntax import quote
 
 TIMESTAMPTZ = "TIMESTAMP WITH TIME ZONE"
@@ -21,7 +21,6 @@ NO_VALUES = '"NULL"'  # for a file without rows, because it fits every use
 SIGNED = ("TINYINT", "SMALLINT", "INTEGER", "BIGINT", "HUGEINT")
 INTEGERS = (*SIGNED, *[f"U{kind}" for kind in SIGNED])
 COARSE_TIMES = ("DATE", "TIMESTAMP_S", "TIMESTAMP_MS", "TIMESTAMP", TIMESTAMPTZ)  # no finer than a microsecond
-MODEL_MARKS = ("__required_keys__", "__struct_fields__", "__attrs_attrs__", "_fields", "model_fields")
 SQL_TYPES: dict[type, str] = {
     bool: "BOOLEAN",
     int: "BIGINT",
@@ -102,7 +101,7 @@ def sql_type(annotation: Any) -> str:
         return f"MAP({sql_type(arguments[0])}, {sql_type(arguments[1])})"
     if isinstance(annotation, type) and issubclass(annotation, Enum):
         return sql_type(type(next(iter(annotation)).value))
-    if is_dataclass(annotation) or any(hasattr(annotation, mark) for mark in MODEL_MARKS):
+    if family_of(annotation):
         return f"STRUCT({', '.join([f'{quote(name)} {kind}' for name, kind in columns_of(annotation).items()])})"
     raise TypeError(f"SQL has no type for {getattr(annotation, '__name__', annotation)}")
 

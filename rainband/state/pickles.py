@@ -10,18 +10,18 @@ A class that defines how it is pickled keeps its own way. Stored pickles name th
 from __future__ import annotations
 
 import copyreg
-import dataclasses
 import io
 import pickle
 from collections.abc import Callable, Iterable
 from enum import Enum, Flag
-from functools import lru_cache, partial
+from functools import lru_cache
 from itertools import pairwise
 from operator import methodcaller
 from typing import Any, Final
 
 import msgspec
 
+from rainband.models import ATTRS, DATACLASS, PYDANTIC, Default, family_of, model_fields
 from rainband.topology.tuples import Tuple
 
 PROTOCOL: Final = 5
@@ -30,8 +30,6 @@ HOOKS: Final = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "
 LIBRARIES: Final = frozenset(("builtins", "collections", "dataclasses", "enum", "attr", "msgspec", "pydantic"))
 
 Reducer = Callable[[Any], Any]
-Default = Callable[[Any], object] | None
-"""Makes the value of a field for an instance that lacks it. None if the field has no default."""
 
 
 class ClassChanged(Exception):
@@ -121,36 +119,8 @@ def flags(kind: Any, names: list[str], bits: int) -> Any:
 @lru_cache(CLASSES_KEPT)
 def fields_of(kind: Any) -> dict[str, Default]:
     """The fields of a dataclass, Struct, named tuple, attrs class or pydantic model. Empty for other classes."""
-    if issubclass(kind, msgspec.Struct | tuple):  # `build` leaves their defaults to them
-        return dict.fromkeys(getattr(kind, "_fields" if issubclass(kind, tuple) else "__struct_fields__", ()))
-    if is_model(kind):
-        fields = kind.model_fields.items()
-        return {name: None if field.is_required() else partial(model_default, field) for name, field in fields}
-    if dataclasses.is_dataclass(kind):
-        return {field.name: dataclass_default(field) for field in dataclasses.fields(kind)}
-    return {field.name: attrs_default(field.default) for field in getattr(kind, "__attrs_attrs__", ())}
-
-
-def is_model(kind: type) -> bool:
-    return hasattr(kind, "__pydantic_fields_set__")
-
-
-def dataclass_default(field: Any) -> Default:
-    if field.default_factory is not dataclasses.MISSING:
-        return lambda instance: field.default_factory()
-    return None if field.default is dataclasses.MISSING else lambda instance: field.default
-
-
-def attrs_default(default: Any) -> Default:
-    if hasattr(default, "takes_self"):
-        return lambda instance: default.factory(instance) if default.takes_self else default.factory()
-    return None if type(default).__name__ == "_Nothing" else lambda instance: default
-
-
-def model_default(field: Any, instance: object) -> object:
-    if getattr(field, "default_factory_takes_validated_data", False):
-        return field.default_factory(vars(instance))
-    return field.get_default(call_default_factory=True)
+    has_fields = issubclass(kind, msgspec.Struct | tuple) or family_of(kind) in (DATACLASS, ATTRS, PYDANTIC)
+    return {field.name: field.default for field in model_fields(kind)} if has_fields else {}
 
 
 def reduce_built(value: Any) -> Any:
@@ -194,7 +164,7 @@ def fill(instance: object, state: tuple[dict[str, object], dict[str, object] | N
     """Set the fields and other attributes of a `blank` instance. Like pickle, this calls no `__init__` or validator."""
     kind: type = type(instance)
     fields, others = state[0], state[1] or {}
-    if is_model(kind) != ("__pydantic_fields_set__" in others):
+    if (family_of(kind) == PYDANTIC) != ("__pydantic_fields_set__" in others):
         raise ClassChanged(f"only one version of {kind.__name__} is a pydantic model")
     for name, value in others.items():
         object.__setattr__(instance, name, value)

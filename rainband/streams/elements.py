@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Generic, NamedTuple, TypeVar, is_typeddict
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from rainband import Tuple
+from rainband.models import family_of, field_names
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -50,15 +50,8 @@ class Top(list[tuple[K, int]]):
 
 
 def fields_of(kind: Any) -> tuple[str, ...]:
-    """The fields of a dataclass, a named tuple, a TypedDict, or a class of msgspec, pydantic or attrs. Otherwise ()."""
-    if dataclasses.is_dataclass(kind):
-        return tuple([field.name for field in dataclasses.fields(kind)])
-    if is_typeddict(kind):
-        return tuple(kind.__annotations__)
-    for name in ("_fields", "__struct_fields__", "model_fields"):
-        if hasattr(kind, name):
-            return tuple(getattr(kind, name))
-    return tuple([field.name for field in getattr(kind, "__attrs_attrs__", ())])
+    """The fields of a model, or () for any other annotation."""
+    return field_names(kind) if family_of(kind) else ()
 
 
 def field_of(name: str, element: Any) -> Any:

@@ -64,7 +64,7 @@ class FileSpout(SourceSpout):
         paths = [path] if isinstance(path, str | os.PathLike) else path
         self._paths = [os.path.expanduser(os.fspath(each).removeprefix("file://")) for each in paths]
         _check_arguments(self._paths, format, encoding, errors)
-        if settle_s is not None and not (isinstance(settle_s, int | float) and settle_s >= 0):
+        if settle_s is not None and (type(settle_s) not in (int, float) or settle_s < 0):
             raise UsageError(f"FileSpout: settle_s is {settle_s!r:.80}", "Write a number of seconds, such as 30")
         self._settle_s = settle_s
         self._shown = ", ".join(self._paths[:3])

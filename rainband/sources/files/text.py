@@ -47,7 +47,7 @@ class Layout:
         if head.startswith(BINARY):
             raise Damaged("it is not text. Save a spreadsheet as CSV, or give the file the suffix of its format")
         self.errors = options.errors
-        self.start = found.end() if (found := BEFORE_TEXT.match(head)) else 0
+        self.start: int = found.end() if (found := BEFORE_TEXT.match(head)) else 0
         self.is_utf_8 = options.encoding is not None or not head.decode(errors="ignore").isascii()
         self.is_western = head.isascii() or not (self.is_utf_8 or NOT_WESTERN.search(head))
         self.ends_with_cr = b"\r" in head[: len(head) - (not final)] and b"\n" not in re.sub(rb'"[^"]*"', b"", head)
