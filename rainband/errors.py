@@ -158,6 +158,12 @@ class NeedsConsent(Refused):
     code = "needs_consent"
 
 
+class SavepointOutdated(Refused):
+    """The topology has continued since the savepoint with which it was to end, for example under a new leader."""
+
+    code = "savepoint_outdated"
+
+
 class TopologyExists(Refused):
     """A topology of that name already runs. Kill it, replace it, or choose another name."""
 

@@ -11,20 +11,41 @@ from __future__ import annotations
 import contextlib
 import secrets
 from collections.abc import Callable
+from typing import TypeVar
 
 from msgspec.structs import replace
 
 from rainband.client.blobs import Control, expect
 from rainband.client.savepoints import POLL_MAX_S, Adjustments, take_over_state
-from rainband.errors import Refused
+from rainband.errors import NotUploaded, Refused, SavepointOutdated
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import CheckLoad, GetVersions, KeptVersion, LoadChecked, Versions
 from rainband.records.requests import Done, Submit, TakeSavepoint
 from rainband.topology.plan import Plan
 
+SAVEPOINT_TRIES = 3
+R = TypeVar("R")
+
+
+def with_fresh_savepoint(attempt: Callable[[], R]) -> R:
+    """Repeat an attempt to end a topology with a savepoint, if a new leader has spoilt that savepoint.
+
+    It does not know which checkpoint was chosen, so it lets others follow. And it may lack the files.
+    """
+    for _ in range(SAVEPOINT_TRIES - 1):
+        with contextlib.suppress(SavepointOutdated, NotUploaded):
+            return attempt()
+    return attempt()
+
 
 def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: Callable[[float], None]) -> Done:
     """Complete `request` with the state that it starts from, and send it. Raises Refused."""
+    if request.replace or Plan.decode(request.plan).config.get("topology.requirements"):
+        check_load(control, request.plan, None, lambda: pause(POLL_MAX_S))
+    return with_fresh_savepoint(lambda: _hand_over(control, request, adjustments, pause))
+
+
+def _hand_over(control: Control, request: Submit, adjustments: Adjustments, pause: Callable[[float], None]) -> Done:
     savepoint, token = request.start_from, ""
 
     def wait() -> None:
@@ -33,8 +54,6 @@ def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: C
             control.call(TakeSavepoint(request.name, token))  # keeps the spouts paused
 
     with contextlib.ExitStack() as stack:
-        if request.replace or Plan.decode(request.plan).config.get("topology.requirements"):
-            check_load(control, request.plan, None, wait)
         if request.replace:
             # A return to earlier state must also work when the present state is beyond saving.
             with contextlib.suppress(Refused) if request.with_state else contextlib.nullcontext():
@@ -42,6 +61,9 @@ def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: C
         if savepoint is not None and not request.with_state:
             savepoint = adjustments.apply(savepoint)
             check_load(control, request.plan, savepoint, wait)
+        elif request.replace and not request.with_state:
+            dropped, renamed = adjustments.checked()
+            request = replace(request, dropped=dropped, renamed=renamed)
         return expect(control.call(replace(request, start_from=savepoint, savepoint=token)), Done)
 
 

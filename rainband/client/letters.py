@@ -16,13 +16,15 @@ from rainband.records.letters import (
     StoredLetter,
     StoredLetters,
 )
+from rainband.records.placement import TopologyStatus
 from rainband.records.questions import Answer, Question
-from rainband.records.statistics import Statistics
+from rainband.records.statistics import Statistics, TopologySummary
 from rainband.topology.plan import Plan
 from rainband.topology.streams import DEAD_LETTERS, LATE
 
 PAGE = 2000
 STUCK_S = 60.0
+CHANGING = (TopologyStatus.REBALANCING, TopologyStatus.REPLACING)
 
 Ask = Callable[[Question], dict[str, Answer]]
 """Returns the answers by worker ("host:port pid N")."""
@@ -31,9 +33,12 @@ Ask = Callable[[Question], dict[str, Answer]]
 class LetterClient:
     """The letters of one `component` of a topology, or with '' those of all."""
 
-    def __init__(self, ask: Ask, plan: Plan, statistics: Statistics, component: str) -> None:
+    def __init__(
+        self, ask: Ask, summary: Callable[[], TopologySummary], statistics: Callable[[], Statistics], component: str
+    ) -> None:
         self.ask = ask
-        self.plan = plan
+        self.summary = summary
+        self.plan = Plan.decode(summary().plan)
         self.statistics = statistics
         self.component = component
         self.silent: set[str] = set()
@@ -50,32 +55,44 @@ class LetterClient:
             letters += sorted(found, key=lambda letter: letter.id)
             if end is None or (limit is not None and len(letters) >= limit):
                 silent = tuple(sorted(self.silent))
-                return StoredLetters(tuple(letters[:limit]), kept.total(), self.statistics.evicted, silent)
+                return StoredLetters(tuple(letters[:limit]), kept.total(), self.statistics().evicted, silent)
             pages = self._pages(late, end, count)
 
     def replay(self, force: bool, now: Callable[[], float]) -> Replayed:
-        name, workers = self.plan.name, self.statistics.workers_wanted - self.statistics.slots_missing
-        pages = self._pages(False, "", 0)
-        if len(pages) < workers:
+        name, pages = self.plan.name, self._pages(False, "", 0)
+        if len(pages) < workers_of(self.statistics()):
             raise NotReached(f"{name}: not all workers have answered", "Wait until all of them run")
         sinks = keyed_sinks_below(self.plan, self._kept(pages))
         if sinks and not force:
             problem = f"replayed rows may replace newer rows of the same key in {', '.join(map(repr, sinks))}"
             raise NeedsConsent(problem, "To replay them anyway, pass --yes, or force=True")
         replay, waiting, until = secrets.token_hex(16), -1, 0.0
+        saved: dict[tuple[object, str], int] = {}  # the letters replayed for good, also by workers that have ended
         while True:
-            answers = self.ask(ReplayLetters(secrets.token_hex(16), replay, self.component)).values()
-            found = [answer for answer in answers if isinstance(answer, ReplayProgress)]
-            before, waiting = waiting, sum([progress.waiting for progress in found])
-            if len(found) >= workers and not waiting and all(progress.is_saved for progress in found):
-                done = [progress.done for progress in found]
+            at_first = self.generation()
+            answers = self.ask(ReplayLetters(secrets.token_hex(16), replay, self.component))
+            found = {(at_first, worker): one for worker, one in answers.items() if isinstance(one, ReplayProgress)}
+            # A rebalance or a deploy may change the workers at any time. Their successors begin with what is left.
+            at_last, is_same = self.statistics(), self.generation() == at_first
+            is_settled = is_same and at_last.status not in CHANGING
+            if is_same:
+                saved |= {worker: progress.done.replayed for worker, progress in found.items() if progress.is_saved}
+            before, waiting = waiting, sum([progress.waiting for progress in found.values()])
+            is_done = not waiting and all(progress.is_saved for progress in found.values())
+            if is_settled and is_done and len(found) >= workers_of(at_last):
+                done = [progress.done for progress in found.values()]
                 reasons = tuple(dict.fromkeys([reason for one in done for reason in one.reasons]))
-                return Replayed(sum([one.replayed for one in done]), sum([one.left for one in done]), reasons)
-            if before < 0 or waiting < before:
+                return Replayed(sum(saved.values()), sum([one.left for one in done]), reasons)
+            if before < 0 or waiting < before or not is_settled:
                 until = now() + STUCK_S + float(str(self.plan.config.get("topology.checkpoint.interval.secs", 0)))
             elif now() > until:
                 fix = f"No letter is lost or replayed twice if you try again. See: rainband errors {name}"
                 raise NotReached(f"{name}: the replay makes no progress", fix)
+
+    def generation(self) -> tuple[str, int]:
+        """It changes whenever the workers forget how many letters they have replayed."""
+        summary = self.summary()
+        return summary.topology_id, summary.assignment.generation if summary.assignment is not None else 0
 
     def _pages(self, late: bool, after: str, count: int) -> list[LettersFound]:
         answers = self.ask(AskLetters(secrets.token_hex(16), late, self.component, after, count))
@@ -84,7 +101,7 @@ class LetterClient:
             fix = f"They are not lost. Wait until the workers run, or see: rainband errors {name}"
             raise NotReached(f"{name}: its workers keep the letters, but none has answered", fix)
         heard = {worker.split(" ")[0] for worker in answers}
-        self.silent |= {f"{worker.host}:{worker.port}" for worker in self.statistics.workers} - heard
+        self.silent |= {f"{worker.host}:{worker.port}" for worker in self.statistics().workers} - heard
         return [answer for answer in answers.values() if isinstance(answer, LettersFound)]
 
     def _kept(self, pages: list[LettersFound]) -> Counter[str]:
@@ -94,6 +111,11 @@ class LetterClient:
             fix = did_you_mean(self.component, self.plan.components)
             raise UsageError(f"{self.plan.name} has no component {self.component!r:.80}", fix)
         return kept
+
+
+def workers_of(statistics: Statistics) -> int:
+    """How many workers have tasks."""
+    return statistics.workers_wanted - statistics.slots_missing
 
 
 def keyed_sinks_below(plan: Plan, components: Iterable[str]) -> list[str]:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from rainband.client.blobs import Control, RetryingControl
-from rainband.client.deploys import deploy, rollback_target
+from rainband.client.deploys import deploy, rollback_target, with_fresh_savepoint
 from rainband.client.letters import LetterClient
 from rainband.client.profile import joined_profiles
 from rainband.client.savepoints import (
@@ -31,6 +31,7 @@ from rainband.errors import (
     NotReached,
     RainbandError,
     Refused,
+    SavepointOutdated,
     TopologyNotFound,
     TopologyUnreadable,
     UsageError,
@@ -262,6 +263,9 @@ class Running:
         Raises NotReached if the topology is still there after `timeout_s` seconds (default: the wait and 30 s). Its
         removal continues nevertheless. Raises UsageError if `wait_s` is not a number.
         """
+        with_fresh_savepoint(lambda: self._kill(wait_s, timeout_s, savepoint))
+
+    def _kill(self, wait_s: float | None, timeout_s: float | None, savepoint: Path | str | None) -> None:
         token, number = "", 0
         if savepoint is not None:
             token = secrets.token_hex(16)
@@ -280,6 +284,9 @@ class Running:
             self._wait(lambda s: s.topology_id != before, timeout_s, "it was not removed")
         except TopologyNotFound:
             return
+        except SavepointOutdated:
+            self._end_pause(token)
+            raise
 
     def wait_replaced(self, topology_id: str, timeout_s: float | None = None) -> Statistics:
         """Wait until the topology with this id, submitted with `replace`, has taken over from the old one.
@@ -304,19 +311,20 @@ class Running:
         wait_s: float | None = None,
         drop_state: Sequence[str] = (),
         rename_state: Mapping[str, str] | None = None,
+        active: bool = True,
     ) -> Version:
         """Replace the topology by its version `to` (default: the one before), and return that version.
 
         The old code continues with the current state, as in `Client.submit(replace=True)`. `with_state` also returns to
-        the state and positions with which that version ended, so sinks repeat all results since then. Raises Refused,
-        and then nothing has changed.
+        the state and positions with which that version ended, so sinks repeat all results since then. Its spouts run,
+        even if the topology was deactivated, unless `active` is False. Raises Refused, and then nothing has changed.
         """
         if with_state and (drop_state or rename_state):
             raise UsageError("a version's own state needs no dropping or renaming", "Leave these options out")
         kept = rollback_target(self._control, self.name, to, with_state)
         request = Submit(
             self.name, kept.plan, token=secrets.token_hex(16), replace=True, wait_s=check_seconds(wait_s),
-            rollback_to=kept.version.number, with_state=with_state,
+            rollback_to=kept.version.number, with_state=with_state, active=active,
         )  # fmt: skip
         adjustments = Adjustments(drop_state, rename_state or {})
         self.wait_replaced(deploy(RetryingControl(self._control), request, adjustments, self._pause).topology_id)
@@ -366,7 +374,7 @@ class Running:
             self._pause(POLL_FIRST_S)
             return self._ask_workers(question, ANSWERS_S)
 
-        return LetterClient(ask, Plan.decode(self.summary().plan), self.statistics(), component or "")
+        return LetterClient(ask, self.summary, self.statistics, component or "")
 
     def checkpoints(self) -> tuple[CheckpointSummary, ...]:
         """The latest checkpoints of a topology with state, oldest first, including those that failed."""

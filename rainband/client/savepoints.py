@@ -38,10 +38,14 @@ class Adjustments:
     drop_state: Sequence[str] = ()
     rename_state: Mapping[str, str] = field(default_factory=dict)
 
-    def apply(self, savepoint: Checkpoint) -> Checkpoint:
+    def checked(self) -> tuple[tuple[str, ...], dict[str, str]]:
         if isinstance(self.drop_state, str) or not isinstance(self.rename_state, Mapping):
             raise UsageError("drop_state must be a list and rename_state a dict", 'Write drop_state=["count.total"]')
-        return msgspec.structs.replace(savepoint, dropped=tuple(self.drop_state), renamed=dict(self.rename_state))
+        return tuple(self.drop_state), dict(self.rename_state)
+
+    def apply(self, savepoint: Checkpoint) -> Checkpoint:
+        dropped, renamed = self.checked()
+        return msgspec.structs.replace(savepoint, dropped=dropped, renamed=renamed)
 
 
 UNCHANGED = Adjustments()

@@ -36,8 +36,11 @@ class PositionStore:
         )
         return bytes(rows[0][0]) if rows else None
 
-    def put_many(self, positions: Mapping[tuple[str, int], bytes]) -> None:
-        """Store {(component, task index): position}, all or none. Raises StoreError (disk full, value too large)."""
+    def put_many(self, positions: Mapping[tuple[str, int], bytes], only: bool = False) -> None:
+        """Store {(component, task index): position}, all or none. With `only`, all others are deleted.
+
+        Raises StoreError (disk full, value too large).
+        """
         for (component, index), position in positions.items():
             if len(position) > POSITION_BYTES_MAX:
                 raise StoreError(
@@ -47,6 +50,8 @@ class PositionStore:
         rows = [(component, index, position) for (component, index), position in positions.items()]
         try:
             self._connection.execute("BEGIN IMMEDIATE")
+            if only:
+                self._connection.execute("DELETE FROM positions")
             self._connection.executemany("INSERT OR REPLACE INTO positions VALUES (?, ?, ?)", rows)
             self._connection.execute("COMMIT")
         except sqlite3.Error as error:

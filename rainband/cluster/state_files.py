@@ -91,12 +91,9 @@ class HostStateFiles(WrittenBeside):
 
 
 class RemoteStateFiles(WrittenBeside):
-    """Files below an fsspec URL such as s3://bucket/state. Raises UsageError for a URL that fsspec cannot use.
+    """Files below an fsspec URL such as s3://bucket/state. Raises UsageError for a URL that fsspec cannot use."""
 
-    The files of the topology that has `ended` are deleted together with the first old files of this one.
-    """
-
-    def __init__(self, url: str, topology_id: str, ended: str = "") -> None:
+    def __init__(self, url: str, topology_id: str) -> None:
         try:
             from fsspec.core import url_to_fs
         except ImportError:
@@ -106,7 +103,19 @@ class RemoteStateFiles(WrittenBeside):
         except Exception as error:  # unknown scheme, missing driver, wrong credentials
             raise UsageError(f"topology.state.url: {url}: {error}", "See fsspec's documentation") from None
         WrittenBeside.__init__(self, f"{root.rstrip('/')}/{topology_id}/")
-        self._ended = f"{root.rstrip('/')}/{ended}" if ended else ""
+
+    def delete_all(self) -> None:
+        """Delete the folder of a topology that has ended. Several hosts may do so at once. Raises StoreError."""
+        folder = self.root.rstrip("/")
+        for tries_left in (2, 1, 0):
+            try:
+                self._files.invalidate_cache()
+                if self._files.exists(folder):
+                    self._files.rm(folder, recursive=True)
+                return
+            except Exception as error:
+                if not tries_left:
+                    raise StoreError(f"cannot delete the state in {folder}: {error}", "Delete it yourself") from None
 
     def read(self, name: str) -> bytes:
         try:
@@ -122,10 +131,6 @@ class RemoteStateFiles(WrittenBeside):
 
     def _clean(self, prefix: str, names: frozenset[str]) -> None:
         self._files.invalidate_cache()
-        if self._ended:
-            with contextlib.suppress(Exception):  # all workers try it
-                self._files.rm(self._ended, recursive=True)
-            self._ended = ""
         found: list[Any] = self._files.ls(self.root, detail=False)
         for path in map(str, found):
             if path.startswith(prefix) and path not in names:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Mapping, Sequence
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -16,6 +18,9 @@ if TYPE_CHECKING:
 TIMEOUT_S = 10
 # Without these, libpq waits for minutes or hours for a host that has vanished.
 LIBPQ_DEFAULTS = {"connect_timeout": TIMEOUT_S, "keepalives_idle": 30, "keepalives_interval": 5}
+URL = re.compile(
+    r"(?P<scheme>\w*)[^:]*://(?:[^:/]*(?::[^@]*)?@)?(?P<host>[^/?]*?)(?::(?P<port>\d+))?(?P<path>/[^?]*)?(?:\?|$)"
+)
 TLS_FILES = {"ca", "cert", "key"}
 
 
@@ -48,6 +53,10 @@ class Address:
         self.tls = tls_files(who, tls)
         if url:
             Server(self, url)
+
+    def place(self) -> dict[str, str | list[str]]:
+        """For `Source.reads_from`."""
+        return {"system": self.system.name.removeprefix("the "), **place_of(self.url, self.secret)}
 
     def check(self, context: TopologyContext) -> None:
         """Raises UsageError if the client or the secret is missing on this host."""
@@ -101,6 +110,16 @@ class Server:
         except OSError as error:
             raise UsageError(f"the files in tls={self.tls} cannot be used: {error}") from None
         return context
+
+
+def place_of(url: str, secret: str) -> dict[str, str | list[str]]:
+    """Where a URL leads, without its credentials and options. Of a URL in a secret, only the secret's name is known."""
+    if (found := URL.match(url.strip())) is None:
+        return {"secret": secret}
+    path = (found["path"] or "/")[1:]
+    if found["scheme"] == "sqlite":
+        return {"database": [os.path.normpath(path), os.path.realpath(path)]}
+    return {"host": found["host"].rpartition("@")[2].lower(), "port": found["port"] or "", "database": path}
 
 
 def tls_files(who: str, tls: Mapping[str, str] | None) -> dict[str, str]:

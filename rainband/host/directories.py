@@ -12,6 +12,7 @@
         rows-<port>.sqlite                the state of that worker, if it does not keep all of it in memory
         positions.sqlite                  how far the spouts on this host have read
         progress-<port>                   what that worker's loop is doing, in shared memory
+        ended                             Nimbus has said that the topology no longer exists anywhere
         stacks-<port>                     Python stacks, which that worker writes on SIGUSR1
         executing-<port>                  with state: the rows that this worker executes, if the last one crashed
         suspects-<port>                   the rows that a worker was executing when it crashed
@@ -41,6 +42,7 @@ POSITIONS = "positions.sqlite"
 STATE = "state"
 SAVEPOINT = "savepoint"
 SENT = "sent"
+ENDED = "ended"
 GENERATION = "generation"
 EXECUTING = "executing"
 SUSPECTS = "suspects"

@@ -148,7 +148,7 @@ class LocalCluster:
         else:
             savepoint = upload_start_savepoint(self, start_from, replace)
             if savepoint is None and not replace:
-                savepoint = self.do(lambda engine: engine.storage.earlier_state(topology.plan, engine))
+                savepoint = self.do(lambda engine: engine.storage.earlier_state(topology.plan, engine, adjustments))
             request = Submit(
                 topology.name, topology.plan.encode(), active=active, replace=replace, wait_s=check_seconds(wait_s),
                 start_from=savepoint,

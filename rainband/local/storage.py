@@ -1,6 +1,6 @@
 """Where a cluster in one process keeps state: in memory, or in a directory from which its next run continues.
 
-    DIR/<name>/plan          the topology of the last run
+    DIR/<name>/plan          the topology that `positions` belongs to
     DIR/<name>/checkpoint    its newest checkpoint. The next run takes it as a savepoint, so the code may change
     DIR/<name>/run-<mark>/   the files of that checkpoint
     DIR/<name>/positions     without state: how far its spouts have read
@@ -15,25 +15,31 @@ import secrets
 import shutil
 import tempfile
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
 from msgspec.structs import replace
 
 from rainband.client.blobs import Control, upload
+from rainband.client.savepoints import Adjustments
 from rainband.cluster.blobs import Blobs, DirectoryBlobs, MemoryBlobs
 from rainband.cluster.memory_store import MemoryStore
 from rainband.cluster.positions import MemoryPositions, PositionStore
 from rainband.cluster.sqlite_store import sync_directory
 from rainband.cluster.state_files import HostStateFiles
 from rainband.cluster.store import Change, Put
-from rainband.errors import Refused, StoreError, state_not_writable
+from rainband.errors import StoreError, state_not_writable
 from rainband.host.directories import write_file
-from rainband.nimbus.handover import check_can_follow
+from rainband.messaging.values import decode_rows, encode_rows
+from rainband.nimbus.handover import carried
 from rainband.records.checkpoints import Checkpoint
-from rainband.state.files import MemoryStateFiles, StateFiles
+from rainband.records.letters import letters_key
+from rainband.state.claims import Claims, savepoint_of_positions
+from rainband.state.files import LETTERS, MemoryStateFiles, StateFiles
 from rainband.supervisor.disk import take_lock
 from rainband.topology.plan import Plan
+from rainband.worker.savepoints import decode_position, pickle_types_of
 
 PLAN, CHECKPOINT, POSITIONS, RUN = "plan", "checkpoint", "positions", "run"
 
@@ -50,7 +56,7 @@ class MemoryStorage(MemoryStore):
         self.directories: dict[str, Path] = {}  # by topology id
         self.blobs: Blobs = MemoryBlobs()
 
-    def earlier_state(self, plan: Plan, control: Control) -> Checkpoint | None:
+    def earlier_state(self, plan: Plan, control: Control, adjustments: Adjustments) -> Checkpoint | None:
         """The state of the last run as an uploaded savepoint. Raises Refused if `plan` cannot continue that run."""
         return None
 
@@ -88,18 +94,16 @@ class DirectoryStorage(MemoryStorage):
         shutil.rmtree(self.directory / ".blobs", ignore_errors=True)
         self.blobs = DirectoryBlobs(self.directory / ".blobs")
 
-    def earlier_state(self, plan: Plan, control: Control) -> Checkpoint | None:
+    def earlier_state(self, plan: Plan, control: Control, adjustments: Adjustments) -> Checkpoint | None:
         home = self.directory / plan.name
         fix = f"To start from the beginning, delete {home}"
         try:
             if (home / CHECKPOINT).exists():
                 return uploaded(home, control)
-            if (home / PLAN).exists() and not (old := Plan.decode((home / PLAN).read_bytes())).has_state:
-                check_can_follow(old, plan, dict.fromkeys(old.spout_tasks, b""))
+            if (home / POSITIONS).exists() and not (old := Plan.decode((home / PLAN).read_bytes())).has_state:
+                return follow_positions(home, old, plan, adjustments)
         except (OSError, ValueError, msgspec.DecodeError) as error:
             raise StoreError(f"the state in {home} is damaged: {error}", fix) from None
-        except Refused as error:
-            raise Refused(error.message, fix) from None
         return None
 
     def begin(self, topology_id: str, plan: Plan) -> StateFiles:
@@ -108,7 +112,9 @@ class DirectoryStorage(MemoryStorage):
         try:
             home.mkdir(0o700, exist_ok=True)
             run.mkdir(0o700)
-            write_file(home / PLAN, plan.encode())
+            # Until its first checkpoint, a topology with state depends on the positions of one without.
+            if not plan.has_state or not (home / PLAN).exists():
+                write_file(home / PLAN, plan.encode())
         except OSError as error:
             raise state_not_writable(home, error) from None
         self._runs[f"checkpoint/{topology_id}"] = plan, run
@@ -132,6 +138,36 @@ class DirectoryStorage(MemoryStorage):
         os.close(self._lock)
 
 
+def follow_positions(home: Path, old: Plan, new: Plan, adjustments: Adjustments) -> Checkpoint | None:
+    """Hand on the positions of a run without state: as a savepoint, or else in their file. Raises Refused."""
+    types = pickle_types_of(old)
+    with closing(PositionStore(home / POSITIONS)) as store:
+        found: dict[int, bytes] = {}
+        for task in old.spout_tasks:
+            if (stored := store.get(*name_and_index(old, task))) is not None:
+                found[task] = encode_rows([decode_rows(stored, types)[0][1:]], types)
+            if (stored := store.get(LETTERS, task)) is not None:
+                found[letters_key(task)] = decode_rows(stored)[0][1]
+        savepoint = savepoint_of_positions(old, found, *adjustments.checked())
+        (claims := Claims(savepoint, new)).check()
+        if new.has_state:
+            return savepoint
+        handed, rows = carried(claims, found), {}
+        for task in new.spout_tasks:
+            if task in handed:
+                rows[name_and_index(new, task)] = encode_rows([(0, decode_position(handed[task], types))], types)
+            if letters_key(task) in handed:
+                rows[LETTERS, task] = encode_rows([(0, handed[letters_key(task)])])
+        store.put_many(rows, only=True)
+    write_file(home / PLAN, new.encode())
+    return None
+
+
+def name_and_index(plan: Plan, task: int) -> tuple[str, int]:
+    name = plan.component_of[task]
+    return name, task - plan.tasks[name].start
+
+
 def marked_files(directory: Path) -> StateFiles:
     """Two runs in the same second have the same topology id, but sinks must tell their batches apart."""
     files = HostStateFiles(directory)
@@ -141,7 +177,10 @@ def marked_files(directory: Path) -> StateFiles:
 
 def has_run(directory: Path, plan: Plan) -> bool:
     """Whether a topology has something to continue from."""
-    return (directory.expanduser() / plan.name / (CHECKPOINT if plan.has_state else POSITIONS)).exists()
+    home = directory.expanduser() / plan.name
+    if (home / CHECKPOINT).exists():
+        return True
+    return (home / POSITIONS).exists() and not Plan.decode((home / PLAN).read_bytes()).has_state
 
 
 def keep(checkpoint: Checkpoint, plan: Plan, run: Path) -> None:

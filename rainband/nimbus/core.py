@@ -39,7 +39,7 @@ from rainband.nimbus.entries import (
 )
 from rainband.nimbus.event_log import EventLog
 from rainband.nimbus.given_up import inherited
-from rainband.nimbus.handover import carried, check_can_follow
+from rainband.nimbus.handover import check_can_follow, handed_on
 from rainband.nimbus.lifecycle import TopologyAction, TopologyEvent
 from rainband.nimbus.liveness import Liveness
 from rainband.nimbus.load_checks import LoadChecks
@@ -328,16 +328,16 @@ class NimbusCore:
     def _replace(self, old: TopologyEntry, new: TopologyEntry, request: Submit, now: float) -> Response:
         """End `old`, then start `new`. Raises Refused if `new` could not continue. Then `old` keeps running."""
         wait_s = admission.check_wait(request.wait_s, admission.timeout_s(old))
+        following = Successor(new.row, new.plan.encode(), new.plan.bundle, request.dropped, request.renamed)
         if request.start_from is not None:
             # Rows after the savepoint would be processed twice, so `old` must not have gone on since.
             wait_s = check_last(old, request.savepoint, request.start_from.number, self._last_checkpoint(old), wait_s)
         elif request.with_state:
             wait_s = 0.0  # what is pending will be read again
         else:
-            check_can_follow(old.plan, new.plan, self._positions(old))
+            check_can_follow(old.plan, following, self._positions(old))
         # Once `old` has ended, it is too late to find out that `new` has no room.
         self._capacity.check(new, views.workers_wanted_by(new))
-        following = Successor(new.row, new.plan.encode(), new.plan.bundle)
         entry = replace(old, row=msgspec.structs.replace(old.row, successor=following))
         self._begin_wait(entry, TopologyEvent.KILL, wait_s, now, Put(COUNTER, b"%d" % new.row.number))
         self._counter = new.row.number
@@ -559,12 +559,12 @@ class NimbusCore:
         in_savepoint = following.row.start is not None and plan.has_state
         unsaved = {} if in_savepoint else self._statistics_of[old.topology_id].tallies(old)
         tallies = inherited(summed([old.row.tallies, unsaved]))
-        positions = carried(old.plan, plan, reached)
+        start, positions = handed_on(old.plan, following, reached)
         if old.is_rescaling:
             row = msgspec.structs.replace(following.row, positions=positions)
         else:
             row = versions.taking_over(following.row, reached, positions)
-        new = TopologyEntry(msgspec.structs.replace(row, tallies=tallies), plan)
+        new = TopologyEntry(msgspec.structs.replace(row, start=start, tallies=tallies), plan)
         schedule = self._schedule(new, rebalance=False)
         new = self._scheduled(new, schedule)
         self._store.write(self.epoch, [*changes(old, None), *changes(None, new)])
@@ -717,7 +717,8 @@ class NimbusCore:
         # be read must keep running.
         known = tuple(sorted([*wanted, *[i for i in beat.known if f"topology/{i}" in self.damaged]]))
         checks = self._load_checks.hear(beat, now)
-        return HeartbeatReply(changed, known, self.epoch, self._store.cluster_id, lacking, done, state, checks)
+        ended = tuple(sorted(beat.known.keys() - self._entries.keys() - {*known}))
+        return HeartbeatReply(changed, known, self.epoch, self._store.cluster_id, lacking, done, state, checks, ended)
 
     def _check_known_assignments(self, beat: SupervisorHeartbeat) -> None:
         """Rewrite assignments of which a supervisor has a later version."""

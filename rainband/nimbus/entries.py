@@ -34,12 +34,14 @@ class Reshape(Record, frozen=True):
 class Successor(Record, frozen=True):
     """The topology that replaces another one when that has ended. It is accepted, but has no slots until then.
 
-    `bundle` is the bundle of its encoded `plan`.
+    `bundle` is the bundle of its encoded `plan`. `dropped` and `renamed` are those of the Submit.
     """
 
     row: TopologyRow
     plan: bytes
     bundle: str
+    dropped: tuple[str, ...] = ()
+    renamed: dict[str, str] = {}
 
 
 class TopologyRow(Record, frozen=True):

@@ -3,8 +3,8 @@
     old: 'clicks' with tasks 3 and 4, at positions 70 and 80      new: 'clicks' with tasks 5 and 6
     -> task 5 continues at 70, task 6 at 80
 
-Spouts are matched by their component id, and their tasks by their order, because the new plan may have other task
-numbers. Positions are encoded by the workers, and opaque to Nimbus.
+`Claims` matches the spouts. Their tasks are matched by their order, because the new plan may have other task numbers.
+Positions are encoded by the workers, and opaque to Nimbus. A successor that has state gets them as a savepoint.
 """
 
 from __future__ import annotations
@@ -13,62 +13,60 @@ from collections.abc import Mapping
 
 from rainband.errors import Refused
 from rainband.messaging.positions import is_by_partition, joined
+from rainband.nimbus.entries import Successor
+from rainband.records.checkpoints import Checkpoint
 from rainband.records.letters import letters_key
+from rainband.state.claims import Claims, savepoint_of_positions
 from rainband.topology.plan import Plan
 
 
-def spouts_with(plan: Plan, positions: Mapping[int, bytes]) -> list[str]:
-    """The components of `plan` that have positions, sorted."""
-    return sorted({plan.component_of[task] for task in positions if task in plan.component_of})
+def check_can_follow(old: Plan, following: Successor, positions: Mapping[int, bytes]) -> None:
+    """Raises Refused if the successor cannot continue where `old` is, without a savepoint of its workers."""
+    if old.has_state:
+        raise Refused(f"{old.name} cannot be replaced: it has state", "Replace it with a savepoint, as submit does")
+    savepoint = savepoint_of_positions(old, positions, following.dropped, following.renamed)
+    Claims(savepoint, Plan.decode(following.plan)).check()
 
 
-def of_spout(plan: Plan, name: str, positions: Mapping[int, bytes]) -> list[bytes]:
-    return [positions[task] for task in plan.tasks[name] if task in positions]
+def handed_on(
+    old: Plan, following: Successor, positions: Mapping[int, bytes]
+) -> tuple[Checkpoint | None, dict[int, bytes]]:
+    """The savepoint from which the successor starts, and the positions of its spouts if it has no state."""
+    new, start = Plan.decode(following.plan), following.row.start
+    if old.has_state or start is not None:
+        return start, {}
+    savepoint = savepoint_of_positions(old, positions, following.dropped, following.renamed)
+    return (savepoint, {}) if new.has_state else (None, carried(Claims(savepoint, new), positions))
 
 
-def check_can_follow(old: Plan, new: Plan, positions: Mapping[int, bytes]) -> None:
-    """Raises Refused if `new` cannot continue where `old` is.
-
-    Unless it is a dict by partition, a position belongs to one task, so the number of tasks must stay the same. A
-    topology with state has its positions in checkpoints. So only another one with state can replace it.
-    """
-    if old.has_state or new.has_state:
-        which = "the new version has state, but the running one has none" if new.has_state else "it has state"
-        raise Refused(
-            f"{old.name} cannot be replaced: {which}",
-            "Kill the topology and submit it: its spouts start from the beginning",
-        )
-    for name in spouts_with(old, positions):
-        before, now = len(old.tasks[name]), len(new.tasks.get(name, ()))
-        if now not in (0, before) and not all(map(is_by_partition, of_spout(old, name, positions))):
-            raise Refused(
-                f"spout '{name}' had {before} task(s) and now has {now}: its positions cannot be redistributed",
-                f"Set tasks={before}, or kill the topology and submit it again, to start without positions",
-            )
-
-
-def carried(old: Plan, new: Plan, positions: Mapping[int, bytes]) -> dict[int, bytes]:
+def carried(claims: Claims, positions: Mapping[int, bytes]) -> dict[int, bytes]:
     """The `positions` of the old plan's tasks, by the matching tasks of the new plan. Skips spouts that are gone."""
-    found = {}
-    for name in spouts_with(old, positions):
-        component = new.components.get(name)
-        if component is None or component.kind != "spout":
+    old, new, found = claims.old, claims.new, {}
+    for name in claims.positioned:
+        spout = new.components.get(claims.component(name))
+        if spout is None or spout.kind != "spout":
             continue
-        if component.tasks == len(old.tasks[name]):
-            pairs = zip(old.tasks[name], new.tasks[name], strict=True)
+        reached = [positions[task] for task in old.tasks[name] if task in positions]
+        can_share = all(map(is_by_partition, reached))
+        # With another address, a source may give its partitions to other tasks.
+        is_moved = spout.tasks > 1 and spout.reads != old.components[name].reads
+        if spout.tasks == len(old.tasks[name]) and not (is_moved and can_share):
+            pairs = zip(old.tasks[name], new.tasks[spout.id], strict=True)
             found.update({after: positions[before] for before, after in pairs if before in positions})
-        elif all(map(is_by_partition, reached := of_spout(old, name, positions))):
-            found.update(dict.fromkeys(new.tasks[name], joined(reached)))
-    return found | carried_letters(old, new, positions)
+        elif can_share:
+            found.update(dict.fromkeys(new.tasks[spout.id], joined(reached)))
+    return found | carried_letters(claims, positions)
 
 
-def carried_letters(old: Plan, new: Plan, positions: Mapping[int, bytes]) -> dict[int, bytes]:
+def carried_letters(claims: Claims, positions: Mapping[int, bytes]) -> dict[int, bytes]:
     """The dead letters of each spout task. Those of a spout that is gone go to another one, which only keeps them."""
+    old, new = claims.old, claims.new
     found: dict[int, bytes] = {}
     for task in old.spout_tasks:
         if (pack := positions.get(letters_key(task))) is not None:
             name = old.component_of[task]
-            tasks = [one for one in new.spout_tasks if new.component_of[one] == name] or new.spout_tasks
+            follower = claims.component(name)
+            tasks = [one for one in new.spout_tasks if new.component_of[one] == follower] or new.spout_tasks
             key = letters_key(tasks[(task - old.tasks[name].start) % len(tasks)])
             found[key] = found.get(key, b"") + pack
     return found

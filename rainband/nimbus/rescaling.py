@@ -84,7 +84,6 @@ def with_savepoint(entry: TopologyEntry, savepoint: Checkpoint, epoch: int) -> T
     following = entry.row.successor
     assert following is not None
     assert entry.assignment is not None
-    savepoint = structs.replace(savepoint, rescaled_from=entry.topology_id)
     following = structs.replace(following, row=structs.replace(following.row, start=savepoint))
     row = structs.replace(entry.row, successor=following, remaining_s=SETTLE_S)
     return replace(entry, row=row, assignment=assignments.newer(entry.assignment, epoch))

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from rainband.errors import Refused
+from rainband.errors import Refused, SavepointOutdated
 from rainband.nimbus import admission
 from rainband.nimbus.entries import TopologyEntry
 from rainband.records.checkpoints import Checkpoint
@@ -253,17 +253,18 @@ def ends_with_savepoint(entry: TopologyEntry) -> bool:
 
 
 def check_last(entry: TopologyEntry, token: str, number: int, last: Checkpoint | None, wait_s: float) -> float:
-    """How long the topology may still run after the savepoint with this token and number. Raises Refused if it has
-    continued since then.
+    """How long the topology may still run after the savepoint with this token and number. Raises SavepointOutdated if
+    it has continued since then.
     """
     check_pause(entry, token)
     if number != (last.number if last is not None else 0):
-        raise Refused(f"{entry.name} has continued since that savepoint", "Take a new savepoint")
+        raise SavepointOutdated(f"{entry.name} has continued since that savepoint", "Take a new savepoint")
     # Do not wait for tuples that are in the savepoint, or that its successor reads again.
     return wait_s if last is not None and last.is_still and not last.plan else 0.0
 
 
 def check_pause(entry: TopologyEntry, token: str) -> None:
-    """Raises Refused unless the spouts have been paused ever since the savepoint with this token."""
+    """Raises SavepointOutdated unless the spouts have been paused ever since the savepoint with this token."""
     if entry.row.saving != token or entry.row.status is not TopologyStatus.SAVING:
-        raise Refused(f"the spouts of {entry.name} have continued since that savepoint", "Take a new savepoint")
+        what = f"the spouts of {entry.name} have continued since that savepoint"
+        raise SavepointOutdated(what, "Take a new savepoint")

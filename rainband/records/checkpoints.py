@@ -74,7 +74,8 @@ class Checkpoint(Record, frozen=True):
 
     `before` is the newest checkpoint that shares no file with this one. It is used when a file is damaged.
     `tallies` count all rows that were given up before this moment, by component.
-    `rescaled_from` is the id of a topology that has ended with this savepoint, so that nobody needs its files.
+    `rescaled_from` is only set in what earlier releases have stored.
+    A topology without state leaves no files. Its savepoint has the encoded `spout_positions` and dead letters, by task.
     """
 
     number: int
@@ -87,6 +88,7 @@ class Checkpoint(Record, frozen=True):
     before: Checkpoint | None = None
     tallies: dict[str, Tally] = {}
     rescaled_from: str = ""
+    spout_positions: dict[int, bytes] = {}
 
     @property
     def is_still(self) -> bool:

@@ -254,7 +254,7 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
 
     `checkpoints` has the newest complete checkpoint of each topology with state. `lacking` are digests of bundles that
     this Nimbus has lost and the supervisor may have. `state_wanted` are state files on this supervisor's host, by
-    topology id, that belong to a savepoint.
+    topology id, that belong to a savepoint. `ended` are the ids that the supervisor knows, but that no longer exist.
     """
 
     assignments: tuple[Assignment, ...] = ()
@@ -265,6 +265,7 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     checkpoints: dict[str, int] = {}
     state_wanted: dict[str, tuple[str, ...]] = {}
     load_checks: tuple[CheckLoad, ...] = ()
+    ended: tuple[str, ...] = ()
 
 
 class HeartbeatWanted(Record, frozen=True, tag="progress"):

@@ -58,6 +58,8 @@ class Submit(Record, frozen=True, tag="submit"):
 
     `rollback_to` is the earlier version whose plan this is. `with_state`: it starts from the state with which that
     version ended, and `start_from` is only kept.
+
+    A topology without state has no savepoint. Then `dropped` and `renamed` say what becomes of its spouts' positions.
     """
 
     name: str
@@ -71,6 +73,8 @@ class Submit(Record, frozen=True, tag="submit"):
     savepoint: Token = ""
     rollback_to: int = 0
     with_state: bool = False
+    dropped: tuple[str, ...] = ()
+    renamed: dict[str, str] = {}
 
 
 class Kill(Record, frozen=True, tag="kill"):

@@ -126,9 +126,20 @@ class Source:
 
     context: SourceContext
 
+    def reads_from(self) -> Mapping[str, str | Sequence[str]]:
+        """What its positions belong to, such as {"server": "db:5432", "table": ["a", "b"]}. Deploys compare it.
+
+        It is called when the topology is built, and shown to people. So it must not connect, or contain passwords.
+        """
+        return {}
+
     def start(self, context: SourceContext) -> None:
         """Called first. If this raises, the topology does not start."""
         self.context = context
+
+    def renamed(self, positions: Mapping[str, Any]) -> Mapping[str, str]:
+        """The present names of stored partitions that have changed with its address. Called before `resume`."""
+        return {}
 
     def resume(self, positions: Mapping[str, Any]) -> None:
         """Called with the stored positions, if there are any. Those of other tasks may be among them."""

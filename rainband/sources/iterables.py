@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import json
 import queue
 import threading
 from collections.abc import AsyncIterable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
+from zlib import crc32
 
 from rainband import EventTime, UsageError
 from rainband.formats import Format
@@ -83,6 +85,15 @@ class Listed(Source):
 
     def __init__(self, items: Sequence[Any]) -> None:
         self.items = items
+
+    def reads_from(self) -> dict[str, str]:
+        """A list that has grown is still the same one. Its rows may be private, so only a checksum stands for them."""
+        for first in self.items[:1]:
+            with suppress(TypeError, ValueError, RecursionError):  # other values may look different in each process
+                values = named_values(first)
+                text = json.dumps(first if values is None else dict(values), sort_keys=True)
+                return {"system": "a list", "first row": f"one with the checksum {crc32(text.encode()):08x}"}
+        return {"system": "a list"}
 
     def open(self, partition: str, position: Any) -> Reader:
         return ListReader(self, position)

@@ -74,6 +74,9 @@ class RedisSource(MessageSource):
     }
     blocking = True
 
+    def reads_from(self) -> dict[str, str | list[str]]:
+        return {**self.address.place(), "stream": self.streams}
+
     def start(self, context: SourceContext) -> None:
         super().start(context)
         self.address.check(context.task)

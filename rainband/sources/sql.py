@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from hashlib import blake2b
 from itertools import islice, takewhile
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
 from rainband import EventTime, UsageError
-from rainband.connections.addresses import checked_names
+from rainband.connections.addresses import checked_names, place_of
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.messages import text_or_bytes
@@ -35,6 +36,8 @@ BEFORE_STREAMING = {
     "mysql": [PATIENT_MYSQL],
     "mariadb": [PATIENT_MYSQL],
 }
+
+TABLES = re.compile(r'\b(?:from|join)\s+([\w."`]+)', re.IGNORECASE)
 
 
 class SqlSpout(SourceSpout):
@@ -88,6 +91,13 @@ class QuerySource(Source):
         if self.growing:
             condition = f"rows are committed in the order of {', '.join(self.growing)}"
         self.delivery_guarantee = f"each row counts exactly once, if {condition}"
+
+    def reads_from(self) -> dict[str, str | list[str]]:
+        tables = []
+        with suppress(Exception):  # some statements of SQLAlchemy become text only for their own database
+            tables = [name.rpartition(".")[2].strip('"`').lower() for name in TABLES.findall(str(self.query))]
+        place = place_of(self.url, self.secret)
+        return {"system": "a database", **place, "table": tables, "growing column": self.growing[:1] or ["none"]}
 
     def start(self, context: SourceContext) -> None:
         super().start(context)

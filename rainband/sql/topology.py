@@ -161,6 +161,8 @@ class Assembly:
             table = replace(table, options={**BESIDE_OTHERS, **table.options})
         spout = TableSpout(table, self.script.functions)
         self.builder.set_spout(name, spout, own_option(table, "parallelism"), config=config)
+        if name != component_name(table.name) or table.options.get("path") == table.name:
+            self.builder.mark_automatic_name(name)  # it has a number, or the query names a file instead of a table
         return name
 
     def _add_stage(self, stage: Stage) -> str:

@@ -3,16 +3,18 @@
     saved: count.total, count.seen      new: count.total, with --drop-state count.seen
     -> count.total gets `total`. Without the option the start is refused, because no bolt would get `seen`
 
-State is matched by component and attribute, unless the user has renamed it.
+State is matched by component and attribute, unless the user has renamed it. For automatic names, see `identity`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 
 from rainband.errors import Refused, did_you_mean
 from rainband.groupings.specs import FIELDS, GLOBAL
-from rainband.records.checkpoints import Checkpoint
+from rainband.messaging.positions import is_by_partition
+from rainband.records.checkpoints import FORMAT, Checkpoint, CheckpointPart
+from rainband.state.identity import difference, is_other_key, reads_the_same, same_spout
 from rainband.topology.plan import ComponentPlan, Plan
 
 Place = tuple[str, str]
@@ -33,11 +35,13 @@ class Claims:
         self.new = new
         # The spout tasks with a position. If it is stored by partition, another number of tasks can share it.
         self.by_partition = {task: known for part in savepoint.parts for task, known in part.positions.items()}
+        self.positioned = sorted({self.old.component_of[task] for task in self.by_partition})
         self.dropped = {place_of(text, self.old, "the savepoint") for text in savepoint.dropped}
         self.renamed = {
             place_of(old, self.old, "the savepoint"): place_of(name, new, new.name)
             for old, name in savepoint.renamed.items()
         }
+        self._follow_automatic_names()
 
     def component(self, name: str) -> str:
         """The component that continues where this one was saved; '' if there is none."""
@@ -56,69 +60,136 @@ class Claims:
 
     def check(self) -> None:
         """Raises Refused if the new topology cannot start from the savepoint."""
-        for problem, fix in self._problems():
-            raise Refused(f"{self.new.name} cannot continue from this savepoint: {problem}", fix)
+        cannot = "cannot continue from this savepoint" if self.old.has_state else "cannot be replaced"
+        for _, problem, fix in self.problems():
+            raise Refused(f"{self.new.name} {cannot}: {problem}", fix)
 
-    def _problems(self) -> Iterator[tuple[str, str]]:
-        """The problems, each with its fix."""
-        if not self.new.has_state:
-            yield "the savepoint has state, but this topology has none", "Submit it without the savepoint"
+    def problems(self) -> Iterator[tuple[str, str, str]]:
+        """The problems, each with its old component before it and its fix after it."""
+        if self.old.has_state and not self.new.has_state:
+            fix = "Start without it: submit without --from, kill the topology first, or use rollback --with-state"
+            yield "", "the savepoint has state, but this topology has none", fix
         claimed: dict[Place, str] = {}
         for name, component in sorted(self.old.components.items()):
-            if (name, "") in self.dropped or keeps_nothing(component):
-                continue
-            follower = self.component(name)
-            if follower and component.stateful and component.has_records != self.new.components[follower].has_records:
-                when = "was" if component.has_records else "is now"
-                yield f"'{name}' {when} a window or a join, which has other state", f"Use --drop-state {name}"
-            if follower and (component.states or component.waits):
-                for change in self._changes(component, self.new.components[follower]):
-                    yield change, f"Change it back, or start without its state: --drop-state {name}"
-            # A sink, or a bolt that has only timers.
-            waits = component.stateful and not component.states and (component.waits or not component.has_records)
-            if waits and not (follower and self.new.components[follower].stateful):
-                yield f"no bolt takes over what waits in '{name}'", how_to_fix(name)
-            for attribute in component.states:
-                place = self.state(name, attribute)
-                if place == NOWHERE and (name, attribute) not in self.dropped:
-                    yield f"no bolt has the state '{name}.{attribute}' now", how_to_fix(f"{name}.{attribute}")
-                elif place != NOWHERE and key_width(self.old, name) != key_width(self.new, place[0]):
-                    widths = f"{key_width(self.old, name)} field(s), but now has {key_width(self.new, place[0])}"
-                    yield f"the key of '{name}.{attribute}' had {widths}", how_to_fix(f"{name}.{attribute}")
-                elif place in claimed:
-                    both = f"'{claimed[place]}' and '{name}.{attribute}' would both become '{'.'.join(place)}'"
-                    yield both, f"Leave one of them out, for example with --drop-state {name}.{attribute}"
-                elif place != NOWHERE:
-                    claimed[place] = f"{name}.{attribute}"
-                    new = self.new.components[place[0]]
-                    if not fits(component, attribute, new, place[1]):
-                        kinds = f"was a {described(component, attribute)}, but is now a {described(new, place[1])}"
-                        yield f"'{name}.{attribute}' {kinds}", how_to_fix(f"{name}.{attribute}")
-            tasks = self.old.tasks[name]
-            with_position = [task for task in tasks if task in self.by_partition]
-            can_share = all(self.by_partition[task] for task in with_position)
-            if with_position and not follower:
-                yield f"there is no spout '{name}' now to continue from its position", how_to_fix(name)
-            elif not can_share and len(self.new.tasks[follower]) != len(tasks):
-                now = f"had {len(tasks)} task(s) and now has {len(self.new.tasks[follower])}"
-                yield (
-                    f"the spout '{name}' {now}, but its position() does not return a dict by partition",
-                    f"Set tasks={len(tasks)}, or let it read from the beginning with --drop-state {name}",
-                )
+            if (name, "") not in self.dropped and not keeps_nothing(component):
+                find = self._problems_of_spout if component.kind == "spout" else self._problems_of_bolt
+                yield from ((name, *found) for found in find(component, claimed))
 
-    def _changes(self, old: ComponentPlan, new: ComponentPlan) -> Iterator[str]:
-        """What would give the state of a bolt another meaning."""
-        for entry, was in old.layout.items():
-            if new.layout.get(entry, was) != was:
-                yield f"the {entry} of '{old.id}' was {was}, but is now {new.layout[entry]}"
-        keyed = [name for name, shared in old.states.items() if not shared and self.state(old.id, name)[0] == new.id]
+    def _problems_of_spout(self, old: ComponentPlan, claimed: dict[Place, str]) -> Iterator[tuple[str, str]]:
+        name, follower = old.id, self.component(old.id)
+        # Without state, positions are known from heartbeats, which a new leader may not have had yet.
+        if name not in self.positioned and (self.old.has_state or not old.seeks):
+            return
+        new = self.new.components.get(follower)
+        if new is None or new.kind != "spout":
+            if self.old.has_state:
+                yield f"there is no spout '{name}' now to continue from its position", how_to_fix(name)
+            return
+        if self._has_shifted(name):
+            change = difference(old, new) or f"it seems to be called '{self._same_spout(name)}' now"
+            yield f"the automatic name '{name}' stands for another source than before: {change}", self._how_to_match()
+        elif (other := claimed.setdefault((follower, ""), name)) != name:
+            both = f"the positions of '{other}' and '{name}' would both go to '{follower}'"
+            yield both, f"Leave one of them out, for example with --drop-state {follower}"
+        elif new.tasks != old.tasks and not all(self.by_partition.get(task, True) for task in self.old.tasks[name]):
+            now = f"had {old.tasks} task(s) and now has {new.tasks}"
+            yield (
+                f"the spout '{name}' {now}, but its position() does not return a dict by partition",
+                f"Set tasks={old.tasks}, or let it read from the beginning with --drop-state {name}",
+            )
+
+    def _same_spout(self, name: str) -> str:
+        spouts = [one.id for one in self.new.components.values() if one.kind == "spout"]
+        return same_spout(self.old, name, self.new, spouts)
+
+    def _has_shifted(self, name: str) -> bool:
+        """Whether only an automatic name ties this old spout to a new one, which is known to be another."""
+        old, new = self.old.components[name], self.new.components.get(name)
+        is_decided = (name, "") in self.renamed or (name, "") in self.dropped
+        if is_decided or new is None or not new.has_automatic_name or not old.seeks:
+            return False
+        return self._same_spout(name) != name if old.has_automatic_name else bool(difference(old, new))
+
+    def _how_to_match(self) -> str:
+        """The options for all spouts whose names have shifted, because one added source shifts all below it."""
+        found = {name: self._same_spout(name) for name in sorted(self.old.components) if self._has_shifted(name)}
+        options = [f"--rename-state {name}={now}" if now else f"--drop-state {name}" for name, now in found.items()]
+        gone = [name for name, now in found.items() if not now]
+        moved = [f"If only its address has changed, use --rename-state {name}={name} instead" for name in gone[:1]]
+        return ". ".join([f"Use {' '.join(options)}", *moved, "Sources that you name yourself are never mixed up"])
+
+    def _follow_automatic_names(self) -> None:
+        """Let the position of a spout whose automatic name is gone follow what it has read."""
+        taken = {self.component(name) for name in self.old.components}
+        free = [one.id for one in self.new.components.values() if one.kind == "spout" and one.id not in taken]
+        for name, old in sorted(self.old.components.items()):
+            if old.has_automatic_name and not self.component(name) and (name, "") not in self.dropped:
+                now = same_spout(self.old, name, self.new, free)
+                if now and reads_the_same(old, self.new.components[now]):
+                    self.renamed[name, ""] = (now, "")
+                    free.remove(now)
+
+    def _problems_of_bolt(self, component: ComponentPlan, claimed: dict[Place, str]) -> Iterator[tuple[str, str]]:
+        name, follower = component.id, self.component(component.id)
+        if follower and component.stateful and component.has_records != self.new.components[follower].has_records:
+            when = "was" if component.has_records else "is now"
+            yield f"'{name}' {when} a window or a join, which has other state", f"Use --drop-state {name}"
+        if follower and (component.states or component.waits):
+            new, fix = self.new.components[follower], f"Change it back, or start without its state: --drop-state {name}"
+            for entry, was in component.layout.items():
+                if new.layout.get(entry, was) != was:
+                    yield f"the {entry} of '{name}' was {was}, but is now {new.layout[entry]}", fix
+            for before, now in self._other_keys(component, new):
+                same = f". If the field was only renamed, use --rename-state {name}={name}" * (name == follower)
+                yield f"the key of '{name}' was {list(before)}, but is now {list(now)}", fix + same
+        # A sink, or a bolt that has only timers.
+        waits = component.stateful and not component.states and (component.waits or not component.has_records)
+        if waits and not (follower and self.new.components[follower].stateful):
+            yield f"no bolt takes over what waits in '{name}'", how_to_fix(name)
+        for attribute in component.states:
+            place = self.state(name, attribute)
+            if place == NOWHERE and (name, attribute) not in self.dropped:
+                yield f"no bolt has the state '{name}.{attribute}' now", how_to_fix(f"{name}.{attribute}")
+            elif place != NOWHERE and key_width(self.old, name) != key_width(self.new, place[0]):
+                widths = f"{key_width(self.old, name)} field(s), but now has {key_width(self.new, place[0])}"
+                yield f"the key of '{name}.{attribute}' had {widths}", how_to_fix(f"{name}.{attribute}")
+            elif place in claimed:
+                both = f"'{claimed[place]}' and '{name}.{attribute}' would both become '{'.'.join(place)}'"
+                yield both, f"Leave one of them out, for example with --drop-state {name}.{attribute}"
+            elif place != NOWHERE:
+                claimed[place] = f"{name}.{attribute}"
+                new = self.new.components[place[0]]
+                if not fits(component, attribute, new, place[1]):
+                    kinds = f"was a {described(component, attribute)}, but is now a {described(new, place[1])}"
+                    yield f"'{name}.{attribute}' {kinds}", how_to_fix(f"{name}.{attribute}")
+
+    def _other_keys(self, old: ComponentPlan, new: ComponentPlan) -> Iterator[tuple[Sequence[str], Sequence[str]]]:
+        """The old and the new fields of a bolt's key, where they are known to differ."""
+        if not any(not shared and self.state(old.id, name)[0] == new.id for name, shared in old.states.items()):
+            return
+        if self.renamed.get((old.id, "")) == (old.id, ""):  # the user says that the key only has another name
+            return
+        for was, now in zip(old.keyed_by, new.keyed_by, strict=False):
+            if was.field and now.field and is_other_key([was.field], [now.field], now.among or [was.field]):
+                yield [was.field], [now.field]
         keys = {(self.component(each.component), each.stream): each.fields for each in old.inputs}
-        for source in new.inputs if keyed else ():
-            before = keys.get((source.component, source.stream), ())
-            emitted = self.new.components[source.component].streams[source.stream].fields
-            # A field that the stream no longer has may only have been renamed.
-            if any(was != now and was in emitted for was, now in zip(before, source.fields, strict=False)):
-                yield f"the key of '{old.id}' was {list(before)}, but is now {list(source.fields)}"
+        inputs = {(each.component, each.stream): each.fields for each in new.inputs}
+        # An input that is new stands for those that are gone, as when a bolt was inserted or renamed above.
+        gone = [fields for source, fields in keys.items() if source not in inputs and fields]
+        for (component, stream), fields in inputs.items():
+            emitted = self.new.components[component].streams[stream].fields
+            befores = [keys[component, stream]] if (component, stream) in keys else gone
+            if befores and all(is_other_key(before, fields, emitted) for before in befores):
+                yield befores[0], fields
+
+
+def savepoint_of_positions(
+    plan: Plan, positions: Mapping[int, bytes], dropped: Sequence[str] = (), renamed: Mapping[str, str] = {}
+) -> Checkpoint:
+    """All that a topology without state leaves to its successor. `positions` are encoded, by task."""
+    shared = {task: is_by_partition(positions[task]) for task in plan.spout_tasks if task in positions}
+    part = CheckpointPart(0, 0, (), (), paused=True, positions=shared, format=FORMAT)
+    return Checkpoint(0, 0, (part,), 0.0, plan.encode(), tuple(dropped), dict(renamed), spout_positions=dict(positions))
 
 
 def keeps_nothing(component: ComponentPlan) -> bool:

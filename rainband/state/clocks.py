@@ -226,7 +226,7 @@ class SpoutClock:
         """Continue from there. A `position` by partition says which partitions are read here now."""
         self.clock, partitions, last_row_at = saved
         self.restored_at = now
-        self.emitted_at = now - wall + last_row_at
+        self.emitted_at = now - wall + min(last_row_at, wall)
         read_here = {str(name) for name in position} if isinstance(position, dict) else partitions.keys()
         # None of them counts as silent yet: see `await_partitions`.
         self.partitions = {name: (clock, now) for name, clock in partitions.items() if name in read_here}

@@ -10,7 +10,7 @@ from typing import Any, is_typeddict
 from rainband import Bolt, InvalidTopology, Tuple
 from rainband.streams.bolts import AsyncSteps, BatchSteps, PlainSteps, Steps
 from rainband.streams.elements import PAIR, VALUE, fields_of, packed, plain
-from rainband.streams.functions import name_of, signature_of
+from rainband.streams.functions import field_read_by, name_of, signature_of
 from rainband.streams.panes import PARTIALS
 from rainband.streams.program import Inlet, Node, Outlet, Program
 from rainband.streams.stages import Stage, has_state, readers_of, stages_of
@@ -34,6 +34,7 @@ class Assembled:
     site: str
     title: str = ""
     config: dict[str, object] = field(default_factory=dict)
+    keyed_by: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
 
 class Assembly:
@@ -151,7 +152,8 @@ class Assembly:
             inputs.append((inputs[0][0], PARTIALS))
         title = " → ".join([title_of(step) for step in stage.steps if step.method not in ("yes", "no")])
         key = ("key",) if has_state(first) else ()
-        return Assembled(stage.name, bolt, stage.parallelism, inputs, key, first.site, title, config)
+        keyed_by = tuple([(field_read_by(step.function), self.fields_of(step)) for step in first.inputs if key])
+        return Assembled(stage.name, bolt, stage.parallelism, inputs, key, first.site, title, config, keyed_by)
 
     def bolt_of(self, stage: Stage) -> tuple[Steps, dict[str, object]]:
         """A bolt of the right kind, and its settings."""

@@ -74,7 +74,14 @@ class StreamBuilder(TopologyBuilder):
 
         A spout that was given `of=` gives instances of that class. `event_time` is a field or a function of an element.
         """
-        name = name or self.unused_name("source")
+        if name:
+            return self._source(source, of, name, parallelism, event_time)
+        name = self.unused_name("source")
+        stream = self._source(source, of, name, parallelism, event_time)
+        self.mark_automatic_name(name)
+        return stream
+
+    def _source(self, source: Any, of: Any, name: str, parallelism: int, event_time: Any) -> Stream[Any]:
         if isinstance(source, (Spout, type)):
             if event_time is not None:
                 raise InvalidTopology("source() was given a spout and event_time", "Give event_time to the spout")
@@ -187,7 +194,8 @@ class StreamBuilder(TopologyBuilder):
                 else:
                     inputs.shuffle_grouping(component, stream=stream)
             added = builder._components[-1]
-            builder._components[-1] = replace(added, site=made.site, type_name=made.title or added.type_name)
+            type_name = made.title or added.type_name
+            builder._components[-1] = replace(added, site=made.site, type_name=type_name, keyed_by=made.keyed_by)
         return builder.create_topology()
 
     def _repr_svg_(self) -> str | None:

@@ -25,6 +25,11 @@ def function_of(given: object, method: str) -> Callable[..., Any]:
     return given
 
 
+def field_read_by(function: object) -> str:
+    """The name from which `function_of` has made this function, or ""."""
+    return function.args[0] if isinstance(function, partial) and function.func is field_of else ""
+
+
 def without_partial(function: Any) -> Any:
     while isinstance(function, partial):
         function = function.func

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import logging
+import threading
 from collections.abc import Callable, Collection, Mapping
 
-from rainband.host.directories import CONTROL
+from rainband.cluster.state_files import RemoteStateFiles
+from rainband.errors import RainbandError
+from rainband.host.directories import CONTROL, ENDED, read_plan
 from rainband.supervisor.disk import SupervisorDisk
 
 LOGS_S = 60.0
@@ -32,6 +35,7 @@ class DirectoryCleanup:
             self._restore()
             for topology_id in self._disk.homes():
                 if topology_id not in needed:
+                    self._delete_shared_state(topology_id)
                     self._disk.remove_home(topology_id)
             if now >= self._logs_at:
                 self._logs_at = now + LOGS_S
@@ -45,12 +49,29 @@ class DirectoryCleanup:
                 logger.error("cannot clean up %s; workers keep running", trouble)
             self._trouble = trouble
 
+    def _delete_shared_state(self, topology_id: str) -> None:
+        """Each host does this when its own workers have stopped, so the last one also finds what was written last."""
+        home = self._disk.home(topology_id)
+        try:
+            url = read_plan(home).config.get("topology.state.url") if (home / ENDED).exists() else None
+        except RainbandError:
+            return
+        if isinstance(url, str):  # on a thread, because the storage may be slow
+            threading.Thread(target=delete_state, args=(url, topology_id), name="delete-state", daemon=True).start()
+
     def _restore(self) -> None:
         topologies = self._disk.topologies
         if not (topologies / CONTROL).exists():
             topologies.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._introduce()
             logger.error("%s was deleted by someone else; recreating it", topologies)
+
+
+def delete_state(url: str, topology_id: str) -> None:
+    try:
+        RemoteStateFiles(url, topology_id).delete_all()
+    except RainbandError as error:
+        logger.error("%s has ended: %s", topology_id, error)
 
 
 def outdated(written: Mapping[str, float], needed: Collection[str], before: float) -> list[str]:

@@ -136,6 +136,13 @@ class RemoveAssignment:
 
 
 @dataclass(frozen=True, slots=True)
+class MarkEnded:
+    """The topology has not only left this host, so its state in shared storage must go with its home."""
+
+    topology_id: str
+
+
+@dataclass(frozen=True, slots=True)
 class SaveMemory:
     pass
 
@@ -163,6 +170,7 @@ SupervisorAction = (
     | WantLoadChecks
     | SaveAssignment
     | RemoveAssignment
+    | MarkEnded
     | SaveMemory
     | SaveNimbus
     | Warn
@@ -268,6 +276,7 @@ class SupervisorCore:
             return actions
         actions += [ForgetReported(), *(OfferBundle(digest) for digest in reply.lacking)]
         actions += [UploadState(of, name) for of, names in reply.state_wanted.items() for name in names]
+        actions += [MarkEnded(topology_id) for topology_id in changes.dropped if topology_id in reply.ended]
         if reply.load_checks != self.load_checks:
             self.load_checks = reply.load_checks
             actions.append(WantLoadChecks(reply.load_checks))

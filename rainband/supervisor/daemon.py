@@ -298,6 +298,9 @@ class Supervisor:
             case core.RemoveAssignment(topology_id=topology_id):
                 with contextlib.suppress(OSError):
                     (self.disk.home(topology_id) / directories.ASSIGNMENT).unlink(missing_ok=True)
+            case core.MarkEnded(topology_id=topology_id):
+                with contextlib.suppress(OSError):
+                    (self.disk.home(topology_id) / directories.ENDED).touch()
             case core.SaveNimbus():
                 with contextlib.suppress(OSError):
                     directories.write_nimbus(self.disk.topologies, self.disk.memory.cluster_id, self.seeds)

@@ -141,6 +141,15 @@ class TopologyBuilder:
         """Add to the topology's `warnings`, which `local` and `submit` print. For code that builds on this class."""
         self._warnings_given += (text,)
 
+    def mark_automatic_name(self, spout_id: str) -> None:
+        """Say that the user has not chosen the id of this spout. A deploy then checks that it reads the same as before.
+
+        For code that builds on this class.
+        """
+        self._components = [
+            replace(one, has_automatic_name=True) if one.id == spout_id else one for one in self._components
+        ]
+
     def create_topology(self) -> Topology:
         """Build the topology. Raises InvalidTopology, whose `problems` lists everything that is wrong."""
         declaration = Declaration(self._name, self._config, tuple(self._components), self._warnings_given)

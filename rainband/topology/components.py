@@ -2,12 +2,12 @@
 
 When a task starts, the runtime binds its own `emit`, `ack` and so on to the instance. Until then the methods below
 raise EmitRefused. Every callback may be `async def`. Optional callbacks (`tick`, `on_end`, `execute_batch`, `position`,
-`seek`, `unread`) are declared here only for type checkers. A component has them if it defines them.
+`seek`, `unread`, `reads_from`) are declared here only for type checkers. A component has them if it defines them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NoReturn, Union
 
@@ -133,6 +133,12 @@ class ReliableSpout(Spout):
 
         def unread(self) -> Collection[str]:
             """The partitions that have unread rows. They hold the clock back, even for longer than `idle_s`."""
+
+        def reads_from(self) -> Mapping[str, str | Sequence[str]]:
+            """What its position belongs to, such as {"server": "db:5432", "table": ["a", "b"]}. Deploys compare it.
+
+            It is called when the topology is built, and shown to people. So it must not connect, or contain passwords.
+            """
 
 
 class _ByHand:
@@ -352,6 +358,16 @@ def operator_of(component: object) -> Any:
 def can_seek(spout: object) -> bool:
     """Whether it is a spout that can return to a position."""
     return isinstance(spout, ReliableSpout) and hasattr(spout, "position") and spout.keeps_position is not False
+
+
+def input_of(spout: Any) -> dict[str, tuple[str, ...]]:
+    """What a spout says that it reads, without the entries that are empty."""
+    said = spout.reads_from() if isinstance(spout, Spout) and callable(getattr(spout, "reads_from", None)) else {}
+    return {
+        str(entry): (names,) if isinstance(names, str) else tuple(dict.fromkeys(map(str, names)))
+        for entry, names in said.items()
+        if names
+    }
 
 
 def _refuse(component: object, name: str) -> NoReturn:

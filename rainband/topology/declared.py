@@ -40,7 +40,7 @@ class DeclaredComponent:
     """One call of set_spout or set_bolt. `id`, `parallelism` and `tasks` are unchecked, the rest is checked.
 
     `guarantee` says what a spout does with failed messages. `turns` says that its executors share the single thread of
-    their worker. `ticks` says that it has a tick().
+    their worker. `ticks` says that it has a tick(). `keyed_by` has the fields of each `ElementKey`.
     """
 
     id: Any
@@ -56,6 +56,8 @@ class DeclaredComponent:
     ticks: bool = False
     subscriptions: tuple[Subscription, ...] = ()
     site: str = ""
+    has_automatic_name: bool = False
+    keyed_by: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
 
 @dataclass(frozen=True)

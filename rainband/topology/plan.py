@@ -52,6 +52,13 @@ class InputPlan(msgspec.Struct, frozen=True):
     cyclic: bool = False
 
 
+class ElementKey(msgspec.Struct, frozen=True):
+    """The `field` that `key_by` names, or "" for a function. The elements have the fields `among`, if that is known."""
+
+    field: str
+    among: tuple[str, ...] = ()
+
+
 class ComponentPlan(msgspec.Struct, frozen=True):
     """One spout, bolt or system component. `digest` names its pickle in the bundle ('' for system components).
 
@@ -63,6 +70,8 @@ class ComponentPlan(msgspec.Struct, frozen=True):
     `states`: the states of a StatefulBolt, and whether all keys share them. `state_kinds`: how each was declared, such
     as "MapState". `has_records`: it has several records per key, as windows do. `layout`: what its state means, such
     as its window, in entries that a deploy must not change. `sink_key` is None unless it is a sink.
+    `seeks`: the spout can return to a position. `reads` is the result of its `reads_from()`. `has_automatic_name`: the
+    user has not chosen its id. `keyed_by` has the key of each input of a stream's step, whose field is always "key".
     """
 
     id: str
@@ -87,6 +96,10 @@ class ComponentPlan(msgspec.Struct, frozen=True):
     layout: dict[str, str] = {}
     replaces_rows: bool = False  # a sink with a key
     sink_key: tuple[str, ...] | None = None
+    seeks: bool = False
+    reads: dict[str, tuple[str, ...]] = {}
+    has_automatic_name: bool = False
+    keyed_by: tuple[ElementKey, ...] = ()
 
     @property
     def key_fields(self) -> tuple[str, ...]:

@@ -16,11 +16,20 @@ from rainband.errors import InvalidTopology, did_you_mean
 from rainband.groupings.hashing import HASH_VERSION
 from rainband.groupings.specs import DIRECT, KEYED_KINDS
 from rainband.topology import stateful
-from rainband.topology.components import MailboxBolt, Sink, operator_of
+from rainband.topology.components import MailboxBolt, Sink, can_seek, input_of, operator_of
 from rainband.topology.declared import Declaration, DeclaredComponent, Subscription
 from rainband.topology.inspection import UNTRACKED
 from rainband.topology.order import cycles, levels, part_by_node
-from rainband.topology.plan import ACKER, PARALLELISM_MAX, ComponentPlan, InputPlan, Plan, StreamPlan, key_groups
+from rainband.topology.plan import (
+    ACKER,
+    PARALLELISM_MAX,
+    ComponentPlan,
+    ElementKey,
+    InputPlan,
+    Plan,
+    StreamPlan,
+    key_groups,
+)
 from rainband.topology.streams import DEAD_LETTERS, LATE, NAME_RULE, is_name
 
 TASKS_MAX = 100_000
@@ -241,6 +250,10 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
         replaces_rows=isinstance(component, Sink) and bool(component.key),
         state_kinds=stateful.state_kinds_of(component),
         sink_key=tuple(component.key) if isinstance(component, Sink) else None,
+        seeks=can_seek(component),
+        reads=input_of(component),
+        has_automatic_name=declared.has_automatic_name,
+        keyed_by=tuple([ElementKey(*key) for key in declared.keyed_by]),
     )
 
 

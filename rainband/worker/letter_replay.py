@@ -27,9 +27,13 @@ REPLAYS_KEPT = 8
 
 @dataclass
 class Replay:
-    """`waiting` are tasks and ids of letters. `versions` are those of the tasks' stores after the last replayed one."""
+    """`waiting` are tasks and ids of letters. `versions` are those of the tasks' stores after the last replayed one.
 
-    waiting: deque[tuple[int, str]]
+    The letters of the tasks in `noted` have been added to `waiting`.
+    """
+
+    waiting: deque[tuple[int, str]] = field(default_factory=deque)
+    noted: set[int] = field(default_factory=set)
     replayed: int = 0
     left: int = 0
     reasons: list[str] = field(default_factory=list)
@@ -45,8 +49,10 @@ class LetterReplays:
         self.replays: dict[str, Replay] = {}
 
     def answer(self, question: ReplayLetters) -> ReplayProgress:
-        replay = self.replays.get(question.replay) or self.begin(question)
-        tasks = self.wiring.tasks
+        if question.replay not in self.replays:
+            self.replays = dict([*self.replays.items(), (question.replay, Replay())][-REPLAYS_KEPT:])
+        replay, tasks = self.replays[question.replay], self.wiring.tasks
+        self.note_letters(replay, question.component)
         for _ in range(min(AT_ONCE, len(replay.waiting))):
             task, letter_id = replay.waiting[0]
             if task in tasks and (data := tasks[task].letters.kept[DEAD_LETTERS].get(letter_id)) is not None:
@@ -59,16 +65,18 @@ class LetterReplays:
         done = Replayed(replay.replayed, replay.left, tuple(replay.reasons))
         return ReplayProgress(question.token, done, len(replay.waiting), is_saved)
 
-    def begin(self, question: ReplayLetters) -> Replay:
-        """Note the letters that are here now. One that fails again is a new letter, and is not among them."""
-        waiting = deque(
+    def note_letters(self, replay: Replay, component: str) -> None:
+        """Note the letters of each task once, also if a rebalance brings it later. One that fails again is a new
+        letter, and is not among them.
+        """
+        replay.waiting.extend(
             (task, letter_id)
             for task, local_task in self.wiring.tasks.items()
+            if task not in replay.noted
             for letter_id, data in local_task.letters.kept[DEAD_LETTERS].items()
-            if not question.component or decode_letter(data).concerns(question.component)
+            if not component or decode_letter(data).concerns(component)
         )
-        self.replays = dict([*self.replays.items(), (question.replay, Replay(waiting))][-REPLAYS_KEPT:])
-        return self.replays[question.replay]
+        replay.noted = set(self.wiring.tasks)
 
     def attempt(self, replay: Replay, local_task: LocalTask, kept: KeptLetter) -> None:
         self.wiring.run_queue.current_task[0] = local_task.task

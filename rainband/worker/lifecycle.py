@@ -12,13 +12,12 @@ from typing import Any, Protocol
 
 from rainband.errors import ValueRefused
 from rainband.host.heartbeat_budget import PositionTurns
-from rainband.messaging.positions import parts_of
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.records.letters import letters_key
 from rainband.state.files import LETTERS
 from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.offloop.spouts import OffLoopSpoutTask
-from rainband.worker.savepoints import merged_positions
+from rainband.worker.savepoints import decode_position
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.turns import OnError
 
@@ -127,8 +126,7 @@ class ComponentLifecycle:
                 self.offloop.call(local_task, local_task.seek, position)
                 return
         if handed is not None:
-            parts = [decode_rows(part, self.pickle_types)[0][0] for part in parts_of(handed)]
-            self.offloop.call(local_task, local_task.seek, parts[0] if len(parts) == 1 else merged_positions(parts))
+            self.offloop.call(local_task, local_task.seek, decode_position(handed, self.pickle_types))
 
     def load_letters(self, local_task: LocalTask) -> None:
         """Give a spout the letters that this placement of the task has stored, or else those in the assignment."""

@@ -10,15 +10,19 @@ with their key, and shared state goes to every task.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterator, Mapping
 from typing import Any
 
+from rainband.config.settings import Config
 from rainband.errors import Refused, StoreError
 from rainband.groupings.hashing import key_group, task_of_group
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
+from rainband.messaging.positions import parts_of
+from rainband.messaging.values import decode_rows
 from rainband.records.checkpoints import Checkpoint
+from rainband.records.letters import letters_key
 from rainband.state.claims import Claims, Place, how_to_fix, key_width
-from rainband.state.clocks import SavedClock
+from rainband.state.clocks import BEGINNING, END, SavedClock
 from rainband.state.files import (
     CLOCK,
     INPUTS,
@@ -39,6 +43,7 @@ from rainband.state.rows import Saved
 from rainband.state.values import copied
 from rainband.topology.plan import Plan
 from rainband.worker.letters.fitting import LetterMoves
+from rainband.worker.letters.store import LetterStore
 from rainband.worker.offloop.sinks import MOVED
 
 MAP = "MapState"
@@ -73,6 +78,31 @@ def saved_records(checkpoint: Checkpoint, read: Callable[[str], bytes], here: Co
     for part in checkpoint.parts:
         if checkpoint.plan or any(task in here for task in part.tasks):
             yield from read_chain(part.files, read)
+    if checkpoint.spout_positions:
+        yield from records_of_positions(checkpoint.spout_positions, Plan.decode(checkpoint.plan))
+
+
+def records_of_positions(positions: Mapping[int, bytes], plan: Plan) -> Iterator[SavedRows]:
+    """The positions and dead letters of a topology without state, as a checkpoint would have had them."""
+    pickle_types = pickle_types_of(plan)
+    for task in plan.spout_tasks:
+        if task in positions:
+            clock: SavedClock = (BEGINNING, {}, END)  # it has had no event time, and has not been silent
+            yield task, SPOUT, [(decode_position(positions[task], pickle_types), False, clock)]
+        if letters_key(task) in positions:
+            letters = LetterStore()
+            letters.unpack(positions[letters_key(task)])
+            yield task, LETTERS, letters.cut(0, whole=True)
+
+
+def pickle_types_of(plan: Plan) -> frozenset[str]:
+    return frozenset(Config.layer(plan.config)["topology.pickle.types"])
+
+
+def decode_position(data: bytes, pickle_types: frozenset[str]) -> Any:
+    """A position that Nimbus has handed on. It may have joined those of several tasks."""
+    parts = [decode_rows(part, pickle_types)[0][0] for part in parts_of(data)]
+    return parts[0] if len(parts) == 1 else merged_positions(parts)
 
 
 def check_savepoint(savepoint: Checkpoint, read: Callable[[str], bytes], plan: Plan) -> None:

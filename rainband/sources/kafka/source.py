@@ -38,6 +38,11 @@ class KafkaSource(Source):
         self.begun: set[str] = set()
         self.taken = 0  # batches, by any reader
 
+    def reads_from(self) -> dict[str, str | list[str]]:
+        servers = str(self.settings.get("bootstrap.servers") or "").lower().replace(",", " ").split()
+        pattern = self.wanted.pattern.pattern if self.wanted.pattern is not None else ""
+        return {"system": "Kafka", "topic": self.wanted.topics, "pattern": pattern, "server": servers}
+
     def start(self, context: SourceContext) -> None:
         try:
             import confluent_kafka

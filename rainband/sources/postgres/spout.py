@@ -84,6 +84,10 @@ class ChangeSource(MessageSource):
     }
     blocking = True
 
+    def reads_from(self) -> dict[str, str | list[str]]:
+        tables = [table.removeprefix("public.") for table in self.tables]
+        return {**self.address.place(), "table": tables, "slot": self.slot}
+
     def start(self, context: SourceContext) -> None:
         super().start(context)
         self.address.check(context.task)

@@ -74,6 +74,9 @@ class WebhookSource(MessageSource):
     replays = False
     delivery_guarantee = "each row counts at least once, if its sender repeats a request until the answer is 2xx"
 
+    def reads_from(self) -> dict[str, str]:
+        return {"system": "webhook", "port": str(self.port), "route": f"/{self.path}"}
+
     def start(self, context: SourceContext) -> None:
         super().start(context)
         self.tokens()

@@ -138,6 +138,12 @@ class TableSource(Source):
         for name in ("ends", "follow_s", "blocking", "sequential", "replays", "delivery_guarantee"):
             setattr(self, name, getattr(self.inner, name))
 
+    def reads_from(self) -> Mapping[str, str | Sequence[str]]:
+        return self.inner.reads_from()
+
+    def renamed(self, positions: Mapping[str, Any]) -> Mapping[str, str]:
+        return self.inner.renamed({name: position[0] for name, position in positions.items()})
+
     def start(self, context: SourceContext) -> None:
         super().start(context)
         context.task.count_rows()

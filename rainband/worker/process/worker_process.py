@@ -40,7 +40,6 @@ from rainband.host.directories import (
     STATE,
     begin_generation,
     forget_executing,
-    is_id,
     is_placed,
     last_generation,
     read_assignment,
@@ -286,8 +285,7 @@ class WorkerProcess:
     def _state_files(self, assignment: Assignment) -> StateFiles:
         url = self.plan.config.get("topology.state.url")
         if isinstance(url, str):
-            ended = assignment.checkpoint.rescaled_from if assignment.checkpoint is not None else ""
-            return RemoteStateFiles(url, assignment.topology_id, ended if is_id(ended) else "")
+            return RemoteStateFiles(url, assignment.topology_id)
         return HostStateFiles(self.home / STATE)
 
     # The loop

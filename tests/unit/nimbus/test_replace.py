@@ -31,7 +31,7 @@ from rainband.records.requests import (
     Upload,
 )
 from rainband.records.statistics import TopologySummary
-from rainband.topology.plan import ComponentPlan, InputPlan, Plan, StreamPlan
+from rainband.topology.plan import ComponentPlan, Plan, StreamPlan
 
 LINES = 5
 POSITION = {LINES: b"line 17"}
@@ -102,11 +102,6 @@ def spout(name: str, tasks: int = 1) -> ComponentPlan:
     return ComponentPlan(name, "spout", {"default": StreamPlan(("line",))}, (), tasks, tasks, 64, level=2)
 
 
-def keeps_state(name: str) -> ComponentPlan:
-    by_word = (InputPlan("split", "default", "fields", ("word",)),)
-    return ComponentPlan(name, "bolt", {}, by_word, 2, 4, 256, stateful=True)
-
-
 def test_the_new_spouts_go_on_where_the_old_ones_are_when_nothing_is_pending() -> None:
     scene = Scene()
     new = scene.submitted(changed(another=spout("another")), replace=True)
@@ -142,7 +137,6 @@ def test_what_is_pending_for_too_long_is_read_again() -> None:
         (word_count(bundle="0" * 64), "was not uploaded"),
         (word_count(workers=3), "wc cannot have 3 workers: 1 slot free or its own"),
         (changed(lines=spout("lines", 2)), "spout 'lines' had 1 task(s) and now has 2"),
-        (changed(count=keeps_state("count")), "the new version has state, but the running one has none"),
         (changed(split=spout("lines")), "'split' is not a valid component name"),
         (word_count(python="2.7.1"), "wc cannot run on supervisor a"),
     ],

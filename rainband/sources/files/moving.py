@@ -1,0 +1,79 @@
+"""Finds the files that were read again when a deploy gives them another path.
+
+    read as "orders/1.csv", listed as "/data/orders/1.csv"       the folder is the same
+    read as "old/1.csv", listed as "new/1.csv"                   the name and the first bytes are the same
+
+Only paths that the patterns no longer match are looked for. Otherwise today's file in a folder per day could be taken
+for yesterday's, which has been deleted.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from fnmatch import fnmatchcase
+from functools import cache
+from typing import Any
+from urllib.parse import urlsplit
+
+from rainband.sources.files.finding import Entry, Files, LocalFiles
+from rainband.sources.files.tracking import Position, path_of
+
+
+def paths_read(patterns: Sequence[str], folder: str) -> dict[str, list[str]]:
+    """For `reads_from`. A relative path also counts as it is, because each checkout of a project has its own folder."""
+    found = []
+    for pattern in patterns:
+        if "://" in pattern:
+            url = urlsplit(pattern.rpartition("::")[2])  # its query and its user may be credentials
+            found.append(f"{url.scheme}://{url.netloc.rpartition('@')[2]}{url.path}".rstrip("/"))
+        else:
+            found += [os.path.normpath(pattern), os.path.realpath(os.path.join(folder, pattern))]
+    return {"path": found}
+
+
+def moved_files(positions: Mapping[str, Any], files: Files, head_of: Callable[[Entry], bytes]) -> dict[str, str]:
+    """The new name of each partition whose file has another path now."""
+    lost = [name for name in positions if not any(matches(pattern, path_of(name)) for pattern in files.patterns)]
+    if not lost:
+        return {}
+    entries, known, head_of = files.matching(), set(map(path_of, positions)), cache(head_of)
+
+    @cache
+    def real(folder: str) -> str:
+        return os.path.realpath(os.path.join(files.folder, folder)) if isinstance(files, LocalFiles) else folder
+
+    folders = {real(folder): folder for folder in {os.path.dirname(entry.path) for entry in entries}}
+    free: defaultdict[object, list[Entry]] = defaultdict(list)  # by name, and by inode
+    for entry in entries:
+        if entry.path not in known:
+            for sign in filter(None, (os.path.basename(entry.path), entry.inode)):
+                free[sign].append(entry)
+    found: dict[str, str] = {}
+    taken: set[str] = set()
+    for name in sorted(lost):
+        path, position = path_of(name), Position(*positions[name])
+        folder, file = os.path.split(path)
+        candidates = [*free[position.inode], *free[file]] if position.head_size else []
+        fitting = (entry.path for entry in candidates if entry.path not in taken and position.fits(head_of(entry)))
+        if real(folder) in folders and folders[real(folder)] != folder:
+            new = os.path.join(folders[real(folder)], file) + name.removeprefix(path)
+        else:
+            new = next(fitting, "")
+        if new and new not in positions and new not in taken:
+            found[name] = new
+            taken.add(new)
+    return found
+
+
+def matches(pattern: str, path: str) -> bool:
+    """Whether a listing of the pattern would have a file under this path."""
+    if path == pattern or path.startswith(pattern.rstrip("/") + "/"):
+        return True
+    if os.path.isabs(pattern) != os.path.isabs(path):
+        return False
+    if "**" in pattern:
+        return fnmatchcase(path, pattern.replace("**/", "*"))
+    wanted, parts = pattern.rstrip("/").split("/"), path.split("/")
+    return len(parts) >= len(wanted) and all(map(fnmatchcase, parts, wanted))

@@ -1,0 +1,71 @@
+"""Compares what two versions of a topology read, and what they keep their state by. Pure.
+
+A name that the user has given says which spout is meant. An automatic name does not, because it passes to another
+source when one is added above it. Then what the spouts read decides. What only one of two plans says is not compared.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from fnmatch import fnmatchcase
+
+from rainband.topology.plan import ComponentPlan, Plan
+
+
+def difference(old: ComponentPlan, new: ComponentPlan) -> str:
+    """How the input of the spout `new` is known to differ from that of `old`, or ""."""
+    for entry, before in old.reads.items():
+        now = new.reads.get(entry)
+        if before and now and not any(covers(one, other) or covers(other, one) for one in before for other in now):
+            return f"its {entry} was {before[0]}, but is now {now[0]}"
+    return ""
+
+
+def reads_the_same(old: ComponentPlan, new: ComponentPlan) -> bool:
+    """Whether both spouts say what they read, and the position of one means the same to the other."""
+    return bool(old.reads and new.reads) and old.type_name == new.type_name and not difference(old, new)
+
+
+def covers(pattern: str, name: str) -> bool:
+    """Whether both are equal, or `pattern` is a glob or a folder that contains `name`."""
+    return pattern == name or name.startswith(f"{pattern}/") or fnmatchcase(name, pattern)
+
+
+def likeness(old: Plan, name: str, new: Plan, other: str) -> tuple[bool, ...]:
+    """The signs that the spout `other` of the new plan is `name` of the old one, strongest first."""
+    before, now = old.components[name], new.components[other]
+    is_same_kind = before.type_name == now.type_name
+    return (
+        not difference(before, now),
+        not results_of(old, name).isdisjoint(results_of(new, other)),
+        is_same_kind and before.reads == now.reads,
+        is_same_kind and before.digest == now.digest,
+    )
+
+
+def results_of(plan: Plan, spout: str) -> set[str]:
+    """The bolts that keep or write what comes from a spout. Their names outlast a change of the steps between."""
+    return {name for name in plan.downstream(spout) if plan.components[name].stateful or not plan.downstream(name)}
+
+
+def same_spout(old: Plan, name: str, new: Plan, candidates: Iterable[str]) -> str:
+    """The one among the new `candidates` that is most like the old spout `name`. Of equals, its namesake. "" if none
+    shows a sign of being it.
+    """
+
+    def is_better_explained(other: str) -> bool:
+        is_spout = other in old.components and old.components[other].kind == "spout"
+        return is_spout and likeness(old, other, new, other) >= likeness(old, name, new, other)
+
+    fitting = [other for other in candidates if other == name or not is_better_explained(other)]
+    best = max(fitting, key=lambda other: (likeness(old, name, new, other), other == name), default="")
+    if not best:
+        return ""
+    before, now = old.components[name], new.components[best]
+    is_sure = best == name or reads_the_same(before, now) or any(likeness(old, name, new, best)[1:])
+    return best if is_sure and not difference(before, now) else ""
+
+
+def is_other_key(before: Sequence[str], now: Sequence[str], emitted: Sequence[str]) -> bool:
+    """Whether a key has other fields now. One that is no longer among those `emitted` may only have been renamed."""
+    return any(was != field and was in emitted for was, field in zip(before, now, strict=False))
