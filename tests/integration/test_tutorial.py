@@ -1,0 +1,86 @@
+"""The tutorial works as printed: its files are saved, its changes are applied and its commands are typed, in order."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shlex
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import psutil
+
+from kit.patience import PATIENCE
+
+TUTORIAL = Path(__file__).resolve().parents[2] / "docs" / "tutorial.md"
+FILE_OR_BLOCK = re.compile(r"(?:as|Change) `(?P<file>\w+\.\w+)`|^```(?P<language>\w*)\n(?P<text>.*?)^```$", re.M | re.S)
+VARYING = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d|\d+\.\d+ ?s\b|pid \d+")
+QUESTION = re.compile(r"rainband state |rainband dead-letters \w+$|sort ")  # the reader is told to repeat these
+LIMIT_S = 120 * PATIENCE
+
+
+def patched(program: str, diff: str) -> str:
+    lines = diff.splitlines(keepends=True)
+    old, new = ("".join(line[1:] for line in lines if line[0] != other) for other in "+-")
+    assert program.count(old) == 1, f"the change does not fit:\n{diff}"
+    return program.replace(old, new)
+
+
+def is_as_shown(printed: str, shown: str) -> bool:
+    lines = VARYING.sub("#", shown).splitlines(keepends=True)
+    pattern = "".join(r"(?:.*\n)*" if line == "...\n" else re.escape(line) for line in lines)
+    return re.fullmatch(pattern, VARYING.sub("#", printed)) is not None
+
+
+def type_in(command: str, shown: str) -> None:
+    deadline = time.monotonic() + LIMIT_S
+    while True:
+        done = subprocess.run(["sh", "-c", command], capture_output=True, text=True, timeout=LIMIT_S, check=False)
+        if done.returncode == 0 and is_as_shown(done.stdout, shown):
+            return
+        may_repeat = QUESTION.match(command) and time.monotonic() < deadline
+        assert may_repeat, f"$ {command}\n{done.stdout}{done.stderr}"
+        time.sleep(0.2)
+
+
+@contextlib.contextmanager
+def second_terminal(command: str) -> Iterator[None]:
+    """Runs the cluster on a free port, because other tests run beside this one."""
+    with subprocess.Popen([*shlex.split(command), "--port", "0"], stdout=subprocess.PIPE, text=True) as up:
+        try:
+            assert any(line.startswith("next:") for line in up.stdout)
+            yield
+        finally:
+            below = psutil.Process(up.pid).children(recursive=True)
+            up.terminate()
+            for process in psutil.wait_procs(below, timeout=LIMIT_S)[1]:
+                process.kill()
+
+
+def test_a_reader_gets_what_the_tutorial_shows(tmp_path, monkeypatch):
+    (tmp_path / "shop").mkdir()
+    monkeypatch.chdir(tmp_path / "shop")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    typed = []
+    with contextlib.ExitStack() as terminals:
+        for found in FILE_OR_BLOCK.finditer(TUTORIAL.read_text()):
+            if found["file"]:
+                file = Path(found["file"])
+            elif found["language"] == "diff":
+                file.write_text(patched(file.read_text(), found["text"]))
+            elif found["language"] != "console":
+                file.write_text(found["text"])
+            else:
+                for command, shown in re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", found["text"], re.M):
+                    if command == "rainband up":
+                        terminals.enter_context(second_terminal(command))
+                    else:
+                        type_in(command, shown)
+                    typed.append(command)
+    assert typed == re.findall(r"^\$ (.*)", TUTORIAL.read_text(), re.M)
+    assert typed[-1] == "rainband kill sales"
