@@ -5,6 +5,9 @@ hooks: [tools/site_hooks.py]
 theme:
   name: material
   font: false
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate}
   features: [navigation.sections, content.code.copy, search.highlight]
 markdown_extensions:
   - pymdownx.superfences
