@@ -3,11 +3,13 @@
 `Worker.step(now)` (worker.py) does one pass over all work of the process. All tasks take turns on that one thread, so
 there are no queues between threads and no locks. The folders follow the path of a tuple:
 
+    letters/    dead letters and late rows, which are kept until somebody replays them
     flow/       moves tuples from an emit to the inbox of the next task: routing, back-pressure, credit, messages
     trees/      finds out which tuple trees are complete or lost, and limits how many may be pending
     tasks/      the user's spouts and bolts, and the loops that call them
     offloop/    async and blocking components, whose calls run outside the worker's loop
     reporting/  the worker's reports about itself: heartbeats, errors, diagnostics
+    storage/    writes checkpoints, and keeps state on disk within a memory budget
     process/    the operating system process around the worker: arguments, supervisor, log
 
 Each folder imports only those above it. `wiring.py` connects the tasks according to the assignment, and reconnects them
