@@ -1,6 +1,6 @@
 """Prints what programs can rely on in the rainband that it imports: one name on each line, with its facts.
 
-At a release, store the output for the uncompiled source as releases/COMMIT/surface.txt. It never changes after that.
+`freeze.py` stores the output for the uncompiled source of a release.
 """
 
 import inspect
@@ -13,7 +13,8 @@ from rainband.cli.main import rainband as commands
 from rainband.config.options import OPTIONS
 from rainband.ui.endpoints import ENDPOINTS
 
-MODULES = ("rainband", "rainband.sinks", "rainband.sources", "rainband.testing")
+LIBRARIES = ("drpc", "formats", "sinks", "sources", "sql", "storm", "streams", "testing")
+MODULES = ("rainband", *(f"rainband.{name}" for name in LIBRARIES))
 PLAIN = (str, int, float, tuple, type(None))
 
 

@@ -29,11 +29,15 @@ def breaks(before, now):
             yield f"{name} is gone"
 
 
-@listings
-def test_the_surface_has_only_grown(listing):
+@pytest.fixture(scope="module")
+def surface():
     source = {**os.environ, "PYTHONPATH": str(HERE.parents[2])}  # compiled functions have no signatures
-    now = subprocess.check_output([sys.executable, HERE / "surface.py"], env=source, text=True)
-    assert list(breaks(parse(listing.read_text()), parse(now))) == []
+    return parse(subprocess.check_output([sys.executable, HERE / "surface.py"], env=source, text=True))
+
+
+@listings
+def test_the_surface_has_only_grown(listing, surface):
+    assert list(breaks(parse(listing.read_text()), surface)) == []
 
 
 def test_what_counts_as_a_break():

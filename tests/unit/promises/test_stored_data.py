@@ -1,15 +1,14 @@
 """What earlier releases stored still opens, in another directory, and the topology continues where it stopped."""
 
 import json
-import shutil
 import sqlite3
 from contextlib import closing
 from decimal import Decimal
 from pathlib import Path
 
-import pytest
 from servers import free_port
 
+from kit.releases import sample_fixture
 from rainband import Client, LocalCluster
 from rainband.cli.main import run
 from rainband.packaging.userfile import load_topology
@@ -19,14 +18,7 @@ from rainband.topology.secrets import Secrets
 HERE = Path(__file__).parent
 WINDOWS = [(f"user-{user}", start, 2) for user in range(3) for start in range(0, 30, 6)]
 
-
-@pytest.fixture(params=sorted(HERE.glob("releases/*/data.zip")), ids=lambda path: path.parent.name)
-def sample(request, tmp_path, monkeypatch):
-    shutil.unpack_archive(request.param, tmp_path)
-    for path in tmp_path.rglob("*"):
-        path.chmod(0o700 if path.is_dir() else 0o600)
-    monkeypatch.chdir(tmp_path)
-    return tmp_path
+sample = sample_fixture("data.zip")
 
 
 def secrets(sample):

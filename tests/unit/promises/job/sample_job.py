@@ -1,13 +1,10 @@
-"""The topology of the stored samples. Run it with a release to make them: python sample_job.py releases/COMMIT
+"""The topology of data.zip.
 
 It reads as many rows as the secret `rows` says. The samples hold half of them, in the middle of a window.
 """
 
 import shutil
-import sys
-import tempfile
 from decimal import Decimal
-from pathlib import Path
 
 import rainband as rb
 from rainband.packaging.userfile import load_topology
@@ -91,8 +88,3 @@ def write_samples(work, target):
     for path in [*sample.rglob("*.log"), *sample.rglob("*.lock")]:
         path.unlink()
     shutil.make_archive(str(target / "data"), "zip", sample)
-
-
-if __name__ == "__main__":
-    with tempfile.TemporaryDirectory(prefix="sample-") as folder:
-        write_samples(Path(folder), Path(sys.argv[1]))

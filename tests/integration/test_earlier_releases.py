@@ -1,0 +1,44 @@
+"""What earlier releases stored continues with real processes and servers. tests/unit/promises has the samples."""
+
+import pytest
+from servers import Unavailable
+from servers.kafka import CACHE
+
+from kit.needs import missing
+from kit.releases import check_letters, check_position, check_shop, sample_fixture
+
+shop = sample_fixture("shop.zip")
+sources = sample_fixture("sources.zip")
+
+SOURCES = "iterable webhook postgres_growing mariadb_growing postgres_changes kafka redis rabbitmq mqtt".split()
+
+
+def test_a_state_directory_continues_rescales_and_rolls_back(shop):
+    import shop_job as job
+
+    with job.cluster_of(shop, corrected="yes") as client:
+        for name in job.NAMES:
+            check_shop(client.topology(name), shop, name)
+        ledger = client.topology("ledger")
+        check_letters(ledger)
+        before = ledger.state("balance", "user-0")
+
+        ledger.rebalance(parallelism={"balance": 3})
+        ledger.wait_until(lambda now: now.workers_running and now.components["balance"].tasks == 3, 120)
+        assert ledger.state("balance", "user-0") == before
+
+        assert ledger.rollback(with_state=True).number == 1
+        ids = [n for n, name, *_ in job.FIRST + job.SECOND if name == "user-0"]
+        ledger.wait_running(120)
+        ledger.wait_until(lambda _: ledger.state("balance", "user-0")["versions"] == dict.fromkeys(ids, 1), 120)
+
+
+@pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+@pytest.mark.parametrize("name", SOURCES)
+def test_the_position_of_a_source(sources, name):
+    if name == "kafka" and not (CACHE / "jars").is_dir():
+        missing("there is no Kafka")
+    try:
+        check_position(name)
+    except Unavailable as error:
+        missing(error)

@@ -1,0 +1,26 @@
+"""Streams, queries, state on disk, letters and sources continue from the savepoints of earlier releases."""
+
+import pytest
+
+from kit.releases import JOBS, check_letters, check_position, check_shop, sample_fixture
+from rainband import LocalCluster
+from rainband.packaging.userfile import load_topology
+
+shop = sample_fixture("shop.zip")
+sources = sample_fixture("sources.zip")
+
+
+@pytest.mark.parametrize("name", ["streams", "query", "ledger"])
+def test_a_savepoint(shop, name):
+    from shop_job import secrets
+
+    with LocalCluster(virtual_clock=True, secrets=secrets(shop)) as cluster:
+        running = cluster.submit(load_topology(JOBS / "shop_job.py", name), start_from=f"{name}.savepoint")
+        check_shop(running, shop, name)
+        if name == "ledger":
+            check_letters(running)
+
+
+@pytest.mark.parametrize("name", ["followed_file", "folder_of_files", "sqlite_once", "sqlite_growing"])
+def test_the_position_of_a_source(sources, name):
+    check_position(name, virtual_clock=True)
