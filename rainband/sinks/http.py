@@ -5,8 +5,9 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Any
+from typing import NamedTuple
 
 from rainband import UsageError
 from rainband.connections.addresses import HTTP, Address, Server, checked_count
@@ -15,6 +16,8 @@ from rainband.sinks.messages import Message, MessageSink, Outcome, Sender, media
 
 ABOUT_ROWS = (400, 413, 422)
 QUIET_WAIT_S = 20  # a longer one is shown as an outage
+REFUSALS_MAX = 3  # with Retry-After a refusal may be temporary, but some servers add that header to every error
+ANSWER_BYTES_MAX = 1 << 16  # a longer answer is not read to its end
 
 
 class HttpSink(MessageSink):
@@ -73,6 +76,10 @@ class HttpSink(MessageSink):
     def is_refusal(self, status: int) -> bool:
         return status in self.__refusals
 
+    def check_body(self, body: bytes) -> None:
+        if self.batch_rows > 1 and isinstance(self.format, Lines) and (b"\n" in body or b"\r" in body):
+            raise ValueError("text with a line break would become several rows: write Json() or Csv()")
+
     def body_of(self, messages: Sequence[Message]) -> bytes:
         bodies = [message.body for message in messages]
         if self.batch_rows == 1:
@@ -80,6 +87,18 @@ class HttpSink(MessageSink):
         if isinstance(self.format, Json) and "ndjson" not in self.headers["content-type"]:
             return b"[%b]" % b",".join(bodies)
         return b"\n".join([*bodies, b""])
+
+
+class Answer(NamedTuple):
+    """`text` has the status and the beginning of the body."""
+
+    status: int
+    text: str
+    retry_after_s: float | None
+
+    @property
+    def is_success(self) -> bool:
+        return 200 <= self.status < 300
 
 
 class Poster:
@@ -105,33 +124,50 @@ class Poster:
         self.client.close()
 
     def _settle(self, messages: Sequence[Message], outcome: Outcome) -> None:
-        if len(outcome.open(messages)) == len(messages):
-            answer = self._post(self.sink.body_of(messages), outcome.id_of(*messages))
+        key = outcome.id_of(*messages)
+        if len(outcome.open(messages)) == len(messages) and outcome.strikes[key] < REFUSALS_MAX:
+            answer = self._post(self.sink.body_of(messages), key, outcome)
             if answer.is_success:
                 outcome.taken.update(messages)
             elif len(messages) == 1:
-                outcome.refused[messages[0]] = f"{self.server.name} answers {_described(answer)}"
+                outcome.refused[messages[0]] = f"{self.server.name} answers {answer.text}"
         if outcome.open(messages):
             self._settle(messages[: len(messages) // 2], outcome)
             self._settle(messages[len(messages) // 2 :], outcome)
 
-    def _post(self, body: bytes, key: str, *, is_first: bool = True) -> Any:
-        """An answer that takes or refuses the rows. Raises ConnectionError."""
-        sink = self.sink
-        if (wait_s := sink.not_before - _now()) > QUIET_WAIT_S:
-            raise self.server.failure(f"it answers {sink.last_answer}, and asks to wait for {wait_s:.0f} s more")
-        threading.Event().wait(wait_s)
+    def _post(self, body: bytes, key: str, outcome: Outcome) -> Answer:
+        """An answer that takes the rows, or refuses them for good. Raises ConnectionError."""
+        sink, has_waited = self.sink, False
+        while True:
+            if (wait_s := sink.not_before - _now()) > QUIET_WAIT_S:
+                raise self.server.failure(f"it answers {sink.last_answer}, and asks to wait for {wait_s:.0f} s more")
+            threading.Event().wait(wait_s)
+            answer = self._request(body, key)
+            if answer.is_success:
+                return answer
+            sink.not_before, sink.last_answer = _now() + (answer.retry_after_s or 0.0), answer.text
+            if sink.is_refusal(answer.status):
+                outcome.strikes[key] += 1
+                if answer.retry_after_s is None or outcome.strikes[key] >= REFUSALS_MAX:
+                    return answer
+            elif has_waited or answer.retry_after_s is None:  # one wait is a rate limit, and not an outage
+                raise self.server.failure(f"it answers {answer.text}")
+            else:
+                has_waited = True
+
+    def _request(self, body: bytes, key: str) -> Answer:
+        content, headers = b"", {"Idempotency-Key": key}
         try:
-            answer = self.client.request(sink.method, self.server.url, content=body, headers={"Idempotency-Key": key})
+            with self.client.stream(self.sink.method, self.server.url, content=body, headers=headers) as response:
+                with suppress(self.errors):  # the status counts, also if what follows it is broken
+                    for piece in response.iter_bytes():
+                        if len(content := content + piece) > ANSWER_BYTES_MAX:
+                            break
         except self.errors as error:
             raise self.server.failure(error) from None
-        delay_s = retry_after_s(answer.headers.get("Retry-After", ""), _now())
-        if answer.is_success or (sink.is_refusal(answer.status_code) and delay_s is None):
-            return answer
-        sink.not_before, sink.last_answer = _now() + (delay_s or 0.0), _described(answer)
-        if is_first and delay_s is not None:  # a rate limit is not an outage
-            return self._post(body, key, is_first=False)
-        raise self.server.failure(f"it answers {sink.last_answer}")
+        said = " ".join(content[:ANSWER_BYTES_MAX].decode(errors="replace")[:300].split())
+        text = f"{response.status_code} {response.reason_phrase}" + (f": {said}" if said else "")
+        return Answer(response.status_code, text, retry_after_s(response.headers.get("Retry-After", ""), _now()))
 
 
 def retry_after_s(header: str, now: float) -> float | None:
@@ -142,14 +178,9 @@ def retry_after_s(header: str, now: float) -> float | None:
         if header.replace(".", "", 1).isdigit():
             return float(header)
         moment = parsedate_to_datetime(header)
-    except ValueError:
+    except (ValueError, OverflowError):
         return None
     return max(0.0, moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() - now)
-
-
-def _described(answer: Any) -> str:
-    text = " ".join(answer.text[:300].split())
-    return f"{answer.status_code} {answer.reason_phrase}" + (f": {text}" if text else "")
 
 
 def _now() -> float:

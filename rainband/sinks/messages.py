@@ -27,12 +27,13 @@ class Message(NamedTuple):
 
 
 class Outcome:
-    """What has become of the messages of a batch so far."""
+    """What has become of the messages of a batch so far. `strikes` counts refusals that were not final, by id."""
 
     def __init__(self, batch: str) -> None:
         self.batch = batch
         self.taken: set[Message] = set()
         self.refused: dict[Message, str] = {}
+        self.strikes: Counter[str] = Counter()
 
     def open(self, messages: Sequence[Message]) -> list[Message]:
         return [message for message in messages if message not in self.taken and message not in self.refused]
@@ -77,6 +78,9 @@ class MessageSink(Sink):
     def check_route(self, route: str) -> None:
         """Raises ValueError if no message can be sent there."""
 
+    def check_body(self, body: bytes) -> None:
+        """Raises ValueError if no message can have this body."""
+
     def prepare(self, context: TopologyContext) -> None:
         self.address.check(context)
         self.context = context
@@ -108,6 +112,7 @@ class MessageSink(Sink):
         messages = []
         for route, body in zip(routes, self.encoder.encode(tups), strict=True):
             pair = route, body or b""
+            self.check_body(pair[1])
             seen[pair] += 1
             messages.append(Message(*pair, seen[pair]))
         return messages

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import codecs
 import csv
 import gzip
 import zlib
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -23,6 +23,16 @@ from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Decoded, Fields
 from rainband.formats.splitting import CsvSplitter, json_splitter
 
+BYTE_ORDER_MARKS = {
+    codecs.BOM_UTF8: "utf-8",
+    codecs.BOM_UTF32_LE: "utf-32",  # first, because it begins like that of UTF-16
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
+}
+OFTEN_UNTRUE = {"utf-8", "iso8859-1", "cp1252"}  # some senders name Latin-1 whatever they send, so valid UTF-8 wins
+NOT_CHARSETS = {"idna", "punycode", "unicode-escape", "raw-unicode-escape"}
+
 
 def gunzipped(body: bytes, most: int) -> bytes:
     """Up to `most` bytes of its content. Raises ValueError."""
@@ -34,10 +44,13 @@ def gunzipped(body: bytes, most: int) -> bytes:
 
 
 def records_of(body: bytes, format: Format | None, fields: Fields, content_type: str = "") -> list[Any]:
-    """A row of CSV under a header is [delimiter, header, row], so that its dead letter can be replayed."""
+    """A row of CSV under a header is [delimiter, header, row], so that its dead letter can be replayed.
+
+    Raises ValueError for a body that is not in its charset.
+    """
     if not isinstance(format, Json | Csv | Lines) or getattr(format, "registry", None):
         return [body]
-    body = _in_utf_8(body, content_type).removeprefix(BOM_UTF8)
+    body = _in_utf_8(body, content_type).removeprefix(codecs.BOM_UTF8)
     if isinstance(format, Lines):
         return body.splitlines()
     if isinstance(format, Csv):
@@ -57,16 +70,35 @@ def decode_csv(records: Sequence[Any], format: Csv, decoder: Decoder) -> list[De
 
 
 def _in_utf_8(body: bytes, content_type: str) -> bytes:
-    """Some senders name Latin-1 whatever they send, so a body that is valid UTF-8 stays. So does one that is broken."""
-    charset = "utf-16" if body.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else ""
+    """A body that is broken stays as it is, so that only its bad rows are dead letters. Raises ValueError for broken
+    UTF-16 or UTF-32, in which no row could be found that way."""
+    charset = _charset_of(body, content_type)
+    if charset in OFTEN_UNTRUE:
+        with suppress(UnicodeError):
+            body.decode()
+            return body
     try:
-        body.decode()
-    except UnicodeError:
-        header = Message()
-        header["content-type"] = content_type
-        with suppress(LookupError, ValueError):
-            return body.decode(charset or header.get_content_charset("utf-8")).encode()
-    return body
+        return body.decode(charset).encode()
+    except (LookupError, UnicodeError) as error:
+        if charset.startswith(("utf-16", "utf-32")):
+            raise ValueError(f"the body is not {charset}: {error}") from None
+        return body
+
+
+def _charset_of(body: bytes, content_type: str) -> str:
+    """Python's name for the encoding that the byte order mark or else the header names."""
+    for mark, charset in BYTE_ORDER_MARKS.items():
+        if body.startswith(mark):
+            return charset
+    header = Message()
+    header["content-type"] = content_type
+    try:
+        charset = codecs.lookup(header.get_content_charset("utf-8")).name
+    except (LookupError, ValueError):
+        return "utf-8"
+    if charset in ("utf-16", "utf-32"):  # senders differ in the byte order, but most text begins with ASCII
+        return charset + ("-be" if body.startswith(b"\0") else "-le")
+    return "utf-8" if charset in NOT_CHARSETS else charset
 
 
 def _csv_rows(body: bytes, format: Csv, fields: Fields) -> list[Any]:

@@ -48,11 +48,11 @@ class Post:
 
     @property
     def headers(self) -> dict[str, str]:
-        return {name: value for name, value in self.request.headers.items() if name != "authorization"}
+        return _joined(self.request.headers.items(), ", ", without="authorization")
 
     @property
     def query(self) -> dict[str, str]:
-        return {name: value for name, value in self.request.query_params.items() if name != "token"}
+        return _joined(self.request.query_params.multi_items(), ",", without="token")
 
     async def wait(self, seconds: float) -> None:
         with suppress(TimeoutError):
@@ -142,8 +142,7 @@ class WebhookServer:
         self.in_flight += 1
         try:
             body = self._content(await self._body(request), request.headers.get("content-encoding", "").lower())
-            decoder = self.source.context.decoder
-            if records := records_of(body, decoder.format, decoder.fields, request.headers.get("content-type", "")):
+            if records := self._records(body, request.headers.get("content-type", "")):
                 await self._hand_over(Post(request, records))
             return len(records)
         finally:
@@ -170,6 +169,13 @@ class WebhookServer:
             raise HTTPException(400, str(error)) from None
         self._check_size(len(content))
         return content
+
+    def _records(self, body: bytes, content_type: str) -> list[Any]:
+        decoder = self.source.context.decoder
+        try:
+            return records_of(body, decoder.format, decoder.fields, content_type)
+        except ValueError as error:
+            raise HTTPException(400, str(error)) from None
 
     async def _hand_over(self, post: Post) -> None:
         if self.server.should_exit:
@@ -202,6 +208,14 @@ class WebhookServer:
     def _serve(self) -> None:
         with asyncio.Runner(loop_factory=lambda: self.loop) as runner:
             runner.run(self.server.serve([self.socket]))
+
+
+def _joined(pairs: list[tuple[str, str]], separator: str, without: str) -> dict[str, str]:
+    """The values of a name that is repeated are joined, so that each value of the dict is a text."""
+    values: dict[str, list[str]] = {}
+    for name, value in pairs:
+        values.setdefault(name, []).append(value)
+    return {name: separator.join(each) for name, each in values.items() if name != without}
 
 
 def _token_of(request: Request) -> bytes:

@@ -15,7 +15,7 @@ from kit.notes import Note, notes
 from kit.reading import keeping, kept
 from kit.sinks import prepared, tuples, writing
 from rainband import Batch, LocalCluster, run_bolt
-from rainband.formats import Csv, Json
+from rainband.formats import Csv, Json, Lines
 from rainband.sinks import HttpSink
 from rainband.sinks.http import retry_after_s
 from rainband.sources import IterableSpout, WebhookSpout
@@ -30,6 +30,7 @@ class Receiver:
         self.port = free_port()
         self.url = f"http://127.0.0.1:{self.port}/hook"
         self.stored, self.keys, self.answers = {}, [], []
+        self.body = gzip.compress(b"noted")
 
     def start(self):
         self.server = HTTPServer(("127.0.0.1", self.port), Handler)
@@ -57,7 +58,9 @@ class Handler(BaseHTTPRequestHandler):
         if status is not None:
             self.send_response_only(status)
             self.send_header("Retry-After", retry_after)
+            self.send_header("Content-Encoding", "gzip")
             self.end_headers()
+            self.wfile.write(receiver.body)
 
 
 @pytest.fixture(autouse=True)
@@ -214,6 +217,39 @@ def test_nothing_is_sent_before_retry_after(receiver):
                 write("id text", notes(0, 1))
     assert len(receiver.keys) == 1
     assert [retry_after_s(text, 20) for text in ("Thu, 01 Jan 1970 00:01:00 GMT", "soon")] == [40, None]
+
+
+def test_a_refusal_with_retry_after_is_final_when_it_repeats(receiver):
+    receiver.answers = [(400, "0"), (200, ""), *[(400, "0")] * 6]
+    with writing(HttpSink(receiver.url)) as write:
+        assert write("id text", notes(0, 2)) == {}
+        assert write("id text", notes(2, 4))[2].endswith("answers 400 Bad Request: noted")
+    assert (receiver.rows(), len(receiver.keys)) == (notes(0, 2) + notes(3, 4), 9)
+
+
+def test_the_status_counts_although_the_body_of_the_answer_is_broken(receiver):
+    receiver.body = b"no gzip"
+    with writing(HttpSink(receiver.url, batch_rows=1000)) as write:
+        assert list(write("id text", [(1, "good"), (2, "bad")])) == [2]
+    assert (receiver.rows(), len(receiver.keys)) == ([(1, "good")], 3)
+
+
+def test_a_line_break_does_not_make_two_rows():
+    with writing(HttpSink(f"http://127.0.0.1:{free_port()}", format=Lines())) as write:
+        assert write("line", [["one\ntwo"], ["one\rtwo"]]).keys() == {"one\ntwo", "one\rtwo"}
+
+
+def test_repeated_headers_and_parameters_keep_all_values(client, later):
+    with reading(WebhookSpout(client.base_url.port, outputs=["n"], metadata=["headers", "query"])) as hook:
+        later(client.post, "/?tag=a&tag=b", json={"n": 1}, headers=[("Via", "one"), ("Via", "two")])
+        ((_, headers, query),) = hook.take(1)
+    assert (headers["via"], query) == ("one, two", {"tag": "a,b"})
+
+
+def test_a_body_that_is_not_in_its_charset_is_refused(client):
+    with reading(WebhookSpout(client.base_url.port, format=Lines())):
+        answer = client.post("/", content=b"t\0e", headers={"Content-Type": "text/plain; charset=UTF-16"})
+    assert (answer.status_code, "is not utf-16" in answer.text) == (400, True)
 
 
 def test_in_sql(receiver, client, later):

@@ -13,7 +13,7 @@ from rainband import LocalCluster, UsageError
 from rainband.cli.dead_letters import lines as letter_lines
 from rainband.cli.submit import report_guarantee
 from rainband.connections.databases import engine_of
-from rainband.formats import Csv, Json, Raw
+from rainband.formats import Csv, Json, Lines, Raw
 from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Fields
 from rainband.sinks import HttpSink, MqttSink, RabbitSink, RedisSink, SqlSink
@@ -119,6 +119,27 @@ def test_csv_as_it_is_posted(body, content_type):
     decoder = Decoder(Fields(of=Note), Csv())
     records = records_of(body, Csv(), decoder.fields, content_type)
     assert decode_csv(records, Csv(), decoder) == [(1, "Köln"), (2, "text")]
+
+
+@pytest.mark.parametrize(
+    ("text", "encoding", "named"),
+    [
+        ("tea", "utf-16le", "UTF-16LE"),
+        ("чай", "utf-16le", '"utf-16le"'),
+        ("tea", "utf-16be", "utf-16"),
+        ("tea", "utf-16le", "utf-16"),
+        ("tea", "utf-32", "utf-8"),
+        ("お茶", "iso-2022-jp", "ISO-2022-JP"),
+        ("联通", "gbk", "gbk"),
+        ("thé", "utf-8", "us-ascii"),
+        ("thé", "utf-8", "unknown"),
+        ("74", "utf-8", "hex"),
+        ("a\\n", "utf-8", "unicode_escape"),
+    ],
+)
+def test_the_charset_of_a_body(text, encoding, named):
+    records = records_of(f"{text}\n2".encode(encoding), Lines(), Fields(["line"]), f"text/plain; charset={named}")
+    assert records == [text.encode(), b"2"]
 
 
 @pytest.mark.parametrize(("body", "format"), [(b"1,text", Csv()), (b"id,text", Csv(header=False))])
