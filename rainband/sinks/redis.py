@@ -19,6 +19,7 @@ from rainband.sinks.refusals import encode_batch
 BATCHES = "rainband:batches"
 # Redis serves nobody else during a script, and takes no command above 1 GB, or before version 7 a million arguments.
 PART_ROWS = 1000
+ALWAYS_FITS_BYTES = 1 << 20  # the lowest proto-max-bulk-len
 # Redis never rolls back, and MULTI would store the number even if every row failed. So a script checks the types and
 # its right to store the number first. ARGV has writer, number and type, and then each command behind its length.
 # The number is that of the batch, and how many of its parts are still to come, if any: "7 2", "7 1", "7".
@@ -94,13 +95,10 @@ class RedisSink(Sink):
         self.encoder = MessageEncoder(self.format, self.name, (*self.key, *self.delete_if))
 
     def write(self, tups: Sequence[Tuple], batch: Batch) -> None:
-        parts = encode_batch(tups, self._parts)
         try:
-            if self.redis is None:
-                self.redis = RedisConnection(self.address.server(self.context))
-                self.redis.run(("TYPE", BATCHES))  # without a password, a long command would be a "protocol error"
+            parts = encode_batch(tups, self._parts)
             for done, commands in enumerate(parts, 1):
-                self.redis.run(self._script(commands, batch, len(parts) - done))
+                self._connected().run(self._script(commands, batch, len(parts) - done))
         except ConnectionError:
             self.cleanup()
             raise
@@ -109,6 +107,21 @@ class RedisSink(Sink):
         if self.redis is not None:
             self.redis.close()
             self.redis = None
+
+    def _connected(self) -> RedisConnection:
+        if self.redis is None:
+            self.redis = RedisConnection(self.address.server(self.context))
+            self.redis.run(("TYPE", BATCHES))  # without a password, a long command would be a "protocol error"
+        return self.redis
+
+    def _check_size(self, size: int) -> None:
+        """Redis hangs up for a value above its limit. Few users may read the setting, but GETBIT has the same limit."""
+        if size > ALWAYS_FITS_BYTES:
+            try:
+                self._connected().run(("GETBIT", BATCHES, 8 * size - 1))
+            except ConnectionError as error:
+                if "out of range" in str(error):
+                    raise ValueError(f"a value has {size:,} bytes, more than Redis's proto-max-bulk-len") from None
 
     def _script(self, commands: list[Command], batch: Batch, to_come: int) -> Command:
         keys = [BATCHES, *{command[1] for command in commands}]
@@ -124,6 +137,7 @@ class RedisSink(Sink):
             rows = list(map(self._fields, tups))
         else:
             rows = [{self.field: message} for message in self.encoder.encode(tups)]
+        self._check_size(max(map(len, filter(None, chain.from_iterable(map(dict.values, rows)))), default=0))
         return list(chain.from_iterable(map(self._to_hash, tups, rows)) if self.key else map(self._to_stream, rows))
 
     def _fields(self, tup: Tuple) -> dict[str, bytes | None]:

@@ -118,8 +118,10 @@ class Partitions:
     def _outage(self) -> str:
         if self.probation.holds and self.stuck:
             return self.stuck
-        troubles = [partition.trouble.why for partition in self.active.values()]
-        return self.listing.why or (troubles[0] if troubles and all(troubles) else "")
+        troubles = [partition.trouble for partition in self.active.values() if partition.trouble.why]
+        if len(troubles) < len(self.active):  # an error is out of date if its partition has long waited for its turn
+            troubles = [trouble for trouble in troubles if self.feed.now() < trouble.until + PAUSE_MAX_S]
+        return self.listing.why or (troubles[0].why if troubles else "")
 
     def _list(self, now: float) -> None:
         if now < self.listing.until:

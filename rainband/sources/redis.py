@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, ClassVar, NamedTuple
+from typing import Any, ClassVar
 
 from rainband import EventTime, UsageError
 from rainband.connections.addresses import REDIS, Address, checked_names
@@ -16,6 +16,7 @@ from rainband.formats import Format
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata, text_or_bytes
+from rainband.sources.redis_identity import Extent, Kinship, Marks, id_in, kinship, mark_of, order, pairs
 
 BEGINNING = "0-0"
 COUNT_MAX = 10_000  # Redis serves nobody else meanwhile
@@ -70,7 +71,7 @@ class RedisSource(MessageSource):
     METADATA: ClassVar[Metadata] = {
         "entry_id": lambda entry: entry[1].decode(),
         "stream": lambda entry: entry[0],
-        "timestamp": lambda entry: _order(entry[1].decode())[0] / 1000,
+        "timestamp": lambda entry: order(entry[1].decode())[0] / 1000,
     }
     blocking = True
 
@@ -101,42 +102,28 @@ class RedisSource(MessageSource):
 
     def _columns(self, records: Sequence[list[bytes]]) -> dict[str, Sequence[Any]]:
         columns: dict[str, Sequence[Any]] = dict.fromkeys(self.absent, (None,) * len(records))
-        for names, values in _pairs(list(zip(*records, strict=True))):
+        for names, values in pairs(list(zip(*records, strict=True))):
             (name,) = set(names)
             columns[name.decode()] = values if name in self.binary else list(map(bytes.decode, values))
         return columns
 
     def _fields(self, record: list[bytes]) -> dict[Any, Any]:
-        pairs = _pairs(record)
-        return {text_or_bytes(name): value if name in self.binary else text_or_bytes(value) for name, value in pairs}
+        fields = pairs(record)
+        return {text_or_bytes(name): value if name in self.binary else text_or_bytes(value) for name, value in fields}
 
     def _messages(self, records: Sequence[list[bytes]]) -> list[Decoded]:
         name = self.message_field.encode()
-        messages = [record[1] if record[0] == name else dict(_pairs(record)).get(name) for record in records]
+        messages = [record[1] if record[0] == name else dict(pairs(record)).get(name) for record in records]
         rows = iter(super().decode([message for message in messages if message is not None]))
         lacking = ValueError(f"it has no field {self.message_field!r}. Name the one with the message in field=")
         return [lacking if message is None else next(rows) for message in messages]
 
 
-class Extent(NamedTuple):
-    """What XINFO says. `added` counts all entries that the stream ever had; before Redis 7 it is None."""
-
-    first: str | None
-    last: str
-    length: int
-    added: int | None
-
-    @classmethod
-    def of(cls, reply: list[Any]) -> Extent:
-        info = dict(_pairs(reply))
-        first = info[b"first-entry"] and info[b"first-entry"][0].decode()
-        return cls(first, info[b"last-generated-id"].decode(), info[b"length"], info.get(b"entries-added"))
-
-
 class StreamReader(Reader):
-    """Its position is the last id, and how many entries the stream has had up to it, or None if that is not known."""
+    """Its position is the last id, how many entries the stream has had up to it or None if that is not known, and the
+    `Marks` by which it knows the stream."""
 
-    def __init__(self, source: RedisSource, stream: str, position: tuple[str, int | None] | None) -> None:
+    def __init__(self, source: RedisSource, stream: str, position: tuple[Any, ...] | None) -> None:
         self.source = source
         self.stream = stream
         self.redis = RedisConnection(source.address.server(source.context.task))
@@ -152,20 +139,29 @@ class StreamReader(Reader):
 
     def read(self, limit: int) -> Block | tuple[()]:
         stream, limit = self.stream, min(limit, COUNT_MAX)
-        info, found = self.redis.run(self.info, ("XREAD", "COUNT", limit, "STREAMS", stream, self.position[0]))
-        extent, entries = Extent.of(info), found[0][1] if found else []
-        if _order(extent.last) < _order(self.position[0]):
-            self._go_back(extent)
+        last, known = self.position[0], Marks(*self.position[2:])
+        # All in one transaction, because the stream can be replaced at any moment, and redis-py reconnects unasked.
+        looks = [("XRANGE", stream, at, at) for at in (id_in(known.oldest) or last, id_in(known.first) or last, last)]
+        info, new, *marked = self.redis.run(self.info, ("XREAD", "COUNT", limit, "STREAMS", stream, last), *looks)
+        extent, entries = Extent.of(info), new[0][1] if new else []
+        found = Marks(*[mark_of(each[0]) if each else "" for each in marked])
+        if last == self.source.begin and order(extent.last) < order(last):  # its start has not come yet
             return ()
+        if (change := kinship(known, found, last, extent)) is not Kinship.SAME:
+            self._follow(change, extent)
+            return self.read(limit)
         count = self._count_before(extent)
         if count is not None:
             count += len(entries)
         if len(entries) == limit:
-            self.position = (entries[-1][0].decode(), count)
+            end = entries[-1][0].decode()
         else:
             if count is not None and extent.added is not None:
                 self._report_missed(extent.added - count)
-            self.position = (extent.last, extent.added)
+            end, count = extent.last, extent.added
+        newest = mark_of(entries[-1]) if entries else found.newest
+        first = extent.first_mark or known.first
+        self.position = (end, count, known.oldest or first, first, newest if id_in(newest) == end else "")
         if not entries:
             return ()
         ids, records = zip(*entries, strict=True)
@@ -189,8 +185,8 @@ class StreamReader(Reader):
 
     def _count_before(self, extent: Extent) -> int | None:
         """How many entries came before the next one. If the last one that was read is gone, it looks what else is."""
-        last, count = self.position
-        if last == extent.last or (extent.first is not None and _order(extent.first) <= _order(last)):
+        last, count = self.position[:2]
+        if last == extent.last or (extent.first is not None and order(extent.first) <= order(last)):
             return None if count is None else int(count)
         removed = extent.added and extent.added - extent.length
         if removed is not None and count is not None:
@@ -206,16 +202,17 @@ class StreamReader(Reader):
         elif missed < 0:
             report(f"{self.stream} was made anew or restored: what it had behind {self.position[0]} is lost")
 
-    def _go_back(self, extent: Extent) -> None:
-        """The stream ends before the position. Unless that is a start in the future, Redis has lost entries."""
-        if self.position[0] != self.source.begin:
-            self.source.context.report_gap(f"{self.stream} has gone back from {self.position[0]} to {extent.last}")
-            self.position = (extent.last, extent.added)
-
-
-def _order(entry_id: str) -> tuple[int, ...]:
-    return tuple(map(int, entry_id.split("-")))
-
-
-def _pairs(flat: Sequence[Any]) -> zip[tuple[Any, Any]]:
-    return zip(flat[::2], flat[1::2], strict=True)
+    def _follow(self, change: Kinship, extent: Extent) -> None:
+        """Report that the stream is no longer the one that was read, and find a position in what it is now."""
+        context, last = self.source.context, self.position[0]
+        if change is Kinship.ANEW:
+            lost = f"what it had behind {last} is lost, and it is read from its beginning"
+            context.report_gap(f"{self.stream} was made anew: {lost}")
+            self.position = (BEGINNING, extent.added and extent.added - extent.length)
+            return
+        end = min(last, extent.last, key=order)
+        how = f"has gone back from {last} to {end}" if end != last else f"has lost entries that were read, up to {end}"
+        fix = f"To read all of it, submit with --drop-state {context.task.component}"
+        skipped = extent.length if change is Kinship.UNKNOWN and end == extent.last else 0
+        context.report_gap(f"{self.stream} {how}. What it has up to there is taken as read. {fix}", skipped)
+        self.position = (end, extent.added if end == extent.last else None)

@@ -73,6 +73,80 @@ def test_only_entries_that_were_not_read_are_reported(server, client):
     assert [str(error)[:12] for error in stream.errors] == ["in: 4 entrie", "in: 1 entrie", "in was made "]
 
 
+def numbered(client, first, end, text, **how):
+    rows = [(number, text) for number in range(first, end)]
+    for number, text in rows:
+        client.xadd("in", {"id": number, "text": text}, f"{number}-0", **how)
+    return rows
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+@pytest.mark.parametrize(("first", "end"), [(1, 5), (3, 5), (5, 15), (5, 30), (12, 30), (40, 42)])
+def test_a_stream_that_was_made_anew_is_read_from_its_beginning(server, client, first, end, is_running):
+    spout = RedisStreamSpout("in", url=server.url, of=Note)
+    numbered(client, 5, 15, "old")
+    with reading(spout) as running:
+        running.take(10)
+        client.delete("in")
+        rows = numbered(client, first, end, "new")
+        with reading(spout, running.reader.position) as restarted:
+            stream = running if is_running else restarted
+            assert (stream.read(), stream.read(), stream.count("gaps")) == (rows, [], 1)
+    assert "in was made anew" in str(stream.errors[0])
+
+
+@pytest.mark.parametrize(("end", "read"), [(8, []), (14, [11, 12, 13])])
+@pytest.mark.parametrize("trimming", [{}, {"maxlen": 9, "approximate": False}])
+def test_a_stream_that_was_restored_is_reported_and_not_read_again(server, client, end, read, trimming):
+    numbered(client, 1, 8, "old")
+    backup = redis.Redis.from_url(server.url)
+    saved = backup.dump("in")
+    with backup, reading(RedisStreamSpout("in", url=server.url, of=Note)) as stream:
+        stream.take(7)
+        numbered(client, 8, 11, "old", **trimming)
+        stream.take(3)
+        backup.restore("in", 0, saved, replace=True)
+        numbered(client, 8, end, "new", **trimming)
+        assert [number for number, _ in stream.read()] == read
+        assert (numbered(client, end, end + 1, "last"), stream.count("gaps")) == (stream.read(), 1)
+    assert "--drop-state rows" in str(stream.errors[0])
+
+
+def test_entries_that_may_be_old_or_new_are_counted_as_missed(server, client):
+    numbered(client, 20, 30, "old")
+    with reading(RedisStreamSpout("in", url=server.url, of=Note)) as stream:
+        stream.take(10)
+        client.delete("in")
+        numbered(client, 1, 10, "new", maxlen=4, approximate=False)
+        assert (stream.read(), stream.count("rows_missed")) == ([], 4)
+
+
+def test_a_position_of_an_earlier_release_adopts_the_stream(server, client):
+    rows = numbered(client, 1, 5, "old")
+    with reading(RedisStreamSpout("in", url=server.url, of=Note), ("2-0", 2)) as stream:
+        assert (stream.read(), stream.errors) == (rows[2:], [])
+        client.delete("in")
+        assert numbered(client, 1, 5, "new") == stream.read()
+
+
+def test_the_rights_that_the_manual_names_suffice(server, client):
+    for user, rights in {"reader": "+@read +@transaction +select", "writer": "+@read +@write +eval +select"}.items():
+        client.execute_command("ACL", "SETUSER", user, "on", ">word", "~*", *rights.split())
+    url = f"redis://{{}}:word@127.0.0.1:{server.port}/3"
+    with writing(RedisSink("in", url=url.format("writer"))) as write:
+        write("id text", notes(0, 2))
+    with reading(RedisStreamSpout("in", url=url.format("reader"), of=Note)) as stream:
+        assert stream.read() == notes(0, 2)
+
+
+def test_a_value_above_the_limit_of_the_server_is_one_dead_letter(server, client):
+    client.config_set("proto-max-bulk-len", limit := 2 << 20)
+    rows = [(0, "x" * limit), (1, "x" * (limit + 1)), (2, "x")]
+    with writing(RedisSink("out", url=server.url)) as write:
+        assert list(write("id text", rows)) == [1]
+    assert entries(client) == rows[::2]
+
+
 @pytest.mark.parametrize(
     ("start", "first"), [("latest", 3), ("1000-0", 2), (datetime.fromtimestamp(2, UTC), 2), ("1970-01-01 00:00:02Z", 2)]
 )
@@ -135,13 +209,14 @@ def test_a_large_batch_continues_behind_the_parts_that_were_written(server, clie
     assert (client.keys("note:*"), client.hgetall("rainband:batches")) == ([last], {"w": "1"})
 
 
-def test_mistakes(server):
+def test_mistakes(server, client):
+    add(client, notes(0, 1))
     check_failing(
         (RedisStreamSpout("in", url=f"redis://127.0.0.1:{free_port()}", of=Note), "Connection refused"),
         (RedisStreamSpout("in", url=server.url.replace("ret", ""), of=Note), "invalid username-password"),
         (RedisStreamSpout("in", url=server.tls_url, of=Note), "certificate verify failed"),
         (RedisStreamSpout("in", url=f"{server.url}/shop", of=Note), "numbers, not names"),
-        (RedisStreamSpout("typo", url=server.url, of=Note), "there is no stream 'typo'"),
+        (RedisStreamSpout(["in", "typo"], url=server.url, of=Note), "there is no stream 'typo'"),
         (RedisStreamSpout("in", url=server.tls_url, tls={"ca": "typo.pem"}, of=Note), "typo.pem"),
     )
     with writing(RedisSink("out", url=f"redis://127.0.0.1:{server.port}")) as write:
