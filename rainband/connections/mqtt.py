@@ -41,17 +41,14 @@ class MqttConnection:
 
     def __init__(self, server: Server, protocol: int, client_id: str, *, keeps_session: bool) -> None:
         from paho.mqtt import client as paho
-        from paho.mqtt import properties
 
-        # For its message_size_limit, Mosquitto answers with a code that the standard, and so Paho, forbids there.
-        if paho.PacketTypes.PUBACK not in (packets := paho.ReasonCode.names[TOO_LARGE]["Packet too large"]):
-            packets.append(paho.PacketTypes.PUBACK)
-        properties.readUTF = _read_text
+        from rainband.connections.paho_client import TolerantClient
+
         self.paho = paho
         self.server = server
         self.is_version_5 = protocol == VERSIONS["5"]
         self.keeps_session = keeps_session
-        self.client = client = paho.Client(
+        self.client = client = TolerantClient(
             paho.CallbackAPIVersion.VERSION2, client_id, None if self.is_version_5 else not keeps_session,
             protocol=protocol, reconnect_on_failure=False, manual_ack=True,
         )  # fmt: skip
@@ -65,6 +62,7 @@ class MqttConnection:
             client.tls_set_context(context)
         self.selector = selectors.PollSelector()
         self.problem = ""
+        self.farewell: int | None = None  # the reason code, if the broker has said why it ends the connection
         self.had_session: bool | None = None  # until the broker has answered
         self.limits: Any = None
 
@@ -84,6 +82,10 @@ class MqttConnection:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.selector.register(self.socket, selectors.EVENT_READ)
         self.wait(self.client.is_connected)
+
+    @property
+    def has_ended(self) -> bool:
+        return self.client.socket() is None
 
     def poll(self) -> None:
         """Send what can be sent, and receive a packet if there is one."""
@@ -112,7 +114,7 @@ class MqttConnection:
             unclosed.close()
 
     def _check(self) -> None:
-        if self.problem or self.client.socket() is None:
+        if self.problem or self.has_ended:
             lost = "the connection was lost. If that repeats, another client may have the same client_id"
             why = self.server.other_protocol() if self.had_session is None else lost
             raise self.server.failure(self.problem or why)
@@ -125,13 +127,8 @@ class MqttConnection:
 
     def _disconnected(self, _: Any, __: Any, flags: Any, reason: Any, properties: Any) -> None:
         if flags.is_disconnect_packet_from_server:
+            self.farewell = reason.value
             self.problem = self.problem or f"it has ended the connection: {reason}"
-
-
-def _read_text(buffer: bytes, maxlen: int) -> tuple[str, int]:
-    """A property's text and size. Paho hangs up for a byte order mark in it, so the message would come for ever."""
-    end = 2 + int.from_bytes(buffer[:2])
-    return buffer[2:end].decode(errors="replace"), end
 
 
 def _await_end(_: Any, __: Any, connection: socket.socket) -> None:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import threading
+from collections import deque
 from collections.abc import Mapping, Sequence
 from secrets import token_hex
 from typing import Any
@@ -22,6 +24,10 @@ HEADER_BYTES_MAX = 10
 IN_FLIGHT = 100  # if the broker names no limit
 ABOUT_MESSAGE = {TOO_LARGE, 0x90, 0x99}  # with the reason codes for an invalid topic name and payload format
 NOT_AUTHORIZED = 0x87
+UNEXPLAINED = {None, 0x80, 0x81, 0x82, 0x83}  # no code, or: unspecified, malformed packet, protocol error, broker's own
+HANG_UPS_MAX = 3  # for one message, which is then a dead letter
+REFUSED_IN_A_ROW_MAX = 30  # in that way. Then the sink pauses, because each costs several connections
+RIVAL_S = 0.5
 
 
 class MqttSink(MessageSink):
@@ -58,7 +64,7 @@ class MqttSink(MessageSink):
     def connect(self, server: Server) -> Sender:
         name = self.client_id or f"rainband{token_hex(5)}"
         name += str(self.context.task_index) if len(self.context.tasks()) > 1 else ""
-        return Publisher(self, MqttConnection(server, self.protocol, name, keeps_session=False))
+        return Publisher(self, server, name)
 
     def check_route(self, route: str) -> None:
         is_reserved = route.startswith("$") and not self.route.startswith("$")
@@ -69,16 +75,13 @@ class MqttSink(MessageSink):
 
 
 class Publisher:
-    def __init__(self, sink: MqttSink, mqtt: MqttConnection) -> None:
+    """A broker may refuse a message by hanging up. Then the messages that were under way are published one by one."""
+
+    def __init__(self, sink: MqttSink, server: Server, client_id: str) -> None:
         self.sink = sink
-        self.mqtt = mqtt
-        self.unacknowledged: dict[int, Message] = {}
-        mqtt.client.on_publish = self._acknowledged
-        try:
-            mqtt.connect()
-        except Exception:
-            mqtt.close()
-            raise
+        self.server = server
+        self.client_id = client_id
+        self._connect()
 
     def is_alive(self) -> bool:
         """The broker ends a connection that was silent for long."""
@@ -89,25 +92,68 @@ class Publisher:
         return True
 
     def send(self, messages: Sequence[Message], outcome: Outcome) -> None:
-        self.outcome, mqtt, waiting = outcome, self.mqtt, self.unacknowledged
-        in_flight = min(IN_FLIGHT, getattr(mqtt.limits, "ReceiveMaximum", IN_FLIGHT))
-        bytes_max = getattr(mqtt.limits, "MaximumPacketSize", PACKET_BYTES_MAX)
-        for message in outcome.open(messages):
-            if HEADER_BYTES_MAX + len(message.route.encode()) + len(message.body) > bytes_max:
-                outcome.refused[message] = f"the broker takes no packet of more than {bytes_max} bytes"
-                continue
-            mqtt.wait(lambda: len(waiting) < in_flight)
-            waiting[mqtt.client.publish(message.route, message.body, 1, self.sink.retain).mid] = message
-        mqtt.wait(lambda: not waiting)
+        self.outcome, self.refused_in_a_row = outcome, 0
+        unsent = deque(outcome.open(messages))
+        while suspects := self._publish(unsent):
+            for message in suspects:
+                self._publish_alone(message)
 
     def close(self) -> None:
         self.mqtt.close()
+
+    def _connect(self) -> None:
+        self.mqtt = mqtt = MqttConnection(self.server, self.sink.protocol, self.client_id, keeps_session=False)
+        self.unacknowledged: dict[int, Message] = {}
+        mqtt.client.on_publish = self._acknowledged
+        try:
+            mqtt.connect()
+        except Exception:
+            mqtt.close()
+            raise
+
+    def _publish(self, unsent: deque[Message]) -> list[Message]:
+        """If the broker hangs up, and one of the messages may be why, it connects again and returns those."""
+        mqtt, waiting = self.mqtt, self.unacknowledged
+        in_flight = min(IN_FLIGHT, getattr(mqtt.limits, "ReceiveMaximum", IN_FLIGHT))
+        bytes_max = getattr(mqtt.limits, "MaximumPacketSize", PACKET_BYTES_MAX)
+        try:
+            while unsent:
+                mqtt.wait(lambda: len(waiting) < in_flight)
+                message = unsent.popleft()
+                if HEADER_BYTES_MAX + len(message.route.encode()) + len(message.body) > bytes_max:
+                    self.outcome.refused[message] = f"the broker takes no packet of more than {bytes_max} bytes"
+                else:
+                    waiting[mqtt.client.publish(message.route, message.body, 1, self.sink.retain).mid] = message
+            mqtt.wait(lambda: not waiting)
+        except ConnectionError:
+            is_suspicious = mqtt.farewell in UNEXPLAINED or self._is_about_message(mqtt.farewell)
+            if not (waiting and mqtt.has_ended and is_suspicious):
+                raise
+            self.close()
+            self._connect()
+        return list(waiting.values())
+
+    def _publish_alone(self, message: Message) -> None:
+        for _ in range(HANG_UPS_MAX):
+            if not self._publish(deque([message])):
+                return
+            if self.sink.client_id:  # another client with this id would also end a connection that sends nothing
+                threading.Event().wait(RIVAL_S)
+                self.mqtt.poll()
+        self.outcome.refused[message] = f"the broker hangs up whenever it gets this message on {message.route!r:.80}"
+        self.refused_in_a_row += 1
+        if self.refused_in_a_row >= REFUSED_IN_A_ROW_MAX:
+            raise self.server.failure("it hangs up at every message. Its log may say why")
+
+    def _is_about_message(self, code: int | None) -> bool:
+        return code in ABOUT_MESSAGE or (code == NOT_AUTHORIZED and bool(self.sink.required_input_fields))
 
     def _acknowledged(self, _: Any, __: Any, number: int, reason: Any, properties: Any) -> None:
         message = self.unacknowledged.pop(number)
         if not reason.is_failure:
             self.outcome.taken.add(message)
-        elif reason.value in ABOUT_MESSAGE or (reason.value == NOT_AUTHORIZED and self.sink.required_input_fields):
+            self.refused_in_a_row = 0
+        elif self._is_about_message(reason.value):
             self.outcome.refused[message] = f"the broker refuses it on {message.route}: {reason}"
         else:
             self.mqtt.problem = f"it refuses messages on {message.route}: {reason}"

@@ -15,7 +15,7 @@ from rainband.formats import Format, Json, Lines, Protobuf, Raw
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader
-from rainband.sources.mqtt_filters import Filters, identifier_of
+from rainband.sources.mqtt_filters import Filters, identifier_of, is_shared
 
 FILTER = re.compile(r"((\+|[^/+#]*)/)*(\+|#|[^/+#]*)")
 IN_FLIGHT = {"5": 10_000, "3.1.1": 20}  # with 3.1.1 it is a guess: the default of Mosquitto
@@ -97,12 +97,12 @@ class MqttReader(QueueReader):
         task = source.context.task
         client_id = source.client_id or f"rainband-{task.topology}-{task.component}"
         self.mqtt = mqtt = MqttConnection(source.address.server(task), source.protocol, client_id, keeps_session=True)
-        self.filters = Filters(source.filters)
         self.takes_empty = isinstance(source.context.decoder.format, Lines | Raw | Protobuf)
         mqtt.client.on_message = self._received
         try:
             mqtt.connect(SessionExpiryInterval=source.session_s, ReceiveMaximum=source.in_flight)
-            for topic in source.filters:
+            self.filters = Filters(source.filters, is_new=not mqtt.had_session)
+            for topic in sorted(source.filters, key=is_shared):
                 self._subscribe(topic)
         except Exception:
             mqtt.close()

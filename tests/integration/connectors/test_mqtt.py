@@ -1,6 +1,8 @@
 import gc
+from uuid import uuid4
 
 import pytest
+from paho.mqtt.exception import MQTTException
 from paho.mqtt.properties import PacketTypes, Properties
 from servers import free_port
 from servers.brokers import MESSAGE_BYTES_MAX, Mosquitto
@@ -119,12 +121,44 @@ def test_a_message_above_a_limit_that_the_broker_does_not_announce(server):
     assert topic.rows() == notes(0, 2)
 
 
-def test_a_byte_order_mark_in_a_property(server):
-    topic, properties = Topic(server, "marked"), Properties(PacketTypes.PUBLISH)
-    properties.UserProperty = ("file", "\ufeffnotes")
+@pytest.mark.parametrize("odd", [{"UserProperty": [("file", "\ufeffnotes")]}, {"PayloadFormatIndicator": 2}])
+def test_a_property_that_paho_refuses_blocks_nothing(server, odd):
+    topic, properties = Topic(server, *odd), Properties(PacketTypes.PUBLISH)
+    vars(properties).update(odd, ContentType="json", MessageExpiryInterval=600, CorrelationData=b"\x0b")
     with reading(topic.spout) as session:
-        session.reader.mqtt.client.publish("marked", b'{"id": 1, "text": "a"}', 1, properties=properties)
+        session.reader.mqtt.client.publish(topic.name, b'{"id": 1, "text": "a"}', 1, properties=properties)
         assert session.take(1) == [(1, "a")]
+    with pytest.raises(MQTTException):  # for the user's own clients
+        Properties(PacketTypes.PUBLISH).unpack(properties.pack())
+
+
+@pytest.mark.parametrize("how", [{}, {"version": "3.1.1"}, {"client_id": "named"}])
+def test_a_message_at_which_the_broker_hangs_up_is_one_dead_letter(server, how):
+    rows = [(number, "a/" * 249 + "a" if number == 30 else "deep") for number in range(60)]
+    topic = Topic(server, "deep")
+    with writing(MqttSink("{text}", url=server.url, **how)) as write:
+        refused = write("id text", rows)
+    assert (list(refused), "hangs up" in refused[30]) == ([30], True)
+    assert list(dict.fromkeys(topic.rows())) == rows[:30] + rows[31:]
+
+
+def test_a_broker_that_hangs_up_at_every_message_is_down(server):
+    with writing(MqttSink("a/" * 249 + "a", url=server.url)) as write:
+        with pytest.raises(ConnectionError, match="hangs up at every message"):
+            write("id text", notes(0, 100))
+
+
+@pytest.mark.parametrize(
+    "filters", [("$share/g/{}/#", "{}/alarm"), ("$share/g/{}/alarm", "{}/#"), ("{}/alarm", "$share/g/{}/alarm")]
+)
+def test_a_shared_filter_takes_nothing_from_one_of_the_spout_alone(server, filters):
+    name = uuid4().hex
+    filters = [each.format(name) for each in filters]
+    both = MqttSpout(filters, url=server.url, of=Note, client_id=name)
+    other = MqttSpout([each for each in filters if "$" in each], url=server.url, of=Note, client_id=name + "2")
+    with reading(both) as session, reading(other), writing(MqttSink(f"{name}/alarm", url=server.url)) as write:
+        write("id text", notes(0, 10))
+        assert list(filter(None, session.take(10 + 5))) == notes(0, 10)
 
 
 def test_a_lost_session_is_reported(server):
