@@ -16,7 +16,7 @@ OTHER_PROTOCOL = {"IncompatibleProtocolError", "FrameTooLargeError"}
 class RabbitConnection:
     """Callbacks run, and heartbeats are sent, only inside `poll`. Everything raises ConnectionError."""
 
-    def __init__(self, server: Server, *, heartbeats: bool = True) -> None:
+    def __init__(self, server: Server) -> None:
         import pika
 
         logging.getLogger("pika").propagate = False  # it logs several tracebacks for each error that is raised here
@@ -25,8 +25,6 @@ class RabbitConnection:
         parameters.stack_timeout = TIMEOUT_S
         if most := getattr(parameters, "MAX_INBOUND_MESSAGE_BODY_SIZE_LIMIT", 0):
             parameters.max_inbound_message_body_size = most  # or a large message would end each new connection
-        if not heartbeats:
-            parameters.heartbeat = 0
         if server.has_tls:
             parameters.ssl_options = pika.SSLOptions(server.tls_context(), parameters.host)
         self.server = server
@@ -56,11 +54,18 @@ class RabbitConnection:
             raise self.server.failure(self.problem)
 
     def wait(self, is_done: Callable[[], object], timeout_s: float = ANSWER_S) -> None:
-        """A broker that is short of memory or disk gets all the time it needs: to send again would make it worse."""
+        """A broker that is short of memory or disk gets all the time it needs: to send again would make it worse.
+
+        If it vanishes meanwhile, its missing heartbeats end the connection.
+        """
         late: list[bool] = []
-        timer = self.loop.call_later(timeout_s, lambda: late.append(not self.is_blocked))
+        timer = self.loop.call_later(timeout_s, lambda: late.append(True))
         while not is_done():
-            if any(late):
+            if self.is_blocked:
+                late.clear()
+                self.loop.remove_timeout(timer)
+                timer = self.loop.call_later(timeout_s, lambda: late.append(True))
+            elif late:
                 raise self.server.failure(f"no answer for {timeout_s} s")
             self.poll(timeout_s)
         self.loop.remove_timeout(timer)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+import threading
 from collections.abc import Mapping, Sequence
-from itertools import takewhile
+from contextlib import suppress
+from itertools import islice, takewhile
 from typing import Any
 
 from rainband import UsageError
@@ -14,6 +16,7 @@ from rainband.formats import Format
 from rainband.sinks.messages import Message, MessageSink, Outcome, Sender, media_type
 
 UNCONFIRMED_MAX = 2000
+IDLE_POLL_S = 0.5
 ROUTING_KEY_BYTES_MAX = 255
 PERSISTENT = 2
 TOO_LARGE = re.compile(r"is larger than (?:configured )?max size (\d+)")
@@ -28,6 +31,8 @@ class RabbitSink(MessageSink):
     """
 
     delivery_guarantee = "each row is published at least once, and a repeat has the same message_id"
+    # Other queues take a message that a full one rejects, again at each try. So a rejection lowers this to 1.
+    unconfirmed_max = UNCONFIRMED_MAX
 
     def __init__(
         self,
@@ -54,21 +59,45 @@ class RabbitSink(MessageSink):
 
 
 class Publisher:
-    """`unconfirmed` has the messages by their delivery tags, which count from 1."""
+    """`unconfirmed` has the messages by their delivery tags, which count from 1.
+
+    Between batches, a thread answers the broker's heartbeats. Only the holder of `lock` uses the connection.
+    """
 
     def __init__(self, sink: RabbitSink, server: Server) -> None:
         self.sink = sink
         self.server = server
+        self.lock = threading.Lock()
+        self.closed = threading.Event()
         self._connect()
+        threading.Thread(target=self._keep_alive, name="rainband-rabbit", daemon=True).start()
 
     def is_alive(self) -> bool:
-        try:
-            self.rabbit.poll()
-        except ConnectionError:
-            return False
-        return True
+        with self.lock, suppress(ConnectionError):
+            if not self.closed.is_set():
+                self.rabbit.poll()
+                return True
+        return False
 
     def send(self, messages: Sequence[Message], outcome: Outcome) -> None:
+        with self.lock:
+            try:
+                self._send(messages, outcome)
+            except BaseException:
+                self.closed.set()  # or the thread could take confirms for a batch that has failed
+                raise
+
+    def close(self) -> None:
+        self.sink.context.report_outage(None)
+        with self.lock:
+            self.closed.set()
+            self.rabbit.close()
+
+    def _keep_alive(self) -> None:
+        while self.is_alive():
+            self.closed.wait(IDLE_POLL_S)
+
+    def _send(self, messages: Sequence[Message], outcome: Outcome) -> None:
         self.outcome = outcome
         try:
             self._publish(outcome.open(messages))
@@ -77,16 +106,12 @@ class Publisher:
                 raise
             why = f"RabbitMQ takes no message of more than {limit[1]} bytes"
             outcome.refused |= {message: why for message in messages if len(message.body) > int(limit[1])}
-            self.close()
+            self.rabbit.close()
             self._connect()
             self._publish(outcome.open(messages))
 
-    def close(self) -> None:
-        self.sink.context.report_outage(None)
-        self.rabbit.close()
-
     def _connect(self) -> None:
-        self.rabbit = rabbit = RabbitConnection(self.server, heartbeats=False)  # nobody would send them between batches
+        self.rabbit = rabbit = RabbitConnection(self.server)
         self.published = 0
         self.unconfirmed: dict[int, Message] = {}
         self.returned: set[str] = set()
@@ -97,9 +122,9 @@ class Publisher:
     def _publish(self, messages: Sequence[Message]) -> None:
         from pika import BasicProperties
 
-        rabbit, kind = self.rabbit, media_type(self.sink.format)
-        for at in range(0, len(messages), UNCONFIRMED_MAX):
-            for message in messages[at : at + UNCONFIRMED_MAX]:
+        rabbit, kind, unsent = self.rabbit, media_type(self.sink.format), iter(messages)
+        while some := list(islice(unsent, self.sink.unconfirmed_max)):
+            for message in some:
                 properties = BasicProperties(kind, delivery_mode=PERSISTENT, message_id=self.outcome.id_of(message))
                 rabbit.channel.basic_publish(self.sink.exchange, message.route, message.body, properties, True)
                 self.published += 1
@@ -108,6 +133,7 @@ class Publisher:
             self.returned.clear()
             if self.problem:
                 raise self.server.failure(self.problem)
+            self.sink.unconfirmed_max = min(UNCONFIRMED_MAX, self.sink.unconfirmed_max + len(some))
 
     def _is_confirmed(self) -> bool:
         is_held = self.rabbit.is_blocked and self.unconfirmed
@@ -121,6 +147,7 @@ class Publisher:
         for message in map(self.unconfirmed.pop, tags):
             if frame.method.NAME != "Basic.Ack":
                 self.problem = f"it rejects messages for {message.route!r}, as it does when a queue is full"
+                self.sink.unconfirmed_max = 1
             elif not self.returned or self.outcome.id_of(message) not in self.returned:
                 self.outcome.taken.add(message)
             elif self.sink.required_input_fields:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from typing import Any, ClassVar
 
 from rainband import EventTime, TopologyContext, UsageError
@@ -27,19 +28,20 @@ class MessageSource(Source):
 
     def block(self, messages: Sequence[Any], records: Sequence[Any], origin: Callable[[Any], str]) -> Block:
         """`records` are the contents of `messages`."""
+        parts = [self.METADATA[name] for name in self.metadata]
 
         def decode(records: Sequence[Any]) -> list[Decoded]:
             rows = self.decode(records)
-            more = zip(*[map(self.METADATA[name], messages) for name in self.metadata], strict=True)
-            return list(map(_extended, rows, more)) if self.metadata else rows
+            return list(map(partial(with_parts, parts), rows, messages)) if parts else rows
 
         def state(index: int) -> dict[str, object]:
-            return {name: self.METADATA[name](messages[index]) for name in self.metadata}
+            return {name: part_or_none(self.METADATA[name], messages[index]) for name in self.metadata}
 
         return Block(records, decode, lambda index: origin(messages[index]), state=state)
 
     def decode_again(self, raw: Any, state: Any) -> Decoded:
-        return _extended(self.decode([raw])[0], tuple(map(state.get, self.metadata)))
+        row = self.decode([raw])[0]
+        return (*row, *map(state.get, self.metadata)) if isinstance(row, tuple) else row
 
 
 class MessageSpout(SourceSpout):
@@ -136,5 +138,17 @@ def text_or_bytes(value: bytes) -> str | bytes:
         return value
 
 
-def _extended(row: Decoded, more: tuple[object, ...]) -> Decoded:
-    return row + more if isinstance(row, tuple) else row
+def with_parts(parts: Sequence[Callable[[Any], object]], row: Decoded, message: Any) -> Decoded:
+    """The row with metadata of its message, or the error if the client cannot read that."""
+    try:
+        return (*row, *[part(message) for part in parts]) if isinstance(row, tuple) else row
+    except Exception as error:
+        return ValueError(f"its metadata cannot be read: {error.__cause__ or error}")
+
+
+def part_or_none(part: Callable[[Any], object], message: Any) -> object:
+    """Metadata for a dead letter. What cannot be read is None, so that the letter can be replayed."""
+    try:
+        return part(message)
+    except Exception:
+        return None

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, ClassVar, NamedTuple
 
 from rainband import EventTime, UsageError
@@ -50,6 +51,16 @@ class Delivery(NamedTuple):
     properties: Any
 
 
+class UnreadProperties:
+    """Stands for the properties of a message that pika cannot decode. Asking for one raises its error."""
+
+    def __init__(self, error: Exception) -> None:
+        self.error = error
+
+    def __getattr__(self, name: str) -> Any:
+        raise AttributeError(str(self.error))
+
+
 class RabbitSource(MessageSource):
     """Each task has a partition of its own, and the broker deals the messages."""
 
@@ -93,6 +104,7 @@ class RabbitReader(QueueReader):
         self.ready: int | None = None
         self.is_counting = False
         try:
+            channel._on_deliver = partial(_deliver_all, channel._on_deliver)
             channel.add_on_cancel_callback(self._cancelled)
             rabbit.ask(channel.basic_qos, prefetch_count=source.prefetch)
             rabbit.ask(channel.basic_consume, source.queue, self._delivered)
@@ -109,7 +121,8 @@ class RabbitReader(QueueReader):
         self.rabbit.poll()
 
     def origin(self, message: Delivery) -> str:
-        return f"queue {self.queue}, message {message.properties.message_id or message.method.delivery_tag}"
+        name = getattr(message.properties, "message_id", None) or message.method.delivery_tag
+        return f"queue {self.queue}, message {name}"
 
     def lag(self) -> int | None:
         if not self.is_counting:  # the answer comes behind all messages that are under way
@@ -122,7 +135,8 @@ class RabbitReader(QueueReader):
         self.rabbit.close()
 
     def _delivered(self, _: Any, method: Any, properties: Any, body: bytes) -> None:
-        if method.delivery_tag == 1 and "x-stream-offset" in (properties.headers or ()):  # nothing else shows its type
+        # Nothing else shows the type of the queue.
+        if method.delivery_tag == 1 and "x-stream-offset" in (getattr(properties, "headers", None) or ()):
             problem = f"{self.queue} seems to be a stream, so what came before this connection is skipped"
             self.source.context.report_gap(f"{problem}. Use a classic or quorum queue")
         self.arrived.append((body, method.delivery_tag, Delivery(method, properties)))
@@ -133,6 +147,13 @@ class RabbitReader(QueueReader):
 
     def _cancelled(self, _: Any) -> None:
         self.rabbit.problem = f"the queue {self.queue} was deleted, or its node is down"
+
+
+def _deliver_all(deliver: Callable[..., None], method: Any, header: Any, body: bytes) -> None:
+    """pika would have the broker drop a message whose headers are nested too deeply, and only log that."""
+    if (error := getattr(header, "decode_error", None)) is not None:
+        header.decode_error, header.properties = None, UnreadProperties(error)
+    deliver(method, header, body)
 
 
 def _plain(value: Any) -> Any:

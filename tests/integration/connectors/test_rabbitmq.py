@@ -1,4 +1,6 @@
 import json
+import signal
+import struct
 from contextlib import contextmanager
 
 import pika
@@ -132,6 +134,58 @@ def test_a_full_queue_gets_the_rest_later(server):
     sink.write(tups, Batch("w-1"))
     sink.cleanup()
     assert queue.rows() == notes(0, 5)
+
+
+def test_a_full_queue_gives_the_others_of_its_exchange_one_repeat_for_each_try(server):
+    full, other = Queue(server, "full", {"x-max-length": 3, "x-overflow": "reject-publish"}), Queue(server, "other")
+    with channel_of(server) as channel:
+        for queue in full, other:
+            channel.queue_bind(queue.name, "amq.fanout")
+    sink, tups = prepared(RabbitSink(exchange="amq.fanout", url=server.url)), tuples("id text", notes(0, 20))
+    for _ in range(4):
+        with pytest.raises(ConnectionError, match="queue is full"):
+            sink.write(tups, Batch("w-1"))
+    assert len(other.rows()) == 20 + 3
+
+
+def test_heartbeats_keep_an_idle_sink_and_end_its_wait_for_a_broker_that_has_vanished(server):
+    Queue(server, "out")
+    sink = prepared(RabbitSink("out", url=f"{server.url}/?heartbeat=1"))
+    sink.write(tuples("id text", notes(0, 1)), Batch("w-1"))
+    rabbit = sink.sender.rabbit
+    sent = rabbit.connection.frames_sent
+    until(lambda: rabbit.connection.frames_sent > sent)
+    rabbit.is_blocked = True
+    server.process.send_signal(signal.SIGSTOP)
+    try:
+        with pytest.raises(ConnectionError):
+            sink.write(tuples("id text", notes(1, 2)), Batch("w-2"))
+    finally:
+        server.process.send_signal(signal.SIGCONT)
+
+
+def test_headers_that_the_client_cannot_decode_block_nothing_and_lose_nothing(server, monkeypatch):
+    queue, nested = Queue(server, "in"), b"V"
+    for _ in range(40):
+        nested = b"A" + struct.pack(">I", len(nested)) + nested
+    milliseconds = b"T" + struct.pack(">Q", 1772618400000)
+    with channel_of(server) as channel, monkeypatch.context() as patch:
+        channel.confirm_delivery()
+        for number, value in enumerate([nested, milliseconds]):  # as other clients can write them
+            patch.setattr(pika.data, "encode_table", lambda pieces, _, value=value: _table(pieces, b"\x01x" + value))
+            channel.basic_publish("", "in", f'{{"id": {number}, "text": "a"}}', pika.BasicProperties(headers={"x": 1}))
+            patch.undo()
+    queue.send([(2, "a")])
+    with reading(RabbitSpout("in", url=server.url, of=Note)) as plain:
+        assert plain.take(3) == [(0, "a"), (1, "a"), (2, "a")]
+    with reading(RabbitSpout("in", url=server.url, of=Note, metadata=["headers"])) as detailed:
+        bad, *rest = detailed.take(3)
+    assert ("metadata cannot be read" in str(bad), rest) == (True, [(1, "a", {"x": 1772618400000}), (2, "a", {})])
+
+
+def _table(pieces, content):
+    pieces.append(struct.pack(">I", len(content)) + content)
+    return len(pieces[-1])
 
 
 def test_messages_that_no_queue_takes(server):
