@@ -2,12 +2,16 @@
 
 The transaction also commits the number of the batch, as the offset of a consumer group that is named like the task. So
 a retry, or the successor of a process that died, can find out whether a batch was written.
+
+A batch may take longer than a transaction may last, as under a quota. So after a failure it is written in parts, each
+in a transaction. Until the last one, the metadata of that offset says how many of its rows are written.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from sys import maxsize
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
@@ -18,10 +22,16 @@ from rainband.connections.kafka import committed_offsets
 from rainband.sinks.refusals import find_refused, reason_of_value
 
 TIMEOUT_S = 30.0
+TRANSACTION_MS = 60_000  # librdkafka's transaction.timeout.ms
 CONNECT_S = 10.0
 TOPIC_LOOKS = 10  # a broker that creates topics on demand needs a moment
 DEFAULT_BYTES = 1_000_000  # librdkafka's batch.size and message.max.bytes
-ROW_ERRORS = (KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.INVALID_RECORD, KafkaError.INVALID_TIMESTAMP)
+ROW_ERRORS = {
+    KafkaError.MSG_SIZE_TOO_LARGE: "larger than the setting message.max.bytes, or than the topic's max.message.bytes",
+    KafkaError.RECORD_LIST_TOO_LARGE: "larger than the topic's segment.bytes",
+    **{code: KafkaError(code).str() for code in (KafkaError.INVALID_RECORD, KafkaError.INVALID_TIMESTAMP)},
+}
+ANY_PARTITION = -1
 
 Encode = Callable[[Sequence[Tuple]], list[list[Any]]]
 """Gives the values and the keys of the messages, and perhaps their timestamps and headers."""
@@ -37,18 +47,29 @@ class TopicWriter:
         self.batch_bytes = int(client.get("batch.size", DEFAULT_BYTES))
         self.needs_keys = False
         self.writer: str | None = None
-        self.written = 0
+        self.number = 0  # of the last batch that was begun
+        self.rows_written: int | None = None  # of that batch, unless it is complete
+        self.part_rows = maxsize
+        self.flush_s = max(1, int(min(TIMEOUT_S, int(client.get("transaction.timeout.ms", TRANSACTION_MS)) / 2000)))
+        # librdkafka's default partitioner spreads empty keys at random. Their CRC is 0, so that is their partition.
+        is_spread = client.get("partitioner", "consistent_random") == "consistent_random"
+        self.empty_key_partition = 0 if is_spread else ANY_PARTITION
         self.producer_settings: dict[str, Any] = {}
         self.producer: Any = None
         self.group: Any = None
 
     def write(self, tups: Sequence[Tuple], batch: Batch, encode: Encode) -> None:
-        """Write all tuples or none. Raises FailTuple with those that are refused."""
+        """Write the tuples that are not written yet. Raises FailTuple with those that are refused.
+
+        Those come behind all that were written, so the count still holds when the batch comes again without them.
+        """
         try:
             if batch.writer != self.writer:
                 self._connect(batch.writer)
-            if batch.number > self.written:
-                self._commit(tups, batch.number, encode)
+            while batch.number > self.number or (batch.number == self.number and self.rows_written is not None):
+                start = (self.rows_written or 0) if batch.number == self.number else 0
+                part = tups[start : start + self.part_rows]
+                self._commit(part, batch.number, start + len(part) if start + len(part) < len(tups) else None, encode)
         except FailTuple:
             raise
         except BaseException:
@@ -65,7 +86,8 @@ class TopicWriter:
         self.close()
         topic = self._topic_settings()
         self.needs_keys = "compact" in topic.get("cleanup.policy", "")
-        limit = int(topic.get("max.message.bytes", DEFAULT_BYTES))  # the broker applies it to whole batches
+        limit = int(topic.get("max.message.bytes", DEFAULT_BYTES))  # the broker applies both to whole batches
+        limit = min(limit, int(topic.get("segment.bytes", limit)))
         own = {"transactional.id": self.prefix + writer, "batch.size": min(self.batch_bytes, limit)}
         is_compressed = self.client.get("compression.type", self.client.get("compression.codec", "none")) != "none"
         largest = min(max(limit, DEFAULT_BYTES if is_compressed else 1000), 10**9)
@@ -73,7 +95,8 @@ class TopicWriter:
         self._start_over()
         self.group = Consumer({**self.client, "group.id": writer, "enable.auto.commit": False})
         (found,) = committed_offsets(self.group, [TopicPartition(self.topic, 0)], TIMEOUT_S)
-        self.writer, self.written = writer, int(found.offset)
+        self.writer, self.number = writer, int(found.offset)
+        self.rows_written = int(found.metadata) if (found.metadata or "").isdigit() else None
 
     def _start_over(self) -> None:
         """Abort any open transaction with a new producer. After a refusal, the old one has a gap in its sequence."""
@@ -101,20 +124,23 @@ class TopicWriter:
         (answer,) = admin.describe_configs([ConfigResource("topic", self.topic)], request_timeout=CONNECT_S).values()
         return {} if answer.exception() else {name: entry.value for name, entry in answer.result().items()}
 
-    def _commit(self, tups: Sequence[Tuple], number: int, encode: Encode) -> None:
+    def _commit(self, tups: Sequence[Tuple], number: int, rows_written: int | None, encode: Encode) -> None:
         try:
-            self._send(tups, encode)
-            self._send_number(number)
+            waited_s = self._send(tups, encode)
+            self._send_number(number, rows_written)
             self.producer.commit_transaction(TIMEOUT_S)
-        except KafkaException as error:
+        except (KafkaException, TimeoutError) as error:
             if _reason_of(error) is None:
+                self.part_rows = max(1, len(tups) // 4)
                 raise
             self._start_over()
             if refused := find_refused(tups, partial(self._attempt, encode), _reason_of):
                 raise FailTuple("rejected by Kafka", tups=refused) from None
             self.batch_bytes = max(1, self.batch_bytes // 4)  # each message fits, but not so many together
             raise
-        self.written = number
+        self.number, self.rows_written = number, rows_written
+        if waited_s <= self.flush_s / 10:
+            self.part_rows = max(self.part_rows, 2 * len(tups))
 
     def _attempt(self, encode: Encode, tups: Sequence[Tuple]) -> None:
         """Find out whether the broker takes these messages, and take them back."""
@@ -128,10 +154,11 @@ class TopicWriter:
 
     def _raise_failure(self) -> None:
         """Raise the error that has spoilt the transaction, if there is one. Only calls about transactions do."""
-        self._send_number(max(0, self.written))
+        self._send_number(max(0, self.number), self.rows_written)
 
-    def _send_number(self, number: int) -> None:
-        arguments = [TopicPartition(self.topic, 0, number)], self.group.consumer_group_metadata(), TIMEOUT_S
+    def _send_number(self, number: int, rows_written: int | None) -> None:
+        offset = TopicPartition(self.topic, 0, number, "" if rows_written is None else str(rows_written))
+        arguments = [offset], self.group.consumer_group_metadata(), TIMEOUT_S
         try:
             self.producer.send_offsets_to_transaction(*arguments)
         except KafkaException as error:
@@ -139,8 +166,11 @@ class TopicWriter:
                 raise
             self.producer.send_offsets_to_transaction(*arguments)  # it was spoilt during the call: now it says why
 
-    def _send(self, tups: Sequence[Tuple], encode: Encode) -> None:
-        """Begin a transaction with these messages. Raises FailTuple for those that the client itself refuses."""
+    def _send(self, tups: Sequence[Tuple], encode: Encode) -> int:
+        """Begin a transaction with these messages, and return how many seconds they took to be confirmed.
+
+        Raises FailTuple for those that the client itself refuses.
+        """
         values, keys, *more = encode(tups)
         if self.needs_keys and None in keys:
             keyless = [tup for tup, key in zip(tups, keys, strict=True) if key is None]
@@ -149,12 +179,14 @@ class TopicWriter:
         self.producer.begin_transaction()
         refused: dict[Tuple, str] = {}
         for at, value in enumerate(values):
+            key = keys[at]
+            partition = ANY_PARTITION if key or key is None else self.empty_key_partition
             while True:
                 try:
                     if more:
-                        produce(topic, value, keys[at], timestamp=more[0][at], headers=more[1][at])
+                        produce(topic, value, key, partition, timestamp=more[0][at], headers=more[1][at])
                     else:
-                        produce(topic, value, keys[at])
+                        produce(topic, value, key, partition)
                 except BufferError:  # the client's queue is full: let it send
                     self.producer.poll(0.1)
                     continue
@@ -164,24 +196,22 @@ class TopicWriter:
                         raise
                     refused[tups[at]] = reason
                 break
-        self._flush()
+        waited_s = self._flush()
         if refused:
             self._raise_failure()
             self.producer.abort_transaction(TIMEOUT_S)
             raise FailTuple("rejected by the Kafka client", tups=refused)
+        return waited_s
 
-    def _flush(self) -> None:
-        for _ in range(int(TIMEOUT_S)):
+    def _flush(self) -> int:
+        for waited_s in range(self.flush_s):
             if not self.producer.flush(1):
-                return
+                return waited_s
             self._raise_failure()  # messages behind a refused one would wait for ever
-        raise TimeoutError(f"Kafka has not confirmed the messages in {TIMEOUT_S:g} s")
+        raise TimeoutError(f"Kafka has not confirmed the messages in {self.flush_s} s, so fewer are sent at a time")
 
 
 def _reason_of(error: Exception) -> str | None:
     if not isinstance(error, KafkaException):
         return reason_of_value(error)
-    code = error.args[0].code()
-    if code == KafkaError.MSG_SIZE_TOO_LARGE:
-        return "larger than the setting message.max.bytes, or than the topic's max.message.bytes"
-    return str(KafkaError(code).str()) if code in ROW_ERRORS else None
+    return ROW_ERRORS.get(error.args[0].code())

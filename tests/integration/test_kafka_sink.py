@@ -1,18 +1,21 @@
 """KafkaSink against a real broker."""
 
 import json
+from itertools import count
 from random import Random
 from uuid import uuid4
+from zlib import crc32
 
 import numpy as np
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from hypothesis import given, settings
 
-from kit.sinks import BATCHES, Colour, reads_back, write_values, writing
-from rainband import ReliableSpout, TopologyBuilder, complete_topology
+from kit.sinks import BATCHES, Colour, prepared, reads_back, tuples, write_values, writing
+from rainband import Batch, FailTuple, ReliableSpout, TopologyBuilder, complete_topology
 from rainband.formats import Raw
 from rainband.sinks import KafkaSink
+from rainband.sinks.kafka_transactions import TopicWriter
 from rainband.testing import check_sink
 
 
@@ -93,6 +96,51 @@ def test_only_what_the_topic_refuses_is_a_dead_letter(broker, compression):
         assert list(write("n data", rows)) == [7]
         assert "without a key" in write("n", [[None]])[None]
     assert [n for n, _ in topic.rows()] == [n for n in range(12) if n != 7]
+
+
+def test_a_row_above_the_size_of_a_segment_is_a_dead_letter(broker):
+    topic = Topic(broker, {"segment.bytes": "1048576", "max.message.bytes": "5000000"})
+    with writing(topic.sink(settings={"message.max.bytes": 5_000_000})) as write:
+        assert "segment.bytes" in write("n text", [(0, "a"), (1, "x" * 2_000_000), (2, "b")])[1]
+    assert topic.rows() == [(0, "a"), (2, "b")]
+
+
+@pytest.mark.parametrize("partitioner", [None, "murmur2"])
+def test_an_empty_key_has_one_partition_like_any_other(broker, partitioner):
+    topic = Topic(broker, partitions=6)
+    with writing(topic.sink(key="k", partitioner=partitioner, settings={"sticky.partitioning.linger.ms": 0})) as write:
+        write("k", [[""], [b""], [None], ["tea"]] * 20)
+    found = {key: set() for key in (b"", None, b"tea")}
+    for message in topic.read():
+        found[message.key()].add(message.partition())
+    assert (len(found[b""]), len(found[None]) > 1) == (1, True)
+    assert partitioner or found[b"tea"] == {crc32(b"tea") % 6}
+
+
+def test_a_batch_that_outlasts_a_transaction_is_written_in_parts_and_once(broker, monkeypatch):
+    topic, flush, flushes = Topic(broker), TopicWriter._flush, count(1)
+    tups = tuples("n text", [(n, "x" * (2_000_000 if n == 30 else 1)) for n in range(40)])
+
+    def throttled(writer):
+        if next(flushes) in (1, 3):
+            raise TimeoutError
+        return flush(writer)
+
+    monkeypatch.setattr(TopicWriter, "_flush", throttled)
+    sink = prepared(topic.sink())
+    for _ in range(2):
+        with pytest.raises(TimeoutError):
+            sink.write(tups, Batch("slow-1"))
+    sink.cleanup()
+    assert len(topic.rows()) == 10
+    successor = prepared(topic.sink())
+    with pytest.raises(FailTuple):
+        successor.write(tups, Batch("slow-1"))
+    del tups[30]
+    for _ in range(2):
+        successor.write(tups, Batch("slow-1"))
+    successor.cleanup()
+    assert topic.rows() == [tuple(tup.values) for tup in tups]
 
 
 class Shouting(KafkaSink):

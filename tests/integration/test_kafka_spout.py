@@ -1,6 +1,7 @@
 """KafkaSpout against a real broker, and the formats of messages."""
 
 import json
+import shutil
 from contextlib import closing
 from uuid import uuid4
 
@@ -8,6 +9,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from google.protobuf.descriptor_pb2 import EnumValueDescriptorProto
+from servers.kafka import CLUSTER, KafkaBroker
 
 from kit.connectors import until
 from kit.reading import keeping, kept
@@ -107,6 +109,44 @@ def test_deleted_messages_and_recreated_topics_are_reported(broker, cluster, tmp
     running = cluster.submit(topology, start_from=saved)
     assert numbers_after(running, 5) == [0, 3, 4, 5, 6]
     running.wait_until(lambda _: any("created again" in error.error for error in running.errors()), 60)
+
+
+def test_a_broker_that_was_restored_or_replaced_is_noticed_after_a_reconnect(broker, cluster, tmp_path):
+    own, data = KafkaBroker(tmp_path), tmp_path / "data"
+    own.start()
+    try:
+        topic = Topic(own)
+        topic.send([0, 1])
+        shutil.copytree(data, tmp_path / "backup")
+        topic.send([2, 3])
+        running = cluster.submit(keeping(topic.spout()))
+        numbers_after(running, 4)
+        own.kill()
+        shutil.rmtree(data)
+        (tmp_path / "backup").rename(data)
+        own.start()
+        own.create_topic(topic.name, 1)  # waits for it
+        topic.send([4, 5, 6])
+        assert numbers_after(running, 7) == list(range(7))
+        until(lambda: any("truncated at offset 2" in error.error for error in running.errors()), running.errors)
+    finally:
+        own.kill()
+
+
+def test_offsets_of_another_cluster_are_refused_until_they_are_dropped(broker, cluster, tmp_path, monkeypatch):
+    topic, saved = Topic(broker), tmp_path / "saved"
+    topic.send([0])
+    with monkeypatch.context() as patch:
+        patch.setattr(Watcher, "cluster", property(lambda _: "earlier", lambda *_: None), raising=False)
+        running = cluster.submit(keeping(topic.spout()))
+        numbers_after(running, 1)
+        running.kill(wait_s=0, savepoint=saved)
+    topic.send([1])
+    running = cluster.submit(keeping(topic.spout()), start_from=saved)
+    running.wait_until(lambda now: f"is the cluster {CLUSTER}" in str(now.health), 60)
+    assert kept(running) == [(0,)]
+    running = cluster.submit(keeping(topic.spout()), replace=True, drop_state=["rows"])
+    assert numbers_after(running, 3) == [0, 0, 1]
 
 
 class Older(KafkaSpout):

@@ -12,6 +12,7 @@ from rainband import EventTime
 from rainband.formats import Json
 from rainband.formats.fields import Decoded, attempt
 from rainband.sources.contract import Block, SourceContext
+from rainband.sources.messages import part_or_none, with_parts
 
 
 def time_stamp(message: Any) -> float | None:
@@ -52,7 +53,7 @@ class Messages:
             lambda index: f"{partition} at offset {messages[index].offset()}",
             times=lambda: times or [ms / 1000 if ms >= 0 else None for _, ms in map(kind.timestamp, messages)],
             ids=lambda: [(message.partition(), message.offset()) for message in messages],
-            state=lambda index: {name: attempt(methodcaller(name), messages[index]) for name in METADATA},
+            state=lambda index: {name: part_or_none(methodcaller(name), messages[index]) for name in METADATA},
             layout=Json() if is_plain else None,
         )
 
@@ -70,7 +71,7 @@ class Messages:
             rows = [self._tombstone() if value is None else next(decoded) for value in values]
         else:
             rows = decode(values)
-        return list(map(self._with_metadata, rows, messages)) if self.metadata else rows
+        return list(map(partial(with_parts, self.metadata), rows, messages)) if self.metadata else rows
 
     def _by_spout(self, message: Any, times: list[float | None]) -> Decoded:
         spout = self.spout
@@ -80,7 +81,7 @@ class Messages:
             values = self._tombstone()
         if isinstance(values, str | bytes) or not isinstance(values, Sequence | Exception | None):
             values = TypeError(f"decode() returned {values!r:.80}, which is not a list of values")
-        row = self._with_metadata(tuple(values) if isinstance(values, Sequence) else values, message)
+        row = with_parts(self.metadata, tuple(values) if isinstance(values, Sequence) else values, message)
         time = attempt(self._time_of, row) if isinstance(row, tuple) and callable(spout.event_time) else None
         times.append(None if isinstance(time, Exception) else time)
         return time if isinstance(time, Exception) else row
@@ -91,6 +92,3 @@ class Messages:
 
     def _tombstone(self) -> Decoded:
         return (None,) * len(self.context.decoder.fields.names) if self.tombstones else None
-
-    def _with_metadata(self, row: Decoded, message: Any) -> Decoded:
-        return (*row, *[part(message) for part in self.metadata]) if isinstance(row, tuple) else row

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from itertools import groupby
-from typing import Any
+from typing import Any, NamedTuple
 
+from rainband import UsageError
 from rainband.extras import missing_extra
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
@@ -21,10 +23,27 @@ DEFAULTS = {
     "log_level": 0,  # the watcher reports errors
 }
 FIXED = {"auto.offset.reset": "error", "enable.partition.eof": True}  # or gaps and ends would pass unnoticed
+# librdkafka tells only in the text of its error that a partition has lost messages, and where the rest ends.
+TRUNCATION = "log truncation detected"
+COMMON_END = re.compile(TRUNCATION + r" at .* broker end offset is (\d+)")
+
+
+class Position(NamedTuple):
+    """`offset` is the next one in the topic and cluster with these ids. What is not known yet is "" or -1.
+
+    The last message that was read ends at `behind`, and was written in the leader `epoch`. By these two, the broker
+    can tell whether it still has that message. Only what transactions leave behind lies between there and `offset`.
+    """
+
+    offset: int
+    topic_id: str = ""
+    cluster: str = ""
+    behind: int = -1
+    epoch: int = -1
 
 
 class KafkaSource(Source):
-    """A partition is "TOPIC-NUMBER", and its position the next offset with the id of the topic."""
+    """A partition is "TOPIC-NUMBER", and its position a `Position`, as a plain tuple."""
 
     follow_s = 0.1  # it only looks at what the watcher has found
 
@@ -36,6 +55,8 @@ class KafkaSource(Source):
         self.group = group
         self.readers: dict[str, KafkaReader] = {}
         self.begun: set[str] = set()
+        self.clusters: set[str] = set()  # in which its positions were taken
+        self.has_fetched = self.was_cut_off = False  # both about the present consumer
         self.taken = 0  # batches, by any reader
 
     def reads_from(self) -> dict[str, str | list[str]]:
@@ -53,11 +74,13 @@ class KafkaSource(Source):
         task = context.task
         self.settings = DEFAULTS | self.settings | context.settings_in(self.secret) | FIXED
         self.settings["group.id"] = self.group or self.settings.get("group.id", f"{task.topology}-{task.component}")
-        self.consumer = self.kafka.Consumer(self.settings)
+        self.consumer = self._new_consumer()
         self.watcher = Watcher(self.settings, self.wanted, self.begun, self.is_own)
 
     def resume(self, positions: Mapping[str, Any]) -> None:
         self.begun.update([topic_and_number(name)[0] for name in positions])
+        wanted = [Position(*at) for name, at in positions.items() if self.wanted.has(topic_and_number(name)[0])]
+        self.clusters = {at.cluster for at in wanted if at.cluster}
 
     def partitions(self) -> list[str] | None:
         watcher = self.watcher
@@ -65,9 +88,21 @@ class KafkaSource(Source):
             watcher.start()
         if watcher.errors:
             self.context.task.report_error(watcher.errors.pop())
+        names = list(watcher.extents) if watcher.looks else None
+        self.check_cluster()
         if watcher.problem:
             raise ConnectionError(watcher.problem)
-        return list(watcher.extents) if watcher.looks else None
+        return names
+
+    def check_cluster(self) -> str:
+        """The id of the cluster. Raises UsageError if it is another one, whose offsets mean something else."""
+        cluster = self.watcher.cluster
+        if cluster and (others := self.clusters - {cluster}):
+            servers, name = self.settings["bootstrap.servers"], self.context.task.component
+            problem = f"Kafka at {servers} is the cluster {cluster}, but the offsets are those of {min(others)}"
+            raise UsageError(problem, f"Correct the address, or begin at `start` there with --drop-state {name}")
+        self.clusters.update(filter(None, [cluster]))
+        return cluster
 
     def task_of(self, partition: str, tasks: int) -> int:
         # Stored positions rely on this, also when a new version reads more topics.
@@ -75,7 +110,7 @@ class KafkaSource(Source):
 
     def open(self, partition: str, position: Any) -> Reader:
         start = (self.watcher.starts or {}).pop(partition, self.kafka.OFFSET_BEGINNING)
-        self.readers[partition] = reader = KafkaReader(self, partition, position or (start, ""))
+        self.readers[partition] = reader = KafkaReader(self, partition, Position(*position or [start]))
         reader.check()
         return reader
 
@@ -97,6 +132,11 @@ class KafkaSource(Source):
         for reader in unread:  # they had their turn and were not read, so they are held back
             reader.unassign()
         messages, kind = self.consumer.consume(min(max(limit, TAKEN_MIN), TAKEN_MAX), 0), self.kafka.Message
+        if self.was_cut_off:  # librdkafka goes on by itself, with whatever answers at that address now
+            for reader in self.readers.values():
+                reader.await_look()
+            return
+        self.has_fetched |= bool(messages)
         is_one = len(self.wanted.topics) == 1
         by_topic = [messages] if is_one else [list(run) for _, run in groupby(messages, kind.topic)]
         for run in [list(run) for some in by_topic for _, run in groupby(some, kind.partition)]:
@@ -105,27 +145,40 @@ class KafkaSource(Source):
                 receiver.receive(run)
 
     def reconnect(self) -> None:
-        """Start with a consumer that knows nothing of a topic that is no more."""
+        """Start with a consumer that knows nothing of a topic or a leader that is no more."""
         self.consumer.close()
-        self.consumer = self.kafka.Consumer(self.settings)
+        self.consumer, self.has_fetched, self.was_cut_off = self._new_consumer(), False, False
         for reader in self.readers.values():
             reader.is_assigned = False
+
+    def _new_consumer(self) -> Any:
+        return self.kafka.Consumer(self.settings | {"error_cb": self._hear_error})
+
+    def _hear_error(self, error: Any) -> None:
+        # A new consumer also reports that when only the first address of a broker has failed.
+        self.was_cut_off |= self.has_fetched and error.code() == self.kafka.KafkaError._ALL_BROKERS_DOWN
+        if users_own := self.settings.get("error_cb"):
+            users_own(error)
 
 
 class KafkaReader(Reader):
     """`messages` have arrived but were not read. `end` is the offset behind them, if the partition has no more."""
 
-    def __init__(self, source: KafkaSource, name: str, position: tuple[int, str]) -> None:
+    def __init__(self, source: KafkaSource, name: str, position: Position) -> None:
         self.source = source
         self.name = name
-        self.position = position
+        self.at = position
         self.messages: list[Any] = []
         self.end: int | None = None
         self.error: Exception | None = None
         self.is_assigned = False
         self.asked_at = -1
         self.fresh_from = 0  # the look of the watcher that can explain an offset out of range
-        self.was_refused = False
+        self.refusal = ""  # why the broker does not go on at the position
+
+    @property
+    def position(self) -> tuple[Any, ...]:  # type: ignore[override]
+        return tuple(self.at)
 
     def read(self, limit: int) -> Block | tuple[()]:
         source = self.source
@@ -134,14 +187,17 @@ class KafkaReader(Reader):
         taken, self.messages = self.messages[:limit], self.messages[limit:]
         is_at_end = self.end is not None and not self.messages
         self.has_unread = not is_at_end or bool(source.watcher.problem)
-        if is_at_end or taken:  # the end is behind the markers of transactions
-            self.position = (self.end if is_at_end else taken[-1].offset() + 1, self.position[1])
+        if taken:
+            behind, epoch = taken[-1].offset() + 1, taken[-1].leader_epoch()
+            self.at = Position(behind, self.at.topic_id, self.at.cluster, behind, -1 if epoch is None else epoch)
+        if is_at_end and self.end != self.at.offset:  # the end is behind the markers of transactions
+            self.at = self.at._replace(offset=self.end or 0)
         source.taken += bool(taken)
         return source.messages.block(self.name, taken) if taken else ()
 
     def lag(self) -> int | None:
         extent = self.source.watcher.extents.get(self.name)
-        return None if extent is None else max(0, extent.high - max(int(self.position[0]), extent.low))
+        return None if extent is None else max(0, extent.high - max(self.at.offset, extent.low))
 
     def commit(self, position: Any) -> None:
         if self.source.group:
@@ -157,17 +213,27 @@ class KafkaReader(Reader):
             raise self.error
         source, watcher = self.source, self.source.watcher
         is_fresh, extent = watcher.looks >= self.fresh_from, watcher.extents.get(self.name)
+        cluster = source.check_cluster()  # afterwards, because the watcher notes it before the extents
         if extent is None:  # its topic was deleted, and may come back
             self.unassign()
-            self.end = self.position[0]
-        elif is_fresh and (not self.is_assigned or extent.topic_id not in ("", self.position[1])):
+            self.end = self.at.offset
+        elif is_fresh and (not self.is_assigned or extent.topic_id not in ("", self.at.topic_id)):
             self.unassign()
-            self.position = (self._offset_in(extent), extent.topic_id or self.position[1])
-            self.end, self.was_refused = None, False
-            partition = source.kafka.TopicPartition(*topic_and_number(self.name), self.position[0])
+            if source.was_cut_off:
+                source.reconnect()
+            at = self._position_in(extent)
+            self.at = at = at._replace(topic_id=extent.topic_id or at.topic_id, cluster=cluster or at.cluster)
+            self.end, self.refusal = None, ""
+            offset, epoch = (at.behind, at.epoch) if at.epoch >= 0 and at.behind >= extent.low else (at.offset, -1)
+            partition = source.kafka.TopicPartition(*topic_and_number(self.name), offset, leader_epoch=epoch)
             source.consumer.incremental_assign([partition])
             self.is_assigned = True
         return self.is_assigned
+
+    def await_look(self) -> None:
+        """Fetch no more until the watcher has looked again."""
+        self.unassign()
+        self.fresh_from = self.source.watcher.looks + 2  # the next look may have begun already
 
     def unassign(self) -> None:
         if self.is_assigned:
@@ -188,22 +254,29 @@ class KafkaReader(Reader):
             elif error.code() == kafka.KafkaError._PARTITION_EOF:
                 self.end = message.offset()
             else:
-                self.unassign()
-                self.was_refused = error.code() == kafka.KafkaError._AUTO_OFFSET_RESET
-                self.fresh_from = self.source.watcher.looks + 2  # the next look may have begun already
-                self.error = None if self.was_refused else ConnectionError(f"{self.name}: {error.str()}")
+                self.await_look()
+                self.refusal = error.str() if error.code() == kafka.KafkaError._AUTO_OFFSET_RESET else ""
+                self.error = None if self.refusal else ConnectionError(f"{self.name}: {error.str()}")
                 return
 
-    def _offset_in(self, extent: Extent) -> int:
+    def _position_in(self, extent: Extent) -> Position:
         """Where to go on. It reports what is gone."""
-        (offset, topic_id), report = self.position, self.source.context.report_gap
+        (offset, topic_id, *_), report = self.at, self.source.context.report_gap
         is_other = topic_id and extent.topic_id and topic_id != extent.topic_id
-        if is_other or (offset > extent.high and self.was_refused):
+        # Without ids, a shorter partition may also be that of a new topic.
+        if topic_id and topic_id == extent.topic_id and (common_end := COMMON_END.search(self.refusal)):
+            end = max(min(int(common_end[1]), offset), extent.low)
+            report(f"{self.name} was truncated at offset {end}: what came behind it is lost. Reading goes on there")
+            return Position(end)
+        if is_other or (self.refusal and offset > extent.high):
             how = "was deleted and created again" if is_other else "was truncated or created again"
             report(f"{self.name} {how}: what it had from offset {offset} on is lost, and it is read from its beginning")
             self.source.reconnect()
-            return extent.low
+            return Position(extent.low)
         if 0 <= offset < extent.low:
             missed = extent.low - offset
             report(f"{self.name}: {missed:,} messages from offset {offset} on were deleted unread", missed)
-        return max(int(offset), extent.low)
+        elif TRUNCATION in self.refusal:
+            report(f"{self.name} was truncated or restored: before offset {offset}, it may have unread messages")
+            return Position(offset)
+        return self.at._replace(offset=max(offset, extent.low))

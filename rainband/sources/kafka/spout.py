@@ -19,6 +19,7 @@ from rainband.sources.messages import with_metadata
 from rainband.sources.spout import SourceSpout
 
 TOPIC = re.compile(r"[\w.-]{1,249}", re.ASCII)
+HISTORY = " history"  # ends the name of the note with the rest of a position, which earlier releases did not store
 
 
 def written_at(spout: KafkaSpout, values: Sequence[object], stream: str) -> float:
@@ -112,12 +113,14 @@ class KafkaSpout(SourceSpout):
     def position(self) -> dict[str, int]:
         """The next offset of each partition."""
         positions = super().position()
-        self.engine_feed().notes.update({name: topic_id for name, (_, topic_id) in positions.items()})
-        return {name: offset for name, (offset, _) in positions.items()}
+        notes = self.engine_feed().notes
+        for name, (_, topic_id, *history) in positions.items():
+            notes[name], notes[name + HISTORY] = topic_id, tuple(history)
+        return {name: at[0] for name, at in positions.items()}
 
     def seek(self, position: dict[str, int]) -> None:
-        ids = self.engine_feed().stored_notes
-        super().seek({name: (offset, ids.get(name, "")) for name, offset in position.items()})
+        note = self.engine_feed().stored_notes.get
+        super().seek({name: (at, note(name, ""), *note(name + HISTORY, ())) for name, at in position.items()})
 
 
 def _checked_start(start: str | float | datetime, has_group: bool) -> str | float:

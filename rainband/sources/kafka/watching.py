@@ -47,6 +47,7 @@ class Watcher(threading.Thread):
     """Keeps `extents` up to date for the partitions that `is_own` accepts. `looks` counts how often it has done so.
 
     `starts` has the first offset to read where that is not the earliest. `problem` says why it cannot look.
+    `cluster` is the id of the cluster that has answered last, or "" if it tells none.
     """
 
     def __init__(
@@ -60,6 +61,7 @@ class Watcher(threading.Thread):
         self.is_own = is_own
         self.extents: dict[str, Extent] = {}
         self.starts: dict[str, int] | None = None
+        self.cluster = ""
         self.looks = 0
         self.problem = ""
         self.commits: deque[tuple[str, int]] = deque()
@@ -96,6 +98,7 @@ class Watcher(threading.Thread):
 
     def _look(self) -> None:
         clusters = self._metadata()
+        self.cluster = next((each.cluster_id for each in clusters.values() if each.cluster_id), self.cluster)
         metadata = {name: cluster.topics[name] for name, cluster in clusters.items()}
         topics = {name: topic for name, topic in metadata.items() if topic.error is None}
         leaders = {f"{name}-{at}": one.leader for name, topic in topics.items() for at, one in topic.partitions.items()}
