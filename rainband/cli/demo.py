@@ -243,6 +243,8 @@ def _prove(demo: DemoRun, files: list[str], counts: Path, display: Display, as_j
         document = {key: result[key] for key in ("files", "lines", "words", "distinct")}
         document |= {"equal_to_truth": result["equal"], "workers": WORKERS, "seconds": round(demo.seconds, 2)}
         document |= {"repeated": demo.repeated, "lost": result["lost"], "surplus": result["surplus"]}
+        # The first release has these two names, which programs may still read.
+        document |= {"replayed": demo.repeated, "replaced_after_s": next(iter(demo.recovered_s), None)}
         document |= {"killed": demo.killed, "recovered_s": demo.recovered_s, "work": shares}
         print_json({**document, "built": describe()})
     elif good:

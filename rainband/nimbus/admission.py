@@ -102,11 +102,28 @@ def versions_fit(plan: Plan, supervisor: SupervisorHeartbeat) -> bool:
     return not version_differences(plan, supervisor)
 
 
-def suitable_supervisors(plan: Plan, supervisors: Iterable[SupervisorHeartbeat]) -> set[str]:
-    """The supervisors with the versions of the plan. If an upgrade has left none, those with later versions."""
-    beats = list(supervisors)
-    same = {beat.supervisor for beat in beats if versions_fit(plan, beat)}
-    return same or {beat.supervisor for beat in beats if _is_upgraded(plan, beat)}
+def suitable_supervisors(
+    plan: Plan, supervisors: Iterable[SupervisorHeartbeat], running_on: Iterable[SupervisorHeartbeat] = ()
+) -> list[SupervisorHeartbeat]:
+    """The supervisors for its workers, which all have one release of rainband.
+
+    That is the latest release on which it runs already, since an earlier one may not read its checkpoints. Otherwise it
+    is the release of the plan, or the latest one if an upgrade has left no supervisor with that.
+    """
+    able = [beat for beat in supervisors if versions_fit(plan, beat) or _is_upgraded(plan, beat)]
+    used = set(map(release_of, running_on))
+    preferred = [beat for beat in able if release_of(beat) in used] or _fitting(plan, able) or able
+    release = max(map(release_of, preferred), key=_release, default="")
+    alike = [beat for beat in able if release_of(beat) == release]
+    return _fitting(plan, alike) or alike
+
+
+def release_of(supervisor: SupervisorHeartbeat) -> str:
+    return supervisor.packages.get("rainband", "")
+
+
+def _fitting(plan: Plan, supervisors: Iterable[SupervisorHeartbeat]) -> list[SupervisorHeartbeat]:
+    return [beat for beat in supervisors if versions_fit(plan, beat)]
 
 
 def _is_upgraded(plan: Plan, supervisor: SupervisorHeartbeat) -> bool:
@@ -134,10 +151,14 @@ def minor_version(version: str) -> tuple[str, ...]:
     return tuple(version.split(".")[:2])
 
 
-def check_versions(plan: Plan, supervisors: Iterable[SupervisorHeartbeat]) -> None:
-    """Raises VersionMismatch if there are supervisors, but none has the right versions."""
+def check_versions(plan: Plan, supervisors: Iterable[SupervisorHeartbeat], kept: Iterable[bytes] = ()) -> None:
+    """Raises VersionMismatch if there are supervisors, but none has the right versions.
+
+    Later versions are right for one of the `kept` plans of a rollback, which nobody can build again.
+    """
+    fits = _is_upgraded if plan in map(Plan.decode, kept) else versions_fit
     all_of_them = sorted(supervisors, key=lambda heartbeat: heartbeat.supervisor)
-    if all_of_them and not any(versions_fit(plan, supervisor) for supervisor in all_of_them):
+    if all_of_them and not any(versions_fit(plan, one) or fits(plan, one) for one in all_of_them):
         first = all_of_them[0]
         raise VersionMismatch(
             f"{plan.name} cannot run on supervisor {first.supervisor}: {', '.join(version_differences(plan, first))}",

@@ -33,7 +33,8 @@ class Capacity:
         if self.damaged:
             taken |= self.registry.held({key.partition("/")[2] for key in self.damaged})
         closed = set(self.drained) - (set() if leaving else entry.supervisors)
-        found = self.registry.usable(entry, taken, closed)
+        running_on = [one for known in self.entries.values() if known.name == entry.name for one in known.supervisors]
+        found = self.registry.usable(entry, taken, closed, running_on)
         return {slot for slot in found if slot.supervisor not in self.drained or slot in entry.slots}
 
     def schedule(self, entry: TopologyEntry, *, rebalance: bool) -> Schedule:

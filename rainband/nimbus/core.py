@@ -307,7 +307,8 @@ class NimbusCore:
         if (plan.bundle or self._require_bundle) and not self._bundles.has(plan.bundle):
             what = f"the code bundle {plan.bundle[:12] or '(none)'} was not uploaded"
             raise NotUploaded(what, "Upload it, then submit")
-        admission.check_versions(plan, self._registry.alive_heartbeats())
+        kept = [one.plan for entry in self._entries.values() if entry.name == plan.name for one in entry.row.earlier]
+        admission.check_versions(plan, self._registry.alive_heartbeats(), kept)
         if start is not None:
             Claims(start, plan).check()
             if not all(map(self._bundles.has, start.blobs)):

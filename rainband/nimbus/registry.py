@@ -9,7 +9,7 @@ from collections.abc import Container, Iterable, Mapping
 
 from rainband.cluster.store import EPOCH_MAX
 from rainband.errors import Refused, SupervisorReplaced
-from rainband.nimbus.admission import suitable_supervisors
+from rainband.nimbus.admission import release_of, suitable_supervisors
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.liveness import Liveness
 from rainband.records.heartbeats import SupervisorHeartbeat
@@ -148,16 +148,22 @@ class SupervisorRegistry:
     def hosts(self) -> dict[str, str]:
         return {name: beat.host for name, beat in self._newest.items()}
 
-    def usable(self, entry: TopologyEntry, taken: set[Slot], closed: Container[str] = ()) -> set[Slot]:
+    def usable(
+        self, entry: TopologyEntry, taken: set[Slot], closed: Container[str] = (), running_on: Iterable[str] = ()
+    ) -> set[Slot]:
         """The slots that this topology may use: free ones with the right versions, and its own that are alive.
 
         A supervisor that is expected but has not reported yet has the slots that the assignment gives it. `closed`
-        ones count as gone, so that a topology can leave the last one with its versions for an upgraded one.
+        ones count as gone, so that a topology can leave the last one with its versions for an upgraded one. It also
+        leaves its own slots on supervisors with another release than the latest of those that it is `running_on`.
         """
         slots = set()
         beats = [beat for beat in self.alive_heartbeats() if beat.supervisor not in closed]
-        suitable = suitable_supervisors(entry.plan, beats)
+        chosen = suitable_supervisors(entry.plan, beats, filter(None, map(self._newest.get, running_on)))
+        suitable = {beat.supervisor for beat in chosen}
         for beat in beats:
+            if chosen and release_of(beat) != release_of(chosen[0]):
+                continue
             own = {slot.port for slot in entry.slots if slot.supervisor == beat.supervisor}
             fitting = beat.supervisor in suitable
             slots |= {Slot(beat.supervisor, port) for port in beat.ports if fitting or port in own}

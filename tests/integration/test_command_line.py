@@ -324,6 +324,6 @@ def test_demo_proves_itself(kill: list[str]) -> None:
     if kill:
         assert set(document["killed"]) <= {work["pid"] for work in document["work"]}
     else:
-        assert document["repeated"] == 0
+        assert document["repeated"] == document["replayed"] == 0
     own = {work["pid"] for work in document["work"]}
     assert not own & ({process.pid for process in psutil.process_iter()} - before)
