@@ -23,7 +23,7 @@ NUMBER_BYTES = {1: 1, 2: 4, 35: 2}
 STRINGS = {3: 1, 8: 1, 9: 1, 38: 2}
 
 
-class TolerantClient(Client):
+class TolerantClient(Client):  # type: ignore[misc]
     """Tidies the packets that quote other clients, before Paho reads them."""
 
     def _handle_publish(self) -> Any:

@@ -177,7 +177,7 @@ class KafkaReader(Reader):
         self.refusal = ""  # why the broker does not go on at the position
 
     @property
-    def position(self) -> tuple[Any, ...]:  # type: ignore[override]
+    def position(self) -> tuple[Any, ...]:
         return tuple(self.at)
 
     def read(self, limit: int) -> Block | tuple[()]:
