@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import http.client
+import io
 import json
 import weakref
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Self
+from types import SimpleNamespace
+from typing import Any, Self, cast
 from urllib.parse import quote, urlsplit
 
 from rainband.config.settings import Config
@@ -41,7 +43,8 @@ class Server:
         with contextlib.suppress(ValueError):
             url = urlsplit(address if "://" in address else f"http://{address}")
             if url.hostname and url.scheme in ("http", "https"):
-                headers = {"host": url.netloc} | ({"authorization": f"Bearer {token.strip()}"} if token else {})
+                token = "".join((token or "").split())  # a line break would begin another header
+                headers = {"host": url.netloc} | ({"authorization": f"Bearer {token}"} if token else {})
                 tls = url.scheme == "https"
                 return Server(url.hostname, url.port or (443 if tls else PORT), tls, headers)
         raise UsageError(f"{address!r:.80} is not the address of a DRPC server", "Write HOST:PORT")
@@ -112,29 +115,19 @@ class AsyncDRPCClient:
 
     async def execute(self, function: str, args: str, timeout_s: float = 30) -> str:
         """As `DRPCClient.execute`."""
-        import h11  # comes with uvicorn
-
         server, path, body = self._server, _path_of(function, args, timeout_s), args.encode()
-        headers = [*server.headers.items(), ("content-length", str(len(body))), ("connection", "close")]
-        protocol = h11.Connection(h11.CLIENT)
-        head = protocol.send(h11.Request(method="POST", target=path, headers=headers)) or b""
+        headers = server.headers | {"content-length": str(len(body)), "connection": "close"}
+        head = "\r\n".join([f"POST {path} HTTP/1.1", *map(": ".join, headers.items()), "", ""])
         with server.named_in_errors():
             async with asyncio.timeout(timeout_s + GRACE_S):
                 reader, writer = await asyncio.open_connection(server.host, server.port, ssl=server.tls)
                 with contextlib.closing(writer):
-                    writer.write(head + body)
-                    protocol.receive_data(await reader.read())
-            protocol.receive_data(b"")
-            status, parts = 0, []
-            try:
-                while not isinstance(event := protocol.next_event(), h11.EndOfMessage):
-                    if isinstance(event, h11.Response):
-                        status = event.status_code
-                    elif isinstance(event, h11.Data):
-                        parts.append(event.data)
-            except h11.ProtocolError:
-                raise EOFError("it closed the connection") from None
-        return result_of(status, b"".join(parts))
+                    writer.write(head.encode() + body)
+                    received = io.BytesIO(await reader.read())
+            # The standard library parses the answer. All that it asks of a socket is a file.
+            response = http.client.HTTPResponse(cast(Any, SimpleNamespace(makefile=lambda mode: received)))
+            response.begin()
+            return result_of(response.status, response.read())
 
 
 class LocalDRPC(DRPCClient):

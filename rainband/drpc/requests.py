@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from rainband.errors import NotReached, RainbandError, Refused
 
 TRIES = 3
+RESERVE = 0.1  # of the limit
 
 
 class DRPCError(RainbandError):
@@ -51,10 +52,15 @@ class Requests:
         self._waiting: list[Request] = []
         self._running: dict[str, Request] = {}
 
-    def add(self, request: Request) -> None:
-        """Raises DRPCBusy."""
+    def add(self, request: Request, is_served: bool = False) -> None:
+        """Raises DRPCBusy. A function that `is_served` by a spout has a reserve, which no other can take from it."""
         if len(self._waiting) + len(self._running) >= self._limit:
-            raise DRPCBusy(f"{self._limit} requests are waiting", "Try again later, or raise --max-waiting")
+            own = [one for one in [*self._waiting, *self._running.values()] if one.function == request.function]
+            if not is_served or len(own) >= self._limit * RESERVE:
+                raise DRPCBusy(f"{self._limit} requests are waiting", "Try again later, or raise --max-waiting")
+        self._queue(request)
+
+    def _queue(self, request: Request) -> None:
         self._waiting.append(request)
         self._wake(request.function)
 
@@ -75,7 +81,7 @@ class Requests:
     def retry(self, request_id: str, fix: str = "") -> None:
         request = self._running.pop(request_id, None)
         if request is not None and request.tries < TRIES:
-            self.add(request)
+            self._queue(request)
         elif request is not None:
             request.answer(DRPCError(f"{request.function} failed in {TRIES} tries", fix))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections import defaultdict
+from collections import Counter, defaultdict
 from urllib.parse import parse_qs
 
 import msgspec
@@ -42,6 +42,7 @@ class Relay:
     def __init__(self, max_waiting: int) -> None:
         self._idle: defaultdict[str, list[asyncio.Future[None]]] = defaultdict(list)
         self._requests = Requests(secrets.token_hex(8), max_waiting, self._wake)
+        self._spouts: Counter[str] = Counter()
         self._listening: set[asyncio.Task[None]] = set()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -55,7 +56,8 @@ class Relay:
                 return await self._serve_task(function, receive, send)
             if door == "drpc" and function and scope["method"] in ("GET", "POST"):
                 args = (await _body(receive) if scope["method"] == "POST" else "") or args
-                response = PlainTextResponse(await self._call(function, args, _timeout_in(scope["query_string"])))
+                timeout_s = _timeout_in(scope["query_string"])
+                response = PlainTextResponse(await self._call(function, args, timeout_s, receive))
             else:
                 response = PlainTextResponse("Use GET /drpc/FUNCTION/ARGS, or POST /drpc/FUNCTION\n", 404)
         except RainbandError as error:
@@ -69,23 +71,32 @@ class Relay:
         for listening in list(self._listening):
             listening.get_loop().call_soon_threadsafe(listening.cancel)
 
-    async def _call(self, function: str, args: str, timeout_s: float) -> str:
+    async def _call(self, function: str, args: str, timeout_s: float, receive: Receive) -> str:
         loop = asyncio.get_running_loop()
         answered: asyncio.Future[str | DRPCError] = loop.create_future()
         request = Request(function, args, answered.set_result)
-        self._requests.add(request)
+        self._requests.add(request, self._spouts[function] > 0)
         deadline = loop.call_later(timeout_s, self._requests.expire, request)
+        watching = asyncio.create_task(self._expire_with_client(request, receive))
         outcome = await answered
+        watching.cancel()
         deadline.cancel()
         if isinstance(outcome, DRPCError):
             raise outcome
         return outcome
 
+    async def _expire_with_client(self, request: Request, receive: Receive) -> None:
+        while (await receive())["type"] != "http.disconnect":
+            pass
+        self._requests.expire(request)
+
     async def _serve_task(self, function: str, receive: Receive, send: Send) -> None:
         await send({"type": "http.response.start", "status": 200, "headers": []})
         feeding, listening = asyncio.create_task(self._feed(function, send)), asyncio.create_task(self._listen(receive))
         self._listening.add(listening)
+        self._spouts[function] += 1
         await asyncio.wait([listening])
+        self._spouts[function] -= 1
         self._listening.discard(listening)
         feeding.cancel()
         self._requests.lose(send)

@@ -60,6 +60,30 @@ def test_strangers_and_crowds_are_refused():
         assert asyncio.run(three_calls()) == ["1", "1"]
 
 
+def test_calls_of_an_absent_function_block_no_other_and_end_with_their_clients():
+    def outcome(function):
+        try:
+            return drpc.execute(function, "a", timeout_s=0.01)
+        except DRPCError as error:
+            return type(error)
+
+    def occupy():
+        """A call may be refused while `outcome` holds the place, so each look sends another."""
+        callers.append(http.client.HTTPConnection(drpc.address.removeprefix("http://")))
+        callers[-1].request("GET", "/drpc/absent/x?timeout_s=600")
+        return outcome("absent") is DRPCBusy
+
+    callers = []
+    with LocalDRPC(max_waiting=1) as drpc, LocalCluster() as cluster:
+        cluster.submit(distinct(drpc))
+        assert drpc.execute("distinct", "a") == "1"
+        wait(occupy)
+        assert drpc.execute("distinct", "a b") == "2"
+        for caller in callers:
+            caller.close()
+        wait(lambda: outcome("absent") is DRPCTimeout)
+
+
 def test_no_answer_is_wrong_while_workers_are_killed():
     answers, done = [], []
 
