@@ -205,6 +205,28 @@ os._exit(0)
     assert len(old) < 40_000
 
 
+def test_the_output_of_a_child_is_bounded_too(tmp_path: Path, started: list[WatchedProcess]) -> None:
+    code = """
+import subprocess, time
+from pathlib import Path
+from rainband.worker.process.logfile import capture_output
+capture_output(Path("log"), bytes_max=10_000)
+child = subprocess.Popen(["cat"], stdin=subprocess.PIPE, bufsize=0)
+for letter in b"ab":
+    child.stdin.write(bytes([letter]) * 50_000)
+    while not Path("log.1").exists() or letter not in Path("log.1").read_bytes() or Path("log").stat().st_size > 10_000:
+        time.sleep(0.02)
+child.communicate()
+"""
+    process = processes.start_process(
+        [sys.executable, "-c", code], cwd=tmp_path, log=tmp_path / "log", env=processes.environment()
+    )
+    started.append(process)
+    assert wait_end(process)
+    assert process.reap().cause == "exit code 0"
+    assert (tmp_path / "log.1").stat().st_size < 60_000
+
+
 def test_a_full_disk_costs_lines_not_exceptions(tmp_path: Path, started: list[WatchedProcess]) -> None:
     code = """
 import os, sys
