@@ -77,14 +77,17 @@ def make_app(served: Served) -> ASGIApp:
         Mount("/monitoring", StaticFiles(directory=STATIC.with_name("monitoring"))),
         Mount("/", StaticFiles(directory=STATIC, html=True)),
     ]
-    gate = Middleware(Gate, find=served.find, exposed=served.exposed)
+    gate = Middleware(Gate, find=served.find, exposed=served.exposed, audit=served.audit)
     return Starlette(routes=routes, middleware=[gate], exception_handlers={HTTPException: _http, Exception: _failed})
 
 
 class Gate:
     """Checks all requests with `access.admit`, including those for files, and adds the headers SAFE to all answers."""
 
-    def __init__(self, app: ASGIApp, find: Callable[[str], Caller | None], exposed: bool) -> None:
+    def __init__(
+        self, app: ASGIApp, find: Callable[[str], Caller | None], exposed: bool, audit: AuditLog | None = None
+    ) -> None:
+        self.audit = audit
         self.app = app
         self.find = find
         self.exposed = exposed
@@ -99,7 +102,10 @@ class Gate:
         try:
             scope["caller"] = admit(Headers(scope=scope), self.find, self.exposed)
         except RainbandError as error:
-            app = refusal(error)
+            app = response = refusal(error)
+            if self.audit is not None and scope.get("method") == "POST":
+                address = (scope.get("client") or [""])[0]
+                self.audit.add_stranger(address, scope["path"], response.status_code, str(error))
         await app(scope, receive, with_headers)
 
 

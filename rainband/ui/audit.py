@@ -12,10 +12,11 @@ from rainband.records.as_json import to_json
 from rainband.records.record import Record
 
 log = logging.getLogger("rainband.ui")
+STRANGERS_MAX = 100  # entries a minute, so that callers without a token cannot fill the disk
 
 
 class AuditEntry(Record, frozen=True):
-    """One request for a change, even if it was refused. `answer` is its HTTP status."""
+    """One request for a change, even if it was refused. `answer` is its HTTP status. `caller` is "" if unknown."""
 
     at: str
     caller: str
@@ -32,6 +33,16 @@ class AuditLog:
     def __init__(self, path: Path, clock: Clock) -> None:
         self.path = path
         self._clock = clock
+        self._minute = self._strangers = 0
+
+    def add_stranger(self, address: str, path: str, answer: int, problem: str) -> None:
+        """Add an order that was refused before its caller was known."""
+        minute = int(self._clock.now() // 60)
+        self._minute, self._strangers = minute, self._strangers + 1 if minute == self._minute else 1
+        if self._strangers == STRANGERS_MAX:
+            problem += ". Further orders without a valid token are left out for the rest of this minute"
+        if self._strangers <= STRANGERS_MAX:
+            self.add("", address, path[:300], None, answer, problem)
 
     def add(self, caller: str, address: str, path: str, order: object, answer: int, problem: str) -> None:
         at = datetime.fromtimestamp(self._clock.wall(), UTC).isoformat(timespec="milliseconds")

@@ -11,10 +11,12 @@ from typing import Any
 import pytest
 
 from rainband import Bolt, LocalCluster, Spout, Tuple
+from rainband.clock import VirtualClock
 from rainband.config.settings import Config
 from rainband.errors import NotAllowed, Refused
 from rainband.topology.builder import TopologyBuilder
 from rainband.ui.access import Role
+from rainband.ui.audit import STRANGERS_MAX, AuditLog
 from rainband.ui.server import PageServer
 from rainband.ui.tokens import TokenFile
 
@@ -143,6 +145,18 @@ def test_a_topology_is_paused_and_goes_on_and_the_audit_log_has_it(page: PageSer
     assert [(line["path"].rpartition("/")[2], line["caller"], line["answer"]) for line in lines[-3:]] == [
         ("deactivate", "local", 200), ("activate", "local", 200), ("kill", "local", 400),
     ]  # fmt: skip
+
+
+def test_orders_with_a_bad_token_are_audited_up_to_a_limit(page: PageServer, tmp_path: Path) -> None:
+    path = "/api/topologies/words/kill"
+    assert order(page, path, "{}", host="elsewhere.example", authorization="Bearer revoked")[0] == 401
+    last = page.audit.path.read_text().splitlines()[-1]
+    assert [json.loads(last)[name] for name in ("caller", "path", "answer")] == ["", path, 401]
+    assert "revoked" not in last
+    audit = AuditLog(tmp_path / "audit.log", VirtualClock())
+    for _ in range(2 * STRANGERS_MAX):
+        audit.add_stranger("", path, 401, "")
+    assert len(audit.path.read_text().splitlines()) == STRANGERS_MAX
 
 
 def test_another_site_changes_nothing(page: PageServer) -> None:
