@@ -94,7 +94,7 @@ def _options() -> Iterator[Option]:
     yield Option("topology.resources.required", "bool", True, "false: run even if its resources do not fit")
     yield Option("topology.debug", "bool", False, "log every tuple that is emitted or executed", COMPONENT)
     yield Option("topology.exclusive", "bool", False, "has no effect any more; use context.fencing_token")
-    yield Option("topology.tap.mask", "strs", (), "fields whose values `rainband tap` and `dead-letters` must not show")
+    yield Option("topology.tap.mask", "strs", (), "fields whose values taps, letters, errors and statistics hide")
     yield _milliseconds("topology.spout.wait.ms", 1.0, "how long to wait before asking an idle spout again")
     throttle = "interval of topology.max.error.report.per.interval"
     yield _seconds("topology.error.throttle.interval.secs", 10.0, throttle)

@@ -165,7 +165,8 @@ class WorkerProbes:
 
     def _delay(self, bolt: BoltTask, now: float) -> TaskDelay | None:
         if failure := failure_of(bolt):
-            return TaskDelay(bolt.task, f"it fails and tries again: {without_passwords(failure)}")
+            shown = self.worker.user_errors.mask.text(failure)
+            return TaskDelay(bolt.task, f"it fails and tries again: {without_passwords(shown)}")
         if isinstance(bolt, SinkTask) and bolt.is_writing:
             return TaskDelay(bolt.task, f"a write has not returned for {now - bolt.began_at:.1f} s")
         if not (count := unfinished(bolt)):

@@ -180,7 +180,9 @@ class Wiring:
         )  # fmt: skip
         setup.letters.keeping = self.keeping(local_task, component)
         context._give_up = partial(give_up_in_call, local_task)
-        instruments = TupleLog(self.instruments) if context.config["topology.debug"] else self.instruments
+        instruments = self.instruments
+        if context.config["topology.debug"]:
+            instruments = TupleLog(instruments, self.errors.mask, local_task.outputs)
         if component.kind == "spout":
             self.add_spout(local_task, setup, instruments)
         else:

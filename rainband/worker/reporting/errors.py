@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import traceback
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import msgspec
@@ -14,7 +14,6 @@ import msgspec
 from rainband.errors import describe_error, without_surrogates
 from rainband.metrics.causes import cause_in, cause_of, joined
 from rainband.records.heartbeats import ErrorRecord
-from rainband.topology.tuples import Tuple
 
 TRACEBACK_MAX = 8000
 CAUSES_MAX = 1000
@@ -37,17 +36,27 @@ class ErrorReports:
         self.port = port
         self.interval_s: float = config["topology.error.throttle.interval.secs"]
         self.limit: int = config["topology.max.error.report.per.interval"]
+        self.masked: tuple[str, ...] = config.get("topology.tap.mask", ())
         self.total: dict[int, int] = {}
         self.fresh: list[ErrorRecord] = []
         self.recurring: dict[tuple[str, str], Recurring] = {}
         self.given_up: dict[tuple[str, str], ErrorRecord] = {}
 
     def add(
-        self, component: str, task: int, error: BaseException, tup: str, now: float, wall: float, fix: str = ""
+        self,
+        component: str,
+        task: int,
+        error: BaseException,
+        tup: str,
+        now: float,
+        wall: float,
+        fix: str = "",
+        hide: Callable[[str], str] = str,
     ) -> None:
+        """`hide` removes masked values from the error's text and traceback."""
         self.total[task] = self.total.get(task, 0) + 1
         cause = cause_of(error)
-        message = f"{describe_error(error)}. {fix}" if fix else describe_error(error)
+        message = hide(describe_error(error)) + (f". {fix}" if fix else "")
         record = ErrorRecord(component, task, self.host, self.port, wall, message[:2000], tuple=tup, cause=cause)
         known = self.recurring.get((component, cause))
         if known is None:
@@ -62,7 +71,7 @@ class ErrorReports:
             return
         known.recorded.append(now)
         trace = "".join(traceback.format_exception(type(error), error, error.__traceback__))
-        text = without_surrogates(trace)[-TRACEBACK_MAX:]
+        text = without_surrogates(hide(trace))[-TRACEBACK_MAX:]
         self.fresh.append(msgspec.structs.replace(record, traceback=text))
 
     def tell(self, component: str, task: int, text: str, wall: float) -> None:
@@ -93,8 +102,3 @@ class ErrorReports:
                 known.waiting = None
                 known.recorded.append(now)
         return tuple(fresh)
-
-
-def describe_tuple(tup: Tuple | None) -> str:
-    """A tuple for an error record, at most 500 characters."""
-    return "" if tup is None else repr(tup)[:500]

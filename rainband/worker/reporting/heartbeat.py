@@ -106,6 +106,9 @@ def link_counts(worker: Worker) -> tuple[LinkCount, ...]:
 def task_count(worker: Worker, local_task: LocalTask, now: float) -> TaskCount:
     """Exact counters of one task since its worker started."""
     count = local_task.report(now, worker.errors.total.get(local_task.task, 0))
+    if (mask := worker.user_errors.mask).names:
+        hot_keys = mask.hot_keys(count.hot_keys, local_task.component)
+        count = msgspec.structs.replace(count, hot_keys=hot_keys, outage=mask.text(count.outage))
     if worker.clocks is None:
         return count
     event_clock, state = event_clock_of(worker.clocks, local_task, now), state_size_of(local_task)

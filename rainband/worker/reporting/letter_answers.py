@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections import Counter
-from collections.abc import Container, Iterable
+from collections.abc import Collection, Iterable
 from typing import Any
 
 import msgspec
@@ -15,7 +15,8 @@ from rainband.topology.plan import Plan
 from rainband.topology.streams import DEAD_LETTERS, LATE
 from rainband.topology.tuples import Tuple
 from rainband.worker.letters.kept import KeptLetter, decode_letter
-from rainband.worker.reporting.taps import MASKED, showable
+from rainband.worker.reporting.mask import MASKED, Mask
+from rainband.worker.reporting.taps import showable
 from rainband.worker.tasks.local_task import LocalTask
 
 ANSWER_BYTES = 512 << 10  # the answers of all workers of a host share one heartbeat
@@ -23,7 +24,7 @@ SHOWN_MAX = 100_000  # characters of one value
 
 
 def answer_letters(
-    tasks: Iterable[LocalTask], question: AskLetters, plan: Plan, masked: Container[str]
+    tasks: Iterable[LocalTask], question: AskLetters, plan: Plan, masked: Collection[str]
 ) -> LettersFound:
     """The next page of letters. Only the first page counts them all."""
     stored = [
@@ -44,7 +45,7 @@ def answer_letters(
     return LettersFound(question.token, tuple(letters), len(letters) < len(stored), dict(kept))
 
 
-def shown(kept: KeptLetter, task: int, plan: Plan, masked: Container[str]) -> StoredLetter:
+def shown(kept: KeptLetter, task: int, plan: Plan, masked: Collection[str]) -> StoredLetter:
     """The letter as clients get it: values by field name, without those that are `masked`."""
     values: dict[str, Any] = {}
     state, error, fields = None, kept.reason, kept.fields
@@ -79,14 +80,14 @@ def as_text(record: object) -> object:
         return repr(record)
 
 
-def by_name(pairs: Iterable[tuple[str, Any]], masked: Container[str]) -> dict[str, Any]:
+def by_name(pairs: Iterable[tuple[str, Any]], masked: Collection[str]) -> dict[str, Any]:
     return {name: MASKED if name in masked else showable(named(value, masked), SHOWN_MAX) for name, value in pairs}
 
 
-def named(value: Any, masked: Container[str]) -> Any:
+def named(value: Any, masked: Collection[str]) -> Any:
     """The value, with the tuples that a window or join has kept by their fields."""
     if isinstance(value, Tuple):
         return by_name(zip(value.fields, value.values, strict=True), masked)
     if isinstance(value, list) and all(isinstance(item, Tuple) for item in value):
         return [named(tup, masked) for tup in value]
-    return value
+    return Mask(masked).value(value) if masked else value

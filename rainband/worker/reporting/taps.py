@@ -18,6 +18,7 @@ from rainband.errors import UsageError
 from rainband.records.questions import AskTuples, TappedTuple, TappedTuples
 from rainband.topology.conditions import Condition
 from rainband.topology.tuples import Tuple
+from rainband.worker.reporting.mask import MASKED, Mask
 from rainband.worker.reporting.tuple_log import observed
 from rainband.worker.tasks.binding import bind_methods
 from rainband.worker.tasks.local_task import LocalTask
@@ -27,7 +28,6 @@ TIME_SHARE = 0.1
 SILENCE_S = 3.0
 TAPS_MAX = 8
 SHOWN_CHARACTERS_MAX = 500
-MASKED = "***"
 EMITS = ("emit", "emit_many", "emit_direct")
 
 
@@ -41,7 +41,7 @@ class WorkerTap:
         if self.condition is not None and self.condition.fields & masked:
             raise UsageError("a condition on a masked field would reveal its value")
         self.clock = clock
-        self.masked = masked
+        self.mask = Mask(masked)
         self.until = 0.0
         self.found: deque[TappedTuple] = deque()
         self.left_out = 0
@@ -83,7 +83,7 @@ class WorkerTap:
         wall = self.clock.wall()
         for tup in shown:
             values = {
-                name: MASKED if name in self.masked else showable(value)
+                name: MASKED if name in self.mask.names else showable(self.mask.value(value))
                 for name, value in zip(tup.fields, tup.values, strict=False)
             }
             self.found.append(TappedTuple(wall, task, tup.component, tup.stream, values))

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import wraps
 from typing import Any
 
+from rainband.worker.flow.outputs import OutputStream
+from rainband.worker.reporting.mask import Mask
 from rainband.worker.tasks.instruments import Instruments
 
 logger = logging.getLogger("rainband.worker")
@@ -39,14 +41,23 @@ def observed(emit: Callable[..., Any], name: str, tell: Callable[[str, Any], obj
 class TupleLog:
     """Logs each row after it was emitted, and each tuple before it is executed."""
 
-    def __init__(self, beyond: Instruments | None) -> None:
+    def __init__(self, beyond: Instruments | None, mask: Mask, outputs: Mapping[str, OutputStream]) -> None:
         """`beyond` are the instruments of a test kit, which are called as well."""
         self.beyond = beyond
+        self.mask = mask
+        self.outputs = outputs
+
+    def shown(self, fields: Sequence[str], values: Sequence[Any], stream: str) -> Sequence[Any]:
+        return tuple(self.mask.row(fields, values, stream, []).values()) if self.mask.names else values
 
     def wrap_emit(self, component: str, task: int, emit: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap `emit`, `emit_many` or `emit_direct` so that it logs each row."""
         inner = emit if self.beyond is None else self.beyond.wrap_emit(component, task, emit)
-        return observed(inner, emit.__name__, lambda stream, row: logger.info(EMITTED, component, task, stream, row))
+
+        def tell(stream: str, row: Sequence[Any]) -> None:
+            logger.info(EMITTED, component, task, stream, self.shown(self.outputs[stream].source.fields, row, stream))
+
+        return observed(inner, emit.__name__, tell)
 
     def wrap_execute(self, component: str, task: int, execute: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap `execute` or `execute_batch` so that it logs each tuple."""
@@ -55,7 +66,8 @@ class TupleLog:
         @wraps(execute)
         def executed(argument: Any) -> Any:
             for tup in argument if isinstance(argument, list) else [argument]:
-                logger.info(EXECUTES, component, task, tup.component, tup.stream, tup.values)
+                values = self.shown(tup.fields, tup.values, tup.stream)
+                logger.info(EXECUTES, component, task, tup.component, tup.stream, values)
             return inner(argument)
 
         return executed

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from rainband.clock import Clock
-from rainband.errors import FailTuple, Notice, RowGivenUp
+from rainband.errors import FailTuple, Notice, RainbandError, RowGivenUp
 from rainband.topology import advice
 from rainband.topology.plan import Plan
 from rainband.topology.streams import DEAD_LETTERS
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.run_queue import RunQueue
-from rainband.worker.reporting.errors import ErrorReports, describe_tuple
+from rainband.worker.reporting.errors import ErrorReports
+from rainband.worker.reporting.mask import Mask
 
 
 class UserErrors:
@@ -19,6 +22,7 @@ class UserErrors:
         self, plan: Plan, reports: ErrorReports, run_queue: RunQueue, clock: Clock, raise_errors: bool, alone: bool
     ) -> None:
         self.plan = plan
+        self.mask = Mask(reports.masked, plan)
         self.reports = reports
         self.run_queue = run_queue
         self.clock = clock
@@ -35,8 +39,8 @@ class UserErrors:
             self.reports.tell(component, task, error.message, self.clock.wall())
             return
         if isinstance(error, RowGivenUp):
-            row = f"{describe_tuple(tup)}, message id {error.message_id!r:.80}"
-            self.reports.give_up(component, task, error.message, row, self.clock.wall())
+            row = f"{self.mask.describe(tup)}, message id {self.mask.text(repr(error.message_id), tup, False):.80}"
+            self.reports.give_up(component, task, self.mask.text(error.message, tup), row, self.clock.wall())
             return
         self._raise(task, error, tup)
         self._record(task, error, tup)
@@ -56,7 +60,9 @@ class UserErrors:
     def _record(self, task: int, error: BaseException, tup: Tuple | None) -> None:
         fix = self._add_fix(error)
         component = self.plan.component_of.get(task, "")
-        self.reports.add(component, task, error, describe_tuple(tup), self.run_queue.now, self.clock.wall(), fix)
+        hide = partial(self.mask.text, tup=tup, is_own=isinstance(error, RainbandError))
+        row = self.mask.describe(tup)
+        self.reports.add(component, task, error, row, self.run_queue.now, self.clock.wall(), fix, hide)
 
     def _raise(self, task: int, error: BaseException, tup: Tuple | None) -> None:
         # If the worker shares its process with a caller, Ctrl-C in user code must reach that caller.
@@ -65,7 +71,7 @@ class UserErrors:
             return
         self._add_fix(error)
         where = f"in component '{self.plan.component_of.get(task, '')}', task {task}"
-        error.add_note(where if tup is None else f"{where}, tuple {describe_tuple(tup)}")
+        error.add_note(where if tup is None else f"{where}, tuple {self.mask.describe(tup)}")
         self.raised = error
 
     def _add_fix(self, error: BaseException) -> str:
