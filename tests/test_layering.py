@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ast
 import builtins
+import re
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -71,6 +72,7 @@ STARTS_PROCESSES = {
 }
 
 # Decisions: no socket, file, thread, clock, hidden random or log. They are told the time and given their dice.
+# A module whose docstring says "Pure" is checked without being listed.
 PURE = (
     "acker/ledger.py",
     "acker/pending.py",
@@ -100,6 +102,7 @@ PURE = (
     "host/heartbeat_budget.py",
     "messaging/values.py",
     "nimbus/capacity.py",
+    "nimbus/core.py",
     "nimbus/drains.py",
     "nimbus/packing.py",
     "nimbus/lifecycle.py",
@@ -139,6 +142,7 @@ PURE = (
     "worker/tasks/turns.py",
     "worker/trees/pending_limit.py",
 )
+PURE_CLAIM = re.compile(r"\bPure\b")
 IMPURE = {
     "asyncio", "logging", "os", "pathlib", "queue", "secrets", "select", "shutil", "signal", "socket",
     "tempfile", "threading", "time",
@@ -226,9 +230,21 @@ def process_faults(path: Path, tree: ast.AST) -> Iterator[str]:
             yield f"{path.relative_to(PACKAGE.parent)}:{node.lineno}: os.{node.attr} belongs to supervisor"
 
 
+def clock_faults(path: Path, tree: ast.AST) -> Iterator[str]:
+    """Libraries may read the date, because they cannot import `clock`."""
+    if room_of(path) in {"clock", *LIBRARIES} and not PURE_CLAIM.search(ast.get_docstring(parse(path)) or ""):
+        return
+    for node in nodes(tree):
+        is_now = isinstance(node, ast.Attribute) and node.attr in {"now", "utcnow", "today"}
+        if is_now and ast.unparse(node.value).endswith(("date", "datetime")):
+            yield f"{path.relative_to(PACKAGE.parent)}:{node.lineno}: {ast.unparse(node)} belongs to clock"
+
+
 def pure_faults(path: Path, tree: ast.AST) -> Iterator[str]:
     where = path.relative_to(PACKAGE.parent)
     for line, module, names in imports(tree):
+        if module == "pathlib" and names and all(name.startswith("Pure") for name in names):
+            continue
         if module.split(".")[0] in IMPURE | set(HOMES) or (module == "random" and set(names) - {"Random"}):
             yield f"{where}:{line}: a decision core imports {module}"
     for node in nodes(tree):
@@ -281,7 +297,7 @@ def faults(check: object) -> list[str]:
     return [fault for path in sources() for fault in check(path, parse(path))]
 
 
-CHECKS = [layer_faults, folder_faults, process_faults, pattern_faults, tuple_faults, naming_faults]
+CHECKS = [layer_faults, folder_faults, process_faults, clock_faults, pattern_faults, tuple_faults, naming_faults]
 
 
 @pytest.mark.parametrize("check", CHECKS)
@@ -292,7 +308,8 @@ def test_every_source_file(check: object) -> None:
 
 def test_decision_cores_are_pure() -> None:
     assert [name for name in PURE if not (PACKAGE / name).exists()] == []
-    present = [PACKAGE / name for name in PURE]
+    claimed = [path for path in sources() if PURE_CLAIM.search(ast.get_docstring(parse(path)) or "")]
+    present = sorted({*claimed, *(PACKAGE / name for name in PURE)})
     assert [fault for path in present for fault in pure_faults(path, parse(path))] == []
 
 

@@ -167,6 +167,8 @@ def test_the_generated_reference_is_complete(tmp_path: Path) -> None:
     wanted = [f"### {name}\n" for name in rainband.__all__ if callable(getattr(rainband, name))]
     wanted += [f"## rainband {name}\n" for name in commands.list_commands(click.Context(commands))]
     assert [entry for entry in [*wanted, *OPTIONS, "Bolt.execute(tup: Tuple)"] if entry not in text] == []
+    stale = [page.name for page in GENERATED if page.read_text() != (tmp_path / page.name).read_text()]
+    assert not stale, "run: make docs"
 
 
 def test_every_command_is_shown() -> None:
