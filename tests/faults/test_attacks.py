@@ -1,6 +1,6 @@
 """People with bad intentions at every socket of real daemons and workers, while a topology works: it does not notice.
 
-Named after the attacks of the catalogue (A1 ... A26); `unharmed` is what must hold of the topology in each.
+`unharmed` is what must hold of the topology in each attack.
 """
 
 from __future__ import annotations

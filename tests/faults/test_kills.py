@@ -35,7 +35,7 @@ def kill_and_judge(case: Case, component: str, without: tuple[str, ...] = ()) ->
 
 
 def check(case: Case, back_s: float) -> dict[str, Any]:
-    """What issue and catalogue promise of the death of a worker, figures included."""
+    """What must hold after the death of a worker, figures included."""
     verdict = case.judge()
     verdict["back_s"] = round(back_s, 3)
     print(case.name, verdict)
@@ -92,7 +92,7 @@ def test_f07_worker_ends_by_itself(case: Case, order: str, arguments: tuple[int,
 
 @needs_root
 def test_f07_worker_is_killed_for_want_of_memory(case: Case) -> None:
-    """The catalogue asks for the cause: not just signal 9, which anybody may have sent.
+    """The report names the cause: not just signal 9, which anybody may have sent.
 
     As in a container, the supervisor has the limit too. A worker that it starts inherits it.
     """

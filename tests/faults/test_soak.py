@@ -1,4 +1,4 @@
-"""F57 in small: the soak that `make soak` runs for an hour, for a minute."""
+"""The soak that `make soak` runs for an hour, for a minute."""
 
 from __future__ import annotations
 

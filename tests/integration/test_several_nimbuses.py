@@ -91,7 +91,7 @@ def has_copy(address: str, data: bytes = BUNDLE) -> bool:
 
 @pytest.mark.short_sessions
 def test_a_killed_and_a_stopped_leader_are_followed_without_a_move(nimbuses: Nimbuses) -> None:
-    """F12, A1, A6-A8: same assignment, same bundle, the wait of a kill goes on."""
+    """Same assignment, same bundle, the wait of a kill goes on."""
     nimbuses.start(0, 1)
     nimbuses.wait_members(2)
     first = nimbuses.leader()
@@ -150,7 +150,7 @@ def test_on_a_restored_zookeeper_one_leads_above_what_supervisors_have_heard(nim
 
 @pytest.mark.short_sessions
 def test_a_leader_that_was_stopped_too_long_finds_itself_replaced(nimbuses: Nimbuses) -> None:
-    """F13: after SIGCONT it says so, and changes nothing."""
+    """After SIGCONT it says so, and changes nothing."""
     nimbuses.start(0, 1)
     nimbuses.wait_members(2)
     first = nimbuses.leader()
@@ -301,7 +301,7 @@ def test_bundles_lie_at_a_shared_url_and_come_back_from_there(ensemble: Ensemble
 
 
 def test_wiped_data_stop_everybody_who_remembers(tmp_path: Path) -> None:
-    """F19: nobody schedules over what runs, and a stranger does not take the supervisors over."""
+    """Nobody schedules over what runs, and a stranger does not take the supervisors over."""
     with (
         zookeeper.ensemble(tmp_path / "zookeeper") as ensemble,
         Nimbuses(tmp_path / "nimbuses", ensemble.url(), 2) as nimbuses,

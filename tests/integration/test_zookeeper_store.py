@@ -242,7 +242,7 @@ def test_a_root_that_anyone_may_write_to_is_refused(url: str) -> None:
 
 
 def test_a_wiped_root_is_not_begun_anew(url: str, tmp_path: Path) -> None:
-    """F19, for a Nimbus that runs and for one that starts."""
+    """For a Nimbus that runs and for one that starts."""
     memory = tmp_path / "cluster.id"
     with opened(url, identity_file=memory) as store:
         epoch = store.lead()
@@ -275,7 +275,7 @@ def test_one_leads_and_the_next_one_takes_over(url: str) -> None:
 
 
 def test_an_expired_session_costs_the_lead_and_nothing_else(url: str) -> None:
-    """F18: somebody else ends our session with its own id."""
+    """Somebody else ends our session with its own id."""
     with opened(url) as store:
         stand(store, "127.0.0.1:1")
         standing(store, lambda s: s.leads)
@@ -356,7 +356,6 @@ def test_calls_end_in_time_however_long_zookeeper_is_away(tmp_path: Path) -> Non
 
 @pytest.mark.faults
 def test_an_ensemble_loses_its_leader_and_the_state_goes_on(tmp_path: Path) -> None:
-    """F16."""
     with zookeeper.ensemble(tmp_path, 3) as ensemble, opened(ensemble.url()) as store:
         stand(store, "127.0.0.1:1")
         standing(store, lambda s: s.leads)

@@ -1,7 +1,7 @@
 """The truth about delivery, kept outside the product: every emit, execution, ack and verdict.
 
 The oracle sees what components see. A *delivery* is one tuple (by uid) for one task; an *attempt* is one emit of a row
-by a spout, with its tree of deliveries. Laws are named as in the catalogue of invariants: D1 no false ack, D2 no loss,
+by a spout, with its tree of deliveries. A violation names its law by one of these codes: D1 no false ack, D2 no loss,
 D3 one verdict, D4 timeouts in time, D5 each delivery once, and a row as often as it failed or its source began anew,
 D6 ids unique, D7 pending bounded, D9 order, D10 groupings, D11 nothing from a place that was given up,
 D12 an outage costs no more than a few rows.
