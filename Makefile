@@ -5,6 +5,8 @@
 # make test-kubernetes  install and upgrade the chart against a real API server; needs micromamba and openssl
 # make docs           build the manual as a searchable site
 # make wheel          build a fully optimised wheel in dist/
+# make release        build a source archive and a wheel for each of PYTHONS in dist/, and try them
+# make lock           lock new test libraries in tests/constraints.txt; ARGS=--upgrade updates all
 # make bench          measure this machine; ARGS=--help lists the benchmarks
 # make bench-peers    measure other systems beside rainband
 # make bench-faults   time the recovery from each fault
@@ -27,11 +29,13 @@ PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11 python3.14 p
 	$$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$p && break; done)
 BIN := .venv/bin
 # Benchmarks measure the build that a wheel has.
-export RAINBAND_OPT ?= $(if $(filter bench% wheel,$(MAKECMDGOALS)),3,1)
+export RAINBAND_OPT ?= $(if $(filter bench% wheel release,$(MAKECMDGOALS)),3,1)
 SOURCES := $(shell find rainband -type f ! -name '*.pyc' | sort) setup.py setup.cfg pyproject.toml
 # A stamp is named after the list of files, so that a removed file also leads to a new install.
 INSTALLED := .venv/installed-$(shell echo $(SOURCES) compile=$(RAINBAND_COMPILE)-$(RAINBAND_OPT) | cksum | cut -d' ' -f1)
 JOBS ?= 2
+PYTHONS ?= python3.11 python3.12 python3.13 python3.14
+LOCKED := --constraint tests/constraints.txt
 
 # Tests run either on the files here or on the installed package (-P keeps the
 # directory they are started in off the import path); each run asserts which of the two it got.
@@ -43,7 +47,7 @@ BUILT := RAINBAND_EXPECT=$(EXPECT) $(BIN)/python -P -m pytest
 BENCH := mkdir -p .venv/bench && ln -sfn ../../benchmarks .venv/bench/benchmarks && \
 	PYTHONPATH=$(CURDIR)/.venv/bench $(BIN)/python -P -m benchmarks
 
-.PHONY: help docs demo test test-deps test-full test-kubernetes smoke wheel bench-faults lint types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery exactly-once exact bench bench-peers install clean
+.PHONY: help docs demo test test-deps test-full test-kubernetes smoke wheel release lock bench-faults lint types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery exactly-once exact bench bench-peers install clean
 
 help:
 	@sed -n 's/^# \(make .*\)/\1/p' Makefile
@@ -91,10 +95,22 @@ wheel: .venv/made
 	rm -rf build
 	RAINBAND_COMPILE=1 $(BIN)/python -m pip wheel --no-deps --wheel-dir dist .
 
+release: .venv/made
+	$(BIN)/python -m pip install --quiet 'build>=1.4'
+	sh tools/release.sh $(PYTHONS)
+
+# uv keeps the versions that the file has, unless a requirement or ARGS asks for others.
+lock: .venv/made
+	$(BIN)/python -m pip install --quiet $(LOCKED) uv
+	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --no-header --no-annotate $(ARGS) \
+		--output-file tests/constraints.txt setup.cfg tests/requirements.txt tests/requirements-full.txt
+
 install: $(INSTALLED)
 
 lint: .venv/tools
 	$(BIN)/ruff check .
+	$(BIN)/ruff check --show-files . | sed -n 's|^$(CURDIR)/\(.*\.py\)$$|\1|p' \
+		| grep -vxFf tools/older-than-the-formatter.txt | xargs $(BIN)/ruff format --check
 
 types: .venv/tools $(INSTALLED)
 	$(BIN)/mypy
@@ -167,17 +183,17 @@ bench: .venv/tools $(INSTALLED)
 $(INSTALLED): .venv/made $(SOURCES)
 	@rm -rf .venv/installed-* build/lib* build/bdist*
 	@echo 'installing rainband: with a C compiler this takes a minute or two'
-	@{ PIP_COMPILE=0 $(BIN)/python -m pip install --compile --verbose . 2>&1 && echo done; } | tee .venv/install.log | grep --line-buffered '^ *rainband: ' || true
+	@{ PIP_COMPILE=0 $(BIN)/python -m pip install --compile --verbose $(LOCKED) . 2>&1 && echo done; } | tee .venv/install.log | grep --line-buffered '^ *rainband: ' || true
 	@test "$$(tail -n 1 .venv/install.log)" = done || { tail -n 40 .venv/install.log >&2; exit 1; }
 	@$(BIN)/rainband --version
 	@touch $@
 
-.venv/tools: .venv/made tests/requirements.txt
-	$(BIN)/python -m pip install --quiet --no-compile -r tests/requirements.txt
+.venv/tools: .venv/made tests/requirements.txt tests/constraints.txt
+	$(BIN)/python -m pip install --quiet --no-compile $(LOCKED) -r tests/requirements.txt
 	@touch $@
 
 .venv/full: .venv/tools tests/requirements-full.txt
-	$(BIN)/python -m pip install --quiet --no-compile -r tests/requirements.txt -r tests/requirements-full.txt
+	$(BIN)/python -m pip install --quiet --no-compile $(LOCKED) -r tests/requirements.txt -r tests/requirements-full.txt
 	@touch $@
 
 clean:
