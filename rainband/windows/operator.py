@@ -156,15 +156,17 @@ class WindowOperator(Operator):
         others = [one for one in bolt._sessions if time >= one[1] or time + gap_s <= one[0]]
         joined = [one for one in bolt._sessions if time < one[1] and time + gap_s > one[0]]
         record, start, end = time, time, time + gap_s
+        # A key forgets its last session a gap after its end. So a tuple that is later than that may lie inside one.
+        is_inside = len(joined) > 0 and time >= joined[0][0]
+        if not is_inside and (time < bolt._last_closed or end <= scope.clock):
+            scope.send_late(tup, f"its session has ended, and the clock is already at {scope.clock:.15g}")
+            return
         if joined:
             record, start, end = joined[0][2], min(start, joined[0][0]), max(end, joined[-1][1])
             for other in joined[1:]:
                 scope.cancel_timer(other[2])
                 scope.merge(record, other[2])
             scope.enter(None)
-        elif time < bolt._last_closed or end <= scope.clock:
-            scope.send_late(tup, f"its session has ended, and the clock is already at {scope.clock:.15g}")
-            return
         else:
             scope.set_timer(before(end), record)
         bolt._sessions = tuple(sorted([*others, (start, end, record, gap_s)]))
