@@ -86,6 +86,8 @@ def local_command(
     FILE may be a module, such as myapp.web. Ctrl-C stops it earlier. The exit code is 1 if rows were given up, or if
     there were errors and the rows are not tracked. It is 6 if the topology was not drained in time.
 
+    ARGS are passed to a function, such as `def topology(path)`. They are not in sys.argv.
+
     FILE may also be a topology of a streamparse project, or a Flux file (.yaml).
 
     With --state, the next run continues after Ctrl-C or a crash. Its code may differ, as with submit --replace.
@@ -149,7 +151,8 @@ def local_command(
     if broken:
         raise UserCodeFailed(f"{topology.name} has stopped at {broken.rstrip('.')}", "Correct it, and run it again")
     if is_for_a_time and not statistics.drained:
-        return 1 if rows_lost(statistics) else 0
+        only_failed = any(one.errors and not (one.emitted or one.acked) for one in _components(statistics))
+        return 1 if rows_lost(statistics) or only_failed else 0
     if not statistics.drained:
         fix = "Spouts must call finish() when they have no more rows. If they never do, use --for"
         if statistics.retrying:

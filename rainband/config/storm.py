@@ -60,10 +60,10 @@ def is_storm_file(values: Mapping[str, object]) -> bool:
 def file_settings(values: Mapping[str, Any], where: str) -> tuple[dict[str, Any], list[str]]:
     """A storm.yaml as our settings, and the keys that are ignored. Raises InvalidConfig. Unknown keys stay."""
     _refuse_protection(values, where)
-    for key in values:
-        if key not in OPTIONS and key not in storm_keys() and not is_app_key(key):
-            fix = did_you_mean(key, [*OPTIONS, *sorted(storm_keys())]) or "Put your own settings under 'app'"
-            raise InvalidConfig(f"unknown config key {key!r} ({where})", fix)
+    if unknown := [key for key in values if key not in OPTIONS and key not in storm_keys() and not is_app_key(key)]:
+        fix = did_you_mean(unknown[0], [*OPTIONS, *sorted(storm_keys())]) or "Put your own settings under 'app'"
+        others = f"; also unknown: {', '.join(map(repr, unknown[1:]))}" if unknown[1:] else ""
+        raise InvalidConfig(f"unknown config key {unknown[0]!r} ({where}){others}", fix)
     settings = _renamed(values)
     if "nimbus.host" in settings:  # where to connect, and not where to listen
         settings.setdefault("nimbus.seeds", [settings.pop("nimbus.host")])

@@ -43,7 +43,7 @@ def load_topology(file: str | Path, name: str = "topology", arguments: Sequence[
     """
     located = locate(file)
     shown = located.shown
-    module = _imported(located)
+    module = _imported_alone(located)
     value = _looked_up(module, name, located)
     if not isinstance(value, Topology) and callable(value) and not isinstance(value, type):
         value = _called(value, name, list(arguments), located)
@@ -58,6 +58,20 @@ def load_topology(file: str | Path, name: str = "topology", arguments: Sequence[
     if value.project is None and not is_installed(located.path):
         value.project = located.root
     return value
+
+
+def _imported_alone(located: Located) -> ModuleType:
+    """Without the words of rainband's own command line, which the module would take for its arguments."""
+    argv, sys.argv = sys.argv, [str(located.path)]
+    try:
+        return _imported(located)
+    except UsageError as error:
+        if "IndexError" in error.message and b"argv" in located.path.read_bytes():
+            fix = "Arguments are not in sys.argv: take them with def topology(...)"
+            raise UsageError(error.message, fix) from error
+        raise
+    finally:
+        sys.argv = argv
 
 
 def _imported(located: Located) -> ModuleType:

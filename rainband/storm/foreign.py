@@ -27,6 +27,20 @@ def count_metric(context: TopologyContext, name: object, amount: object) -> None
         context.counter(str(name)).inc(1 if amount is None else amount)
 
 
+def unread_widths(context: TopologyContext) -> dict[str, int]:
+    """The number of fields of each stream that no bolt subscribes to."""
+    components = context.plan.components
+    read = {one.stream for bolt in components.values() for one in bolt.inputs if one.component == context.component}
+    return {name: len(one.fields) for name, one in components[context.component].streams.items() if name not in read}
+
+
+def fitted(values: Sequence[object], width: int | None) -> Sequence[object]:
+    """Storm counts values only when it delivers them, so projects may emit any number on a stream that nobody reads."""
+    if width is None or not isinstance(values, list | tuple) or len(values) == width:
+        return values
+    return [*values, *[None] * width][:width]
+
+
 class ForeignBolt(MailboxBolt):
     """`held` has the tuples that were passed on and are neither acked nor failed, by id, oldest first."""
 
@@ -35,6 +49,8 @@ class ForeignBolt(MailboxBolt):
 
     def prepare(self, context: TopologyContext) -> None:
         self.held: dict[str, Tuple] = {}
+        self.widths = unread_widths(context)
+        self.refused: deque[str] = deque(maxlen=FORGET_EVERY)  # failed for an emit, which the bolt does not know
         self.last_id = self.old_id = self.forgotten_id = 0
         times_out = context.config["topology.enable.message.timeouts"]
         self.keep_s = 2 * context.config["topology.message.timeout.secs"] if times_out else float("inf")
@@ -67,6 +83,7 @@ class ForeignBolt(MailboxBolt):
 
     def send(self, values: Sequence[object], stream: str, ids: Sequence[str], task: int | None) -> Sequence[int]:
         """Emit, and return the receiving tasks. If that is refused, the anchors fail."""
+        values = fitted(values, self.widths.get(stream))
         try:
             anchors = self.held.get(ids[0]) if len(ids) == 1 else None
             found = self.anchors_of(ids) if anchors is None else anchors
@@ -77,8 +94,10 @@ class ForeignBolt(MailboxBolt):
             except ValueRefused:
                 return self.emit(frozen(values), anchors=found, stream=stream)
         except (EmitRefused, ValueRefused) as error:
-            self.mailbox.context.report_error(error)
+            if not any(tup_id in self.refused for tup_id in ids):
+                self.mailbox.context.report_error(error)
             for tup_id in self.held.keys() & ids:
+                self.refused.append(tup_id)
                 self.reject(self.held.pop(tup_id), FailTuple(str(error)))
             return ()
 
@@ -101,6 +120,7 @@ class ForeignSpout(Spout):
         self.commands: deque[tuple[str, tuple[object, ...]]] = deque()
         self.is_active = self.is_deaf = False
         self.has_emitted = False
+        self.widths = unread_widths(context)
 
     def tell(self, command: str, *tup_id: object) -> None:
         """Pass on activate, deactivate, ack or fail."""
@@ -138,6 +158,7 @@ class ForeignSpout(Spout):
 
     def send(self, values: Sequence[object], stream: str, tup_id: object, task: int | None) -> Sequence[int]:
         """Emit, and return the receiving tasks."""
+        values = fitted(values, self.widths.get(stream))
         message_id = json.dumps(tup_id).encode() if isinstance(tup_id, (list, dict)) else tup_id
         try:
             if task is not None:

@@ -12,6 +12,7 @@ import msgspec
 from rainband import InvalidTopology, UsageError
 from rainband.config.text import decode_text
 
+ALIASED_MAX = 1_000_000
 PLACEHOLDER = re.compile(r"\$\{([^{}\[\s]+)(?:\[(\d+)\])?\}")
 PROPERTY = re.compile(r"^[ \t]*([^#!\s=:][^\s=:]*)[ \t]*[=:]?[ \t]*(.*?)\r?$", re.MULTILINE)
 FILL = "Give values with --filter FILE, or --env-filter for ${ENV-NAME}"
@@ -159,6 +160,8 @@ def _read_one(file: Path, values: Mapping[str, str]) -> Document:
 
     text = PLACEHOLDER.sub(filled, _text_of(file))
     try:
+        if _expanded_size(yaml.compose(text, yaml.SafeLoader), {}) > len(text) + ALIASED_MAX:
+            raise ValueError(f"its aliases expand to more than {ALIASED_MAX:,} characters")
         content = yaml.safe_load(text)
         if isinstance(content, dict):
             content = {key: value for key, value in content.items() if value is not None}
@@ -166,3 +169,13 @@ def _read_one(file: Path, values: Mapping[str, str]) -> Document:
     except (yaml.YAMLError, ValueError, RecursionError, msgspec.ValidationError) as error:
         problem = " ".join(str(error).replace('in "<unicode string>", ', "in ").split())
         raise InvalidTopology(f"{file} is not a Flux topology: {problem}", unfilled(text)) from None
+
+
+def _expanded_size(node: Any, known: dict[int, int]) -> int:
+    """About how many characters a node of YAML has without aliases. Raises RecursionError if it contains itself."""
+    if node is None or isinstance(node.value, str):
+        return 0 if node is None else len(node.value) + 1
+    if id(node) not in known:
+        parts = [part for item in node.value for part in (item if isinstance(item, tuple) else [item])]
+        known[id(node)] = 1 + sum([_expanded_size(part, known) for part in parts])
+    return known[id(node)]

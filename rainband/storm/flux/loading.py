@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -11,11 +12,13 @@ from rainband import InvalidConfig, InvalidTopology, Spout, Topology, UsageError
 from rainband.config.storm import LOADS
 from rainband.errors import did_you_mean
 from rainband.packaging.userfile import importing_from
+from rainband.storm.command import Command
 from rainband.storm.declaring import Input, StormBuilder
 from rainband.storm.flux.document import Document, StreamPart, read_document, read_properties, unfilled
 from rainband.storm.flux.objects import Objects, find_class, not_found
 from rainband.storm.flux.wrappers import FluxShellBolt
 
+SCRIPT = re.compile(r"[\w.][\w./-]*\.(py|js|rb|sh|php|pl|R)")
 GROUPINGS = ("SHUFFLE", "FIELDS", "ALL", "GLOBAL", "NONE", "DIRECT", "LOCAL_OR_SHUFFLE", "PARTIAL_KEY", "CUSTOM")
 
 
@@ -49,7 +52,7 @@ def load_flux(
     try:
         with importing_from(project, file, project):
             _check(document)
-            topology = _build(document, cwd)
+            topology = _build(document, project, cwd)
     except (InvalidTopology, InvalidConfig) as error:
         fix = ". ".join(part for part in (error.fix, unfilled(document)) if part)
         raise type(error)(f"{file.name}: {error.message}", fix) from error
@@ -72,7 +75,7 @@ def _check(document: Document) -> None:
             raise InvalidTopology(what, did_you_mean(stream.to, bolts))
 
 
-def _build(document: Document, cwd: Path | None) -> Topology:
+def _build(document: Document, project: Path, cwd: Path | None) -> Topology:
     builder, objects = StormBuilder(document.name, document.config), Objects(document.components)
     if left := unfilled(document):
         builder.warn(left)
@@ -80,6 +83,10 @@ def _build(document: Document, cwd: Path | None) -> Topology:
         component, config = objects.make(part), dict(part.config or {})
         if isinstance(component, FluxShellBolt):
             config = component.config | config
+            command = Command(component.command, None, cwd)
+            for script in [word for word in command.words[:2] if SCRIPT.fullmatch(word)]:
+                if not (command.directory(project) / script).exists():
+                    builder.warn(f"'{part.id}' runs {script}, which is not there. Name its folder with --resources")
             component = component.kind(component.command, component.outputs, env=component.env, cwd=cwd)
         if isinstance(component, Spout) != (part in document.spouts):
             raise InvalidTopology(

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from rainband import InvalidTopology, load_flux
+from rainband import InvalidConfig, InvalidTopology, load_flux
 from rainband.cli.main import run
 from rainband.config.storm import file_settings
 from rainband.storm import export_storm
@@ -99,3 +99,23 @@ def test_loads_become_resources_that_refuse_nothing(job):
     assert plan.config["topology.resources.required"] is False
     settings = {"supervisor.cpu.capacity": 400.0, "supervisor.resources.map": {"gpu.count": 2}}
     assert file_settings(settings, "storm.yaml") == ({"supervisor.resources": {"cpu": 4, "gpu.count": 2}}, [])
+
+
+@pytest.mark.parametrize("level", ["&a{n} [*a{m}, *a{m}]", "&a{n} {{<<: [*a{m}, *a{m}]}}"])
+def test_aliases_that_expand_without_bound_are_refused(tmp_path, level):
+    levels = "".join(f"  a{n}: {level.format(n=n, m=n - 1)}\n" for n in range(1, 40))
+    (tmp_path / "job.yaml").write_text(f"config:\n  a0: &a0 {{x: 1}}\n{levels}{SHELL}")
+    with pytest.raises(InvalidTopology, match=r"job\.yaml.*aliases"):
+        load_flux(tmp_path / "job.yaml")
+
+
+def test_a_script_that_is_not_there_points_to_resources(tmp_path):
+    (tmp_path / "job.yaml").write_text(SHELL)
+    assert "--resources" in str(load_flux(tmp_path / "job.yaml").warnings)
+    (tmp_path / "split.py").touch()
+    assert "--resources" not in str(load_flux(tmp_path / "job.yaml").warnings)
+
+
+def test_all_unknown_settings_are_named_at_once():
+    with pytest.raises(InvalidConfig, match=r"new\.one.*new\.two"):
+        file_settings({"new.one": 1, "new.two": 2}, "storm.yaml")
