@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import math
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING
 
 import click
 
 from rainband.cli import options
-from rainband.cli.output import one_line, print_json, print_text
+from rainband.cli.output import one_line, print_json, print_note, print_text
 from rainband.errors import NeedsConsent, UsageError
+from rainband.metrics.health import lateness_setting
 
 if TYPE_CHECKING:
     from rainband.client.client import Client
@@ -28,7 +29,7 @@ SHOWN = 100
 @click.option("--component", metavar="NAME", help="Only those that this component has given up.")
 @click.option("--limit", type=click.IntRange(0), help=f"List only the oldest (default: {SHOWN}, with --json all).")
 @click.option("--replay", is_flag=True, help="Give the dead letters to their component again, once.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask before a replay into a keyed sink.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask before a replay into a keyed sink or a window.")
 @options.cluster_options
 @options.json_option
 @options.verbose_option
@@ -62,21 +63,32 @@ def dead_letters_command(
         print_json(found)
     else:
         advice = advice_for_all(running, component) if late else []
-        print_text("\n".join([*lines(found, name, late), *advice]))
+        replayed_to = [one.component for one in running.statistics().components.values() if one.got_replays]
+        print_text("\n".join([*lines(found, name, late, replayed_to), *advice]))
     return 0
 
 
 def advice_for_all(running: Running, component: str | None) -> list[str]:
     """A letter knows only the clock that its row has met, which may be further in the next run."""
     return [
-        f"to keep all rows of {name}, set lateness_s = {one.lateness_needed_s:.0f}"
+        f"to keep all rows of {name}, set {lateness_setting(one)}"
         for name, one in running.statistics().components.items()
         if one.lateness_needed_s is not None and component in (None, name)
     ]
 
 
 def replay_letters(running: Running, component: str | None, yes: bool, as_json: bool) -> int:
-    """Replay, and ask first if old rows could replace newer ones. Returns the exit code."""
+    """Replay, and ask first if old rows could be late or replace newer ones. Returns the exit code."""
+    chosen = [one for name, one in running.statistics().components.items() if component in (None, name)]
+    if late_for := sorted({name for one in chosen for name in one.replays_late_for}):
+        names = ", ".join(map(repr, late_for))
+        print_note(
+            f"warning: rows whose time has passed will be late for {names}. "
+            "They are then stored as late rows, which cannot be replayed"
+        )
+        if not (yes or as_json) and sys.stdin.isatty() and not click.confirm("Replay them?"):
+            print_text("nothing was replayed")
+            return 0
     try:
         done = running.replay_dead_letters(component=component, force=yes)
     except NeedsConsent as question:
@@ -95,10 +107,10 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
     return 1 if done.left else 0
 
 
-def lines(found: StoredLetters, name: str, late: bool) -> Iterator[str]:
-    """The lines of text for people."""
+def lines(found: StoredLetters, name: str, late: bool, replayed_to: Container[str] = ()) -> Iterator[str]:
+    """The lines of text for people. How late a row was says nothing at a component that letters were `replayed_to`."""
     for letter in found.letters:
-        needed_s = letter.lateness_needed_s
+        needed_s = None if letter.component in replayed_to else letter.lateness_needed_s
         advice = "" if needed_s is None else f"; lateness_s = {math.ceil(needed_s)} would have kept it"
         at = f"{datetime.fromtimestamp(letter.at):%Y-%m-%d %H:%M:%S}"
         yield one_line(f"{at} {letter.component}: {letter.error}{advice}")

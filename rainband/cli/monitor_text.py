@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from rainband.cli.failures import evictions, late_rows
 from rainband.cli.output import format_duration, one_line
+from rainband.metrics.diagnosis import sentence
 from rainband.records.heartbeats import EventClock
 
 if TYPE_CHECKING:
@@ -42,7 +43,7 @@ def explanations(now: Statistics) -> list[str]:
     texts += ["" if is_said else f"{now.diagnosis.text} {now.diagnosis.cure}", now.standstill]
     if all(finding.kind != "late_rows" for finding in now.health.findings):
         texts += late_rows(now)
-    texts += [evictions(now), now.scaling and f"Last decision: {now.scaling}."]
+    texts += [evictions(now), now.scaling and sentence(f"Last decision: {now.scaling}")]
     return [text for text in dict.fromkeys(map(one_line, texts)) if text]
 
 

@@ -201,10 +201,13 @@ def given_up(topology: str, component: ComponentStatistics, trend: Trend) -> Ite
 
 def lateness_advice(component: ComponentStatistics) -> str:
     """The sentence that says how to keep a component's late rows, or ''."""
-    needed_s = component.lateness_needed_s
-    if needed_s is None:
+    if component.lateness_needed_s is None:
         return "A replayed row is late if its window has closed." if component.got_replays else ""
-    setting = f"lateness_s = {needed_s:.0f}"
-    if component.is_sql:
-        setting = f"{needed_s:.0f} s more in the INTERVAL of the WATERMARK"
-    return f"{setting} would have kept them{', except replayed ones' if component.got_replays else ''}."
+    but = ", except replayed ones" if component.got_replays else ""
+    return f"{lateness_setting(component)} would have kept them{but}."
+
+
+def lateness_setting(component: ComponentStatistics) -> str:
+    """The lateness that a component needs, as its author would write it."""
+    seconds = f"{component.lateness_needed_s:.0f}"
+    return f"{seconds} s more in the INTERVAL of the WATERMARK" if component.is_sql else f"lateness_s = {seconds}"

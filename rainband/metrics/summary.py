@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
 
 from rainband.errors import without_passwords
 from rainband.metrics.histogram import added, quantile, value_of
@@ -79,7 +80,7 @@ def component_statistics(
     latency: Mapping[int, int],
 ) -> ComponentStatistics:
     """The statistics of a component with `tasks` tasks, from those that have reported."""
-    sums = {field: sum(getattr(total, field) for total in totals) for field in SUMMED}
+    sums: dict[str, Any] = {field: sum(getattr(total, field) for total in totals) for field in SUMMED}
     running = [task for task in statistics if task.port]
     gauges: dict[str, dict[int, float]] = {}
     counters: dict[str, int | float] = {}

@@ -29,14 +29,18 @@ class TopologyCheckpoints:
         self.last = last
         self.parts: dict[Slot, CheckpointPart] = {}
         self.recent: deque[CheckpointSummary] = deque(maxlen=RECENT)
-        self.failed_writes = 0  # in a row
-        self.write_error = ""  # set once several writes in a row have failed
+        self.tries = 0  # to store a complete checkpoint, since the last one that was stored
+        self.refusal = ""
+
+    @property
+    def write_error(self) -> str:
+        """Why complete checkpoints do not become valid, once several writes in a row have failed."""
+        reason = self.refusal or "its log says why"
+        return f"Nimbus cannot store it: {reason}" if self.tries >= FAILED_WRITES else ""
 
     def not_written(self, reason: str) -> None:
-        """Record that the store has refused a complete checkpoint. The next heartbeat completes it again."""
-        self.failed_writes += 1
-        if self.failed_writes >= FAILED_WRITES:
-            self.write_error = f"Nimbus cannot store it: {reason}"
+        """Record why the store has refused a complete checkpoint. The next heartbeat completes it again."""
+        self.refusal = reason
 
     def written(self, checkpoint: Checkpoint) -> None:
         """Record a checkpoint that was stored, and so is valid from now on."""
@@ -49,7 +53,7 @@ class TopologyCheckpoints:
         under_way = sum([part.under_way for part in parts])
         self.recent.append(CheckpointSummary(number, checkpoint.at, took_s, size, under_way))
         self.last = checkpoint
-        self.failed_writes, self.write_error = 0, ""
+        self.tries, self.refusal = 0, ""
 
     def restarted(self, wall: float) -> None:
         """Record the start of a new generation, after which the next checkpoint cannot become complete."""
@@ -71,6 +75,7 @@ class TopologyCheckpoints:
         # A heartbeat that was delayed may contain a part of a generation that has ended.
         if any(part.generation != assignment.generation for part in parts) or number <= self.number:
             return None
+        self.tries += 1
         spare, tallies = self._spare(number, assignment), summed([assignment.tallies, *[p.tallies for p in parts]])
         return Checkpoint(number, assignment.generation, tuple(parts), wall, before=spare, tallies=tallies)
 

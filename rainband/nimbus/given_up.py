@@ -54,6 +54,11 @@ def got_replays(name: str, tallies: Mapping[str, Tally], plan: Plan) -> bool:
     return any(name == other or name in plan.downstream(other) for other in replayed)
 
 
+def waiting_from(name: str, plan: Plan) -> tuple[str, ...]:
+    """Those of this component and all below it that wait for event time."""
+    return tuple(sorted(other for other in {name, *plan.downstream(name)} if plan.components[other].waits))
+
+
 def with_tallies(statistics: Statistics, tallies: Mapping[str, Tally], plan: Plan) -> Statistics:
     """Add the totals. Those of the topology include components that a deploy has removed."""
     components = dict(statistics.components)
@@ -62,6 +67,7 @@ def with_tallies(statistics: Statistics, tallies: Mapping[str, Tally], plan: Pla
         components[name] = msgspec.structs.replace(
             components[name], dead_letters=tally.dead_letters, late=tally.late, lateness_needed_s=needed_s,
             got_replays=got_replays(name, tallies, plan),
+            replays_late_for=waiting_from(name, plan) if tally.dead_letters else (),
             is_sql=plan.components[name].type_name.startswith("rainband.sql."),
         )  # fmt: skip
     whole = sum(tallies.values(), Tally())

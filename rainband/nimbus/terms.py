@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, cast
 
 from rainband.config.options import DEFAULTS
 from rainband.groupings.specs import ALL, GLOBAL
@@ -24,7 +24,7 @@ def terms_of(plan: Plan) -> Terms:
             waits=component.waits,
             divides=is_spread(component) and component.executors < tasks_allowed(plan, component),
             most_tasks=tasks_allowed(plan, component),
-            batch_s=(config | component.config)[BATCH_TIMEOUT] / 1000,
+            batch_s=cast(float, (config | component.config)[BATCH_TIMEOUT]) / 1000,
         )
         for name, component in plan.components.items()
     }

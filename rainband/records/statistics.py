@@ -168,6 +168,7 @@ class ComponentStatistics(Record, frozen=True):
     call_age_s: float = 0.0
     longest_call_s: float | None = None
     got_replays: bool = False
+    replays_late_for: tuple[str, ...] = ()  # where its dead letters may be late: bolts that wait for event time
     is_sql: bool = False  # part of a query, whose lateness is the delay of its watermark
 
 

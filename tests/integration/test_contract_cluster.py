@@ -337,7 +337,7 @@ def test_a_program_that_uses_every_public_name() -> None:
     script = [*PYTHON, str(Path(__file__).with_name("everything.py"))]
     done = subprocess.run(script, env=environment(), capture_output=True, text=True, timeout=WAIT_S, check=False)
     # On a busy machine any call may be slow, and get that advice.
-    complaints = [line for line in done.stderr.splitlines() if "Set blocking = True" not in line]
+    complaints = [line for line in done.stderr.splitlines() if "blocked its whole worker" not in line]
     assert (done.returncode, complaints) == (0, [])
     assert "gave up" in done.stdout
 

@@ -137,6 +137,7 @@ def test_rows_that_were_given_up_are_shown_and_replayed_on_a_phone(address, brow
     assert not browser.run(cut_off)
     browser.run("document.querySelector('.replay').click()")
     browser.until_text("rainband dead-letters mistaken --replay")
+    browser.until_text("will be late for revenue")
     browser.run("document.querySelector('dialog .sure').click()")
     browser.until_text("dead letters replayed")
     running.wait_until(lambda now: now.components["parse"].acked == 3, timeout_s=60)

@@ -7,6 +7,8 @@ const WIDTH = 300;
 const HEIGHT = 84;
 const GROWTH = 1.04; // of the buckets of a histogram, as in rainband/metrics/histogram.py
 const ROWS = 18;
+const LABEL = 0.25; // of the width, which the label of a deploy may need
+const SAME_DEPLOY_S = 1.5; // the history and the live stream both know it, but by different clocks
 
 /**
  * `lines` are [{name, of: point => value, kind}], on a linear scale from zero, or with `log` on a logarithmic one.
@@ -19,7 +21,7 @@ export function chart({ title, points, lines, unit, log = false, heat = false, s
   const values = seen.flatMap((point) => lines.map((line) => line.of(point) ?? 0)).filter((value) => value > 0);
   const ticks = log ? powerTicks(values) : evenTicks(values);
   const [least, most] = [ticks[0], ticks.at(-1)];
-  const deploys = seen.map((point) => point.deployed_at).filter((at) => at && at >= end - span);
+  const deploys = deploysOf(seen, end, span);
   const scale = {
     log,
     across: (at) => 1 - (end - at) / span,
@@ -34,11 +36,24 @@ export function chart({ title, points, lines, unit, log = false, heat = false, s
       heat && h("canvas", { "aria-hidden": "true", paint: (canvas) => paintHeat(canvas, seen, scale) }),
       h("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
         lines.map((line) => h("path", { class: line.kind, d: pathOf(seen, line.of, scale) }))),
-      deploys.map((at) => h("div", { class: "deploy", style: { left: percent(scale.across(at)) }, title: `Deployed at ${clock(at)}` }, h("small", null, "deploy")))),
+      deploys.map(({ at, count }) => h("div", { class: "deploy", style: { left: percent(scale.across(at)) }, title: `Deployed at ${clock(at)}` },
+        count > 0 && h("small", null, count > 1 ? `${count} deploys` : "deploy")))),
     h("div", { class: "axis" }, now && [1, 0.5, 0].map((part) => h("small", null, clock(end - part * span).slice(0, span > 900 ? 5 : 8)))));
 }
 
 const percent = (part) => `${(100 * part).toFixed(1)}%`;
+
+/** The deploys in the last `span` seconds. Those that are close share the label of the newest, which has their `count`. */
+function deploysOf(points, end, span) {
+  const times = points.map((point) => point.deployed_at).filter((at) => at && at >= end - span).sort((a, b) => b - a);
+  const deploys = times.filter((at, index) => !index || times[index - 1] - at > SAME_DEPLOY_S).map((at) => ({ at, count: 0 }));
+  let labelled = deploys[0];
+  for (const deploy of deploys) {
+    if (labelled.at - deploy.at > LABEL * span) labelled = deploy;
+    labelled.count += 1;
+  }
+  return deploys;
+}
 
 /** Zero, a round number above all values, and half of it. */
 function evenTicks(values) {

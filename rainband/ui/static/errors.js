@@ -6,7 +6,7 @@ import { dayAndClock, duration, number } from "./format.js";
 const RECENT_S = 300;
 
 /** Whether an error says something about the present. */
-export const isRecent = (error) => Date.now() / 1000 - error.at < RECENT_S;
+export const isRecent = (error, seconds = RECENT_S) => Date.now() / 1000 - error.at < seconds;
 
 export function errorList(errors) {
   if (!errors.length) return null;

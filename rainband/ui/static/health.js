@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { count } from "./format.js";
-import { linkOf, words } from "./words.js";
+import { linkOf, sentence, words } from "./words.js";
 
 const SIGNS = { healthy: "✓", degraded: "!", failing: "✕" }; // so that it does not depend on colours
 const HINT = /See: `?rainband (errors|stacks|dead-letters|checkpoints) .*$/; // these are for terminals
@@ -25,7 +25,7 @@ export function sentences(now) {
       h("p", null, words(finding.text, null, link)), cureOf(now.name, finding))),
     adds && h("div", { key: "limit" }, h("p", null, words(diagnosis.text, diagnosis, link)), cureOf(now.name, diagnosis)),
     standstill && !isSaid(standstill) && h("p", { class: "cure still" }, words(standstill, null, link)),
-    scaling && h("p", { class: "cure" }, words(`Last decision: ${scaling}.`, null, link)));
+    scaling && h("p", { class: "cure" }, words(sentence(`Last decision: ${scaling}`), null, link)));
 }
 
 function cureOf(name, { cure, component }) {
@@ -42,5 +42,11 @@ function cureOf(name, { cure, component }) {
 export function latenessAdvice(now) {
   return Object.values(now.components).filter((one) => one.late).map((one) => h("p", { key: one.component, class: "advice" },
     words(`${count(one.late, "row")} came too late for \`${one.component}\`. `),
-    one.lateness_needed_s !== null && [h("code", null, `lateness_s = ${one.lateness_needed_s}`), " would have kept them."]));
+    howToKeep(one)));
+}
+
+function howToKeep({ lateness_needed_s: needed, got_replays, is_sql }) {
+  if (needed === null) return got_replays && "A replayed row is late if its window has closed.";
+  const setting = is_sql ? `${needed} s more in the INTERVAL of the WATERMARK` : h("code", null, `lateness_s = ${needed}`);
+  return [setting, ` would have kept them${got_replays ? ", except replayed ones" : ""}.`];
 }

@@ -41,7 +41,7 @@ export class LettersPage {
         h("button", { type: "button", disabled: busy, onclick: () => this.list.request() }, "Refresh"),
         !late && h("button", { type: "button", class: "replay", disabled: !found?.kept, onclick: () => this.ask({}) }, "Replay")),
       failed && problem(failed), this.done && !late && h("p", { key: "done", class: "advice", role: "status" }, this.done), late && now && latenessAdvice(now),
-      found && [h("p", { class: "none" }, factsOf(found, now, late)), h("ol", { class: "letters" }, found.letters.map((one) => letter(this.name, one)))],
+      found && [h("p", { class: "none" }, factsOf(found, now, late)), h("ol", { class: "letters" }, found.letters.map((one) => letter(this.name, one, now?.components[one.component]?.got_replays)))],
       this.asked && this.dialog(found));
   }
 
@@ -52,9 +52,12 @@ export class LettersPage {
 
   dialog(found) {
     const { warning, failed, busy } = this.asked;
+    const chosen = Object.values(this.stream.now?.components ?? {}).filter((one) => !this.component || one.component === this.component);
+    const lateFor = [...new Set(chosen.flatMap((one) => one.replays_late_for))];
     return h("dialog", { key: "replay", ref: (element) => element.showModal(), onclose: () => this.ask(null), "aria-label": "Replay dead letters" },
       h("h2", null, `Replay ${count(found?.kept ?? 0, "dead letter")}`),
       h("p", null, "Each goes once to the component that gave it up. Deploy the corrected code first: a row that fails again becomes a new dead letter."),
+      lateFor.length > 0 && h("p", { class: "advice" }, words(`Rows whose time has passed will be late for ${lateFor.map((name) => `\`${name}\``).join(", ")}. They are then stored as late rows, which cannot be replayed.`)),
       h("p", { class: "facts" }, "In a terminal: ", h("code", null, `rainband dead-letters ${this.name}${this.component && ` --component ${this.component}`} --replay`)),
       failed ? problem(failed) : warning && problem({ message: warning, fix: "" }),
       h("footer", null, h("button", { type: "button", onclick: () => this.ask(null) }, "Cancel"),
@@ -82,11 +85,12 @@ function factsOf({ letters, kept, silent }, now, late) {
     silent.length > 0 && `No answer from ${silent.join(", ")}.`].filter(Boolean).join(" ");
 }
 
-function letter(topology, one) {
+/** After a replay, how late a row was says nothing about the disorder of the source. */
+function letter(topology, one, gotReplays) {
   const from = one.origin || (one.source !== one.component && one.source);
   return h("li", { key: one.id }, h("strong", null, one.error),
     h("p", { class: "facts" }, `${dayAndClock(one.at)} at `, words(`\`${one.component}\``, null, (name) => linkOf(topology, name)), from && `, from ${from}`,
-      one.lateness_needed_s > 0 && `; lateness_s = ${Math.ceil(one.lateness_needed_s)} would have kept it`),
+      one.lateness_needed_s > 0 && !gotReplays && `; lateness_s = ${Math.ceil(one.lateness_needed_s)} would have kept it`),
     fields(one.values), one.state !== null && one.state !== undefined && h("details", null, h("summary", null, "Its state"), h("code", null, shown(one.state))));
 }
 

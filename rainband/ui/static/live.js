@@ -64,7 +64,7 @@ async function* streamed(stream) {
   for (let part = await reader.read(); !part.done; part = await reader.read()) yield part.value;
 }
 
-/** Calls `fetched(answer)` or `failed(error)` now and every `seconds`, while the page is visible. Returns a function that stops it. */
+/** Calls `fetched(answer)` or `failed(error)` now and every `seconds`, which may be a function, while the page is visible. Returns a function that stops it. */
 export function poll(path, seconds, fetched, failed) {
   let stopped = false;
   let timer = 0;
@@ -77,7 +77,7 @@ export function poll(path, seconds, fetched, failed) {
         if (!stopped) failed(error);
       }
     }
-    if (!stopped) timer = setTimeout(look, seconds * 1000);
+    if (!stopped) timer = setTimeout(look, 1000 * (typeof seconds === "function" ? seconds() : seconds));
   };
   look();
   return () => { stopped = true; clearTimeout(timer); };
@@ -168,6 +168,9 @@ export class Stream {
   }
 }
 
+/** The tuples that wait at all bolts, in statistics or in a point of the history. */
+export const queuedIn = ({ components }) => Object.values(components).reduce((sum, one) => sum + (one.queued ?? 0), 0);
+
 function pointOf(now, at) {
   const components = {};
   for (const [name, one] of Object.entries(now.components)) {
@@ -175,7 +178,7 @@ function pointOf(now, at) {
     components[name] = { emitted: one.emitted_per_s, executed: one.executed_per_s, busy: one.busy, blocked: one.blocked, p50_s, p99_s };
   }
   const { emitted_per_s, acked_per_s, pending, lag, latency, latency_buckets } = now;
-  return { at, seconds: 0.5, components, emitted_per_s, acked_per_s, pending, lag, p50_s: latency.p50_s, p99_s: latency.p99_s, buckets: latency_buckets };
+  return { at, seconds: 0.5, components, emitted_per_s, acked_per_s, pending, queued: queuedIn(now), lag, p50_s: latency.p50_s, p99_s: latency.p99_s, buckets: latency_buckets };
 }
 
 /** Converts the counts of a point to rates, which the charts show. */
@@ -187,6 +190,6 @@ function pointOfPast(past) {
     components[name] = { emitted: one.emitted / seconds, executed: one.executed / seconds, busy, blocked, p50_s, p99_s };
   }
   const { at, deployed_at, pending, lag, latency, latency_buckets } = past;
-  return { at, deployed_at, seconds, components, emitted_per_s: past.emitted / seconds, acked_per_s: past.acked / seconds, pending, lag,
+  return { at, deployed_at, seconds, components, emitted_per_s: past.emitted / seconds, acked_per_s: past.acked / seconds, pending, queued: queuedIn(past), lag,
     p50_s: latency.p50_s, p99_s: latency.p99_s, buckets: latency_buckets };
 }

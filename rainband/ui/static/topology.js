@@ -8,7 +8,7 @@ import { h } from "./dom.js";
 import { byName, bytes, duration, latency, number, rate, share } from "./format.js";
 import { graph } from "./graph.js";
 import { lettersOf, sentences, verdict, verdictOf } from "./health.js";
-import { ask, poll, Stream } from "./live.js";
+import { ask, poll, queuedIn, Stream } from "./live.js";
 import { Profile } from "./profile.js";
 import { checkpoints, timeAndState } from "./state.js";
 import { Tap } from "./tap.js";
@@ -41,7 +41,9 @@ export class TopologyPage {
     this.checkpoints = [];
     this.plan = null;
     ask(`${this.stream.path}/graph`).then((plan) => this.planned(plan), () => {});
-    this.stops = [poll(`${this.stream.path}/errors`, 3, (found) => { this.errors = found.errors; draw(); }, () => {})];
+    // While errors come, their counts must keep up with the badges in the graph.
+    const pause = () => (this.errors.some((error) => isRecent(error, 10)) ? 0.5 : 3);
+    this.stops = [poll(`${this.stream.path}/errors`, pause, (found) => { this.errors = found.errors; draw(); }, () => {})];
   }
 
   planned(plan) {
@@ -64,7 +66,7 @@ export class TopologyPage {
   view() {
     const { now, problem: failed } = this.stream;
     if (!now) return failed ? problem(failed) : h("p", { class: "none" }, `Loading ${this.name} …`);
-    const erring = new Set(this.errors.filter(isRecent).map((error) => error.component));
+    const erring = new Set(this.errors.filter((error) => isRecent(error)).map((error) => error.component));
     return h("article", { class: failed ? "stale" : "" }, failed && this.gone(failed), this.head(now), sentences(now),
       h("section", { class: "picture", "aria-label": "Graph of the topology" },
         h("div", { class: "room", ref: (element) => this.room.observe(element) },
@@ -115,8 +117,8 @@ export class TopologyPage {
           { name: "acked", kind: "first", of: (point) => point.acked_per_s }, { name: "emitted", kind: "second", of: (point) => point.emitted_per_s }] }),
         chart({ title: "Latency, emit to ack", points, seconds: this.span, unit: latency, log: true, heat: true, lines: [
           { name: "p50", kind: "first", of: (point) => point.p50_s }, { name: "p99", kind: "second", of: (point) => point.p99_s }] }),
-        chart({ title: now.lag === null ? "In flight" : "Waiting", points, seconds: this.span, unit: number, log: now.lag !== null, lines: [
-          { name: "in flight", kind: "first", of: (point) => point.pending },
+        chart({ title: "Waiting", points, seconds: this.span, unit: number, log: now.lag !== null, lines: [
+          { name: "in flight", kind: "first", of: (point) => point.pending }, { name: "queued", kind: "waits", of: (point) => point.queued },
           ...(now.lag === null ? [] : [{ name: "in the source", kind: "second", of: (point) => point.lag }])] })),
       this.components(now), timeAndState(now, inOrder(now), this.link), checkpoints(this.checkpoints), now.probe && probe(now.probe), workers(now), this.trace.view(now, this.link));
   }
@@ -135,14 +137,17 @@ export class TopologyPage {
 
 const busiest = (now, name) => now.tasks.reduce((most, task) => (task.component === name ? Math.max(most, task.busy) : most), 0);
 
-/** The results of all rows. The numbers are exact, so that users can check the sum. */
+/**
+ * The results of all rows. The numbers are exact, so that users can check the sum. Queued tuples stand beside it: with
+ * state, a row is acked once a checkpoint has it, although its tuples may still wait for a bolt.
+ */
 function ledger(now) {
   const entry = (value, name, kind) => h("div", { class: kind }, h("dd", null, value.toLocaleString("en-US")), h("dt", null, name));
   const kept = (value, name, late) => (value ? entry(value, h("a", { href: lettersOf(now.name, late) }, name), "bad") : entry(value, name));
   const sign = (text) => h("div", { class: "sign", "aria-hidden": "true" }, text);
   return h("dl", { class: "ledger" }, entry(now.emitted, "emitted"), sign("="), entry(now.acked, "acked"), sign("+"),
     entry(now.pending, "in flight"), sign("+"), entry(now.failed, "failed"), sign("+"), entry(now.lost, "lost", now.lost ? "bad" : ""),
-    h("div", { class: "apart" }), entry(now.replayed, "replayed"), kept(now.dead_letters, "given up", false), kept(now.late, "late", true),
+    h("div", { class: "apart" }), entry(queuedIn(now), "queued at bolts"), entry(now.replayed, "replayed"), kept(now.dead_letters, "given up", false), kept(now.late, "late", true),
     now.evicted > 0 && entry(now.evicted, "evicted", "bad"));
 }
 

@@ -21,7 +21,7 @@ export function status(value) {
 export const linkOf = (name, part = "") => `#/topology/${encodeURIComponent(name)}/${encodeURIComponent(part)}`;
 
 /** Errors of the command line start with a lower-case letter and have no full stop. */
-const sentence = (text) => text[0].toUpperCase() + text.slice(1) + (/[.?!]$/.test(text) ? "" : ".");
+export const sentence = (text) => text[0].toUpperCase() + text.slice(1) + (/[.?!]$/.test(text) ? "" : ".");
 
 /** The pages of one topology. */
 export function tabs(name, current) {

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from rainband.errors import NotDelivered
 from rainband.messaging.link import Link
 from rainband.messaging.links import Links
-from rainband.topology.components import MailboxBolt, StatefulBolt
+from rainband.topology.components import Bolt, MailboxBolt, Spout, StatefulBolt
 from rainband.worker.flow.emitters import ManualEmitter
 from rainband.worker.offloop.bolts import OffLoopBoltTask
 from rainband.worker.offloop.emits import runs_off_loop
@@ -85,7 +85,7 @@ class SlowCalls:
         return lines
 
 
-def how_to_unblock(instance: object) -> str:
+def how_to_unblock(instance: Spout | Bolt) -> str:
     """Advice for a slow call that this kind of component may follow."""
     if isinstance(instance, StatefulBolt):
         return "A bolt with state runs on its worker's loop: move the slow part into prepare, or into a bolt before it"

@@ -104,6 +104,28 @@ def test_the_advised_lateness_keeps_all_rows(cluster):
     assert after(6, cluster).late == 0
 
 
+def test_a_replay_warns_of_late_rows_and_leads_to_no_advice_on_lateness(cluster, monkeypatch, capsys):
+    cluster.submit(job(Rows([1, 3, 50, 60]), Seconds()))
+    cluster.advance(3)
+    monkeypatch.setattr(options, "connect", lambda *given: cluster)
+    monkeypatch.setattr(cluster, "close", lambda *given: None)
+    assert run(["dead-letters", "job", "--replay"]) == 0
+    assert "will be late for 'bolt'" in capsys.readouterr().err
+    now = after(2, cluster)
+    assert (now.late, now.components["bolt"].lateness_needed_s) == (1, None)
+    assert run(["dead-letters", "job", "--late"]) == 0
+    assert "lateness_s" not in capsys.readouterr().out + str(now.health)
+
+
+def test_a_reason_that_is_a_question_gets_no_full_stop(cluster):
+    class Asks(Rows):
+        def open(self, context):
+            context.report_outage("is the gateway running?")
+
+    cluster.submit(job(Asks([]), Picky()))
+    assert after(2, cluster).health.findings[0].text == "`rows` is down: is the gateway running?"
+
+
 def test_totals_are_exact_over_kills_and_deploys(cluster):
     topology = job(Rows([0 if n % 10 == 9 else n for n in range(100)]), Seconds(), workers=2)
     cluster.submit(topology)

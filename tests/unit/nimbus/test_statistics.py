@@ -16,6 +16,7 @@ from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import (
     EdgeCount,
     ErrorRecord,
+    HeldErrors,
     LinkCount,
     StreamCount,
     TaskCount,
@@ -107,6 +108,14 @@ def test_what_the_supervisor_adds_does_not_make_an_old_report_fresh(added) -> No
     assert tally.silent_s(112.0) == {"h:6700": 12.0}
     assert (rates[0], rates[-1]) == (25.0, 0.0)
     assert getattr(total(tally, entry(ONE)).workers[0], added) == value
+
+
+def test_errors_count_before_their_throttled_record_comes() -> None:
+    tally, first = TopologyStatistics(), ErrorRecord("count", 1, "h", 6700, 1.0, "ValueError: 1", cause="ValueError")
+    tally.hear(ONE, beat(ID, 6700, 1, errors=(first,), held_errors=(HeldErrors("count", "ValueError", 84, 9.0),)))
+    assert [(error.count, error.first_at, error.at) for error in tally.errors()] == [(85, 1.0, 9.0)]
+    tally.hear(ONE, beat(ID, 6700, 1, errors=(msgspec.structs.replace(first, at=9.0, count=84),), uptime_s=11.0))
+    assert [error.count for error in tally.errors()] == [85]
 
 
 def test_a_process_that_goes_back_to_a_checkpoint_keeps_its_sums() -> None:
