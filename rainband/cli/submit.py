@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from rainband.cli import options
+from rainband.cli.deploy_checks import point_to_rollback, print_dry_run, roll_back
 from rainband.cli.failures import FirstErrors, describe_error
 from rainband.cli.from_storm import StormTarget, storm_options
 from rainband.cli.output import one_line, print_error, print_json, print_note, print_text
@@ -108,6 +109,17 @@ def topology_settings(config_file: str | None, settings: tuple[str, ...], worker
     return select_scopes(options.load_settings(config_file, settings, topology_workers=workers), TOPOLOGY, COMPONENT)
 
 
+inactive_option = click.option("--inactive", is_flag=True, help="Leave the spouts paused until rainband activate.")
+
+
+def announce_status(was: object, inactive: bool, name: str, report: Callable[[str], None]) -> None:
+    """Say so if a deploy ends a pause, or begins with one. `was` is the status before."""
+    if inactive:
+        report(f"its spouts are paused; to start them: rainband activate {name}")
+    elif was == "INACTIVE":
+        report(f"{name} was deactivated, and is active again now; --inactive would have kept it paused")
+
+
 def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The options that say what a new version does with the state of the old one."""
     option = partial(click.option, multiple=True)
@@ -121,6 +133,10 @@ def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--name", help="Name to run it under (default: the topology's own).")
 @click.option("--replace", is_flag=True, help="Replace the running topology; keep its state and positions.")
 @click.option("--from", "start_from", metavar="FILE", help="Continue from this savepoint.")
+@click.option("--dry-run", is_flag=True, help="Say what would continue, start over or be refused; change nothing.")
+@click.option("--verify", "verify_s", type=click.FloatRange(0, 86_400, min_open=True), metavar="SECONDS",
+              help="Watch the new version for so long. If it fails, roll back and exit with 1.")
+@inactive_option
 @state_options
 @requirements_options
 @options.wait_option
@@ -137,6 +153,9 @@ def submit_command(
     name: str | None,
     replace: bool,
     start_from: str | None,
+    dry_run: bool,
+    verify_s: float | None,
+    inactive: bool,
     drop_state: tuple[str, ...],
     rename_state: tuple[str, ...],
     requirements: str | None,
@@ -162,18 +181,28 @@ def submit_command(
     With --replace, the running topology of the same name keeps running until the new code has been loaded on the
     cluster. Then its spouts pause until nothing is pending, for at most --wait seconds. The new spouts continue from
     there if they have position and seek. The new bolts get the state of the old ones. `rainband rollback` undoes it.
+    The new version is active even if the old one was deactivated, unless you add --inactive.
 
     State belongs to a component and an attribute. If the new topology lacks one of them, it is refused until you drop
     or rename that state.
     """
     from rainband.client.running import crash_loop
+    from rainband.client.verification import watch
+    from rainband.topology.plan import Plan
 
+    if verify_s is not None and inactive:
+        raise UsageError("--verify cannot judge a topology whose spouts are paused", "Leave out --inactive")
     renamed = parse_renames(rename_state)
     with silence_user_code(as_json):
         pinned = install_requirements(target, requirements, wheels, submitting=True)
         topology = load_target(target, arguments, topology_settings(config_file, settings, workers), name, storm)
         topology = with_requirements(topology, pinned)
     client = options.connect(seeds, config_file, settings)
+    if dry_run:
+        found = client.dry_run(
+            topology, replace=replace, start_from=start_from, drop_state=drop_state, rename_state=renamed
+        )
+        return print_dry_run(topology.name, found, as_json)
     report, note = (print_nothing, print_nothing) if as_json else (print_text, print_note)
     if topology.project is not None:
         print_upload_size(topology.project, note)
@@ -184,22 +213,38 @@ def submit_command(
         return clock.now() - began
 
     before = stopped_at(client, topology.name) if replace else saved_spouts(start_from)
+    old = client.topology(topology.name).summary() if replace and before is not None else None
     running = client.submit(
-        topology, replace=replace, wait_s=wait_s, start_from=start_from, drop_state=drop_state, rename_state=renamed
-    )
+        topology, replace=replace, wait_s=wait_s, start_from=start_from, drop_state=drop_state, rename_state=renamed,
+        active=not inactive,
+    )  # fmt: skip
     verb = "accepted" if before is None or not replace else "replaced"
     report(f"{running.name} {verb} after {elapsed_s():.1f} s")
+    announce_status(old and old.status, inactive, running.name, report)
+    old_plan = None if old is None else Plan.decode(old.plan)
+    if old_plan is not None:
+        renamed = followers(old_plan, topology.plan, drop_state, renamed)
     if before is not None:
         before = tuple(sorted({renamed.get(spout, spout) for spout in before if spout not in drop_state}))
     document = {"name": running.name, **report_guarantee(topology, before, report)}
     if not as_json:
         print_warnings(topology)
-    code = 0
+    code, why = 0, ""
     try:
         document |= follow_start(running, topology.plan, timeout_s, elapsed_s, report, note)
-        report(f"next: rainband monitor {running.name}")
     except NotReached as error:
-        code = print_error(error, as_json)
+        why = error.message
+        code = print_error(error, as_json) if verify_s is None else 0
+    if verify_s is not None and (why := why or watch(running, verify_s)):
+        failure, fields = roll_back(running, why, old_plan, renamed, bool(drop_state))
+        code, document = print_error(failure, as_json), document | fields
+    elif verify_s is not None:
+        document["verified"] = True
+        report(f"verified: it has run for {verify_s:g} s without failing")
+    elif old is not None and not code:
+        point_to_rollback(running, print_note)
+    if not code:
+        report(f"next: rainband monitor {running.name}")
     statistics = running.statistics()
     document["crashing"] = crash_loop(statistics)
     for key in ("topology_id", "status", "workers_wanted", "workers_running", "slots_missing"):
@@ -325,6 +370,17 @@ def stopped_at(client: Client, name: str) -> tuple[str, ...] | None:
         if assignment.checkpoint is not None:
             found |= set(spouts_of(assignment.checkpoint, summary.plan))
     return tuple(sorted(found))
+
+
+def followers(old: Plan, new: Plan, dropped: Sequence[str], renamed: dict[str, str]) -> dict[str, str]:
+    """The renames, with those of the spouts whose positions have followed their sources from an automatic name."""
+    from rainband.errors import Refused
+    from rainband.state.claims import Claims, savepoint_of_positions
+
+    with contextlib.suppress(Refused):  # they may name what an even earlier version had
+        claims = Claims(savepoint_of_positions(old, {}, dropped, renamed), new)
+        return {name: now for (name, state), (now, _) in claims.renamed.items() if not state} | renamed
+    return renamed
 
 
 def saved_spouts(file: str | None) -> tuple[str, ...] | None:

@@ -9,7 +9,14 @@ import click
 
 from rainband.cli import options
 from rainband.cli.output import format_table, print_json, print_note, print_text
-from rainband.cli.submit import parse_renames, print_nothing, state_options, wait_for_workers
+from rainband.cli.submit import (
+    announce_status,
+    inactive_option,
+    parse_renames,
+    print_nothing,
+    state_options,
+    wait_for_workers,
+)
 
 if TYPE_CHECKING:
     from rainband.client.client import Client
@@ -41,6 +48,7 @@ def versions_command(name: str, client: Client, as_json: bool, verbose: bool) ->
 @click.argument("name")
 @click.option("--to", type=int, metavar="VERSION", help="The version to return to (default: the one before).")
 @click.option("--with-state", is_flag=True, help="Also return to the state and positions with which it ended.")
+@inactive_option
 @state_options
 @options.wait_option
 @options.cluster_options
@@ -51,6 +59,7 @@ def rollback_command(
     name: str,
     to: int | None,
     with_state: bool,
+    inactive: bool,
     drop_state: tuple[str, ...],
     rename_state: tuple[str, ...],
     wait_s: float | None,
@@ -62,19 +71,22 @@ def rollback_command(
     """Replace topology NAME by the code and settings of an earlier version, which continues with the current state.
 
     With --with-state, all rows since the end of that version are read again, and sinks repeat their results. A rollback
-    makes a new version, so another one undoes it.
+    makes a new version, so another one undoes it. It also ends a pause, unless you add --inactive.
     """
     from rainband.topology.plan import Plan
 
     running = client.topology(name)
+    was = running.summary().status
     version = running.rollback(
-        to, with_state=with_state, wait_s=wait_s, drop_state=drop_state, rename_state=parse_renames(rename_state)
-    )
+        to, with_state=with_state, wait_s=wait_s, drop_state=drop_state, rename_state=parse_renames(rename_state),
+        active=not inactive,
+    )  # fmt: skip
     since = moment(version.ended_at or 0.0)
     repeats = repeated(Plan.decode(running.summary().plan), since) if with_state else []
     if not as_json:
         state = f"the state and positions of {since}" if with_state else "the current state and positions"
         print_text("\n".join([f"{name} runs the code of version {version.number} again, with {state}", *repeats]))
+        announce_status(was, inactive, name, print_text)
     wait_for_workers(running, timeout_s, print_nothing if as_json else print_note)
     if as_json:
         done = {"name": name, "done": "rolled back", "rollback_to": version.number, "with_state": with_state}

@@ -12,11 +12,12 @@ from rainband.client import drains
 from rainband.client.blobs import expect
 from rainband.client.running import Running
 from rainband.client.savepoints import Adjustments
-from rainband.client.submission import submit
+from rainband.client.submission import dry_run, submit
 from rainband.clock import SystemClock
 from rainband.errors import TopologyUnreadable
 from rainband.messaging.keys import Keys
 from rainband.messaging.rpc import TIMEOUT_S, RpcClient
+from rainband.records.deploys import Outcome
 from rainband.records.drains import Drain
 from rainband.records.requests import GetCluster, GetTopology, ListTopologies, Request, Response
 from rainband.records.statistics import ClusterSummary, Topologies, TopologySummary
@@ -95,6 +96,18 @@ class Client:
         if replace:
             running.wait_replaced(done.topology_id)
         return running
+
+    def dry_run(
+        self,
+        topology: Topology,
+        *,
+        replace: bool = False,
+        start_from: Path | str | None = None,
+        drop_state: Sequence[str] = (),
+        rename_state: Mapping[str, str] | None = None,
+    ) -> list[Outcome]:
+        """What `submit` would do with each component. Nothing is paused, so values in running state are not loaded."""
+        return dry_run(self._rpc, topology, replace, start_from, Adjustments(drop_state, rename_state or {}))
 
     def topology(self, name: str) -> Running:
         """The topology of that name. Raises TopologyNotFound."""

@@ -9,11 +9,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from rainband.client.blobs import Control, RetryingControl, is_uploaded, upload
-from rainband.client.deploys import deploy
+from rainband.client.deploys import check_load, deploy
+from rainband.client.previews import expected_savepoint, outcomes
 from rainband.client.running import check_seconds, sleep
-from rainband.client.savepoints import UNCHANGED, Adjustments, upload_start_savepoint
-from rainband.errors import NotCopied, NotUploaded
-from rainband.records.deploys import CheckLoad
+from rainband.client.savepoints import POLL_MAX_S, UNCHANGED, Adjustments, upload_start_savepoint
+from rainband.errors import NotCopied, NotUploaded, Refused, TopologyExists
+from rainband.records.deploys import CheckLoad, Outcome
 from rainband.records.requests import Done, Request, Response, Submit
 from rainband.topology.graph import Topology
 
@@ -44,6 +45,27 @@ def submit(
         start_from=savepoint,
     )  # fmt: skip
     return deliver(control, request, plan.bundle, bundle, progress, adjustments, pause)
+
+
+def dry_run(
+    control: Control, topology: Topology, replace: bool, start_from: Path | str | None, adjustments: Adjustments
+) -> list[Outcome]:
+    """What a submit would do with each component. Unless that is refused, supervisors load the new code."""
+    from rainband.packaging.bundle import pack
+
+    running = expected_savepoint(control, topology.name)
+    if running is not None and not replace:
+        raise TopologyExists(f"the name {topology.name} is in use", "Add --replace")
+    saved = upload_start_savepoint(control, start_from, replace)
+    found = outcomes(saved or running, topology.plan, adjustments)
+    if all(one.result != "refused" for one in found):
+        plan, bundle = pack(topology, topology.project)
+        uploading = UploadingControl(RetryingControl(control), plan.bundle, bundle)
+        try:
+            check_load(uploading, plan.encode(), saved and adjustments.apply(saved), lambda: sleep(POLL_MAX_S))
+        except Refused as error:
+            found.append(Outcome("", "refused", error.message, error.fix))
+    return found
 
 
 def deliver(

@@ -28,6 +28,17 @@ class LoadResult(Record, frozen=True):
     fix: str = ""
 
 
+class Outcome(Record, frozen=True):
+    """What a deploy does with one component. `result` is "continues", "starts over", "keeps nothing", "dropped" or
+    "refused". A refusal has a `fix`, and the component "" if it concerns the whole topology.
+    """
+
+    component: str
+    result: str
+    why: str = ""
+    fix: str = ""
+
+
 class Version(Record, frozen=True):
     """One version of a topology. The first has the `number` 1, and each replace or rollback makes the next.
 

@@ -78,6 +78,9 @@ class MqttSource(MessageSource):
     replays = False
     delivery_guarantee = "each message of QoS 1 or 2 counts at least once, as long as the broker keeps the session"
 
+    def reads_from(self) -> dict[str, str | list[str]]:
+        return {**self.address.place(), "topic": self.filters}
+
     def start(self, context: SourceContext) -> None:
         super().start(context)
         self.address.check(context.task)

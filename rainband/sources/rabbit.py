@@ -81,6 +81,9 @@ class RabbitSource(MessageSource):
         self.queue = queue
         self.prefetch = prefetch
 
+    def reads_from(self) -> dict[str, str | list[str]]:
+        return {**self.address.place(), "queue": self.queue}
+
     def start(self, context: SourceContext) -> None:
         super().start(context)
         self.address.check(context.task)

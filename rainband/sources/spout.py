@@ -70,6 +70,9 @@ class SourceSpout(ReliableSpout):
         """The class that it was given as `of`."""
         return self.__model
 
+    def reads_from(self) -> Mapping[str, str | Sequence[str]]:
+        return self.make_source().reads_from()
+
     def guess_outputs(self, names: Sequence[str]) -> None:
         """Take these fields, which the first records have. Where a later one lacks a field, its value is None."""
         self.outputs, self.__guessed = tuple(names), True
@@ -107,7 +110,8 @@ class SourceSpout(ReliableSpout):
         if not isinstance(position, dict):
             fix = "It is that of another kind of spout. Let this one start over with --drop-state"
             raise UsageError(f"{type(self).__name__} cannot continue from the position {position!r:.80}", fix)
-        self.__partitions.resume(position)
+        names = self.__partitions.source.renamed(position)
+        self.__partitions.resume({names.get(name, name): at for name, at in position.items()})
 
     def unread(self) -> Collection[str]:
         return self.__partitions.unread

@@ -4,10 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
+from rainband.records.deploys import Version
 from rainband.records.health import Health
 from rainband.records.placement import TopologyStatus
 from rainband.records.record import Record
 from rainband.records.statistics import Diagnosis, Latency
+
+
+class ListedVersions(Record, frozen=True):
+    """The versions that a rollback can return to, oldest first, followed by the running one."""
+
+    versions: tuple[Version, ...]
 
 
 class WorkerLogLevels(Record, frozen=True):

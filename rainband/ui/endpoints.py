@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from rainband.records.deploys import Version
 from rainband.records.history import History
 from rainband.records.letters import Replayed, StoredLetters
 from rainband.records.logs import Logs
@@ -15,7 +16,7 @@ from rainband.records.requests import Activate, Checkpoints, Deactivate, Done, K
 from rainband.records.statistics import ClusterSummary, Errors, Stacks, Statistics
 from rainband.ui import storm_api
 from rainband.ui.access import JSON, Caller, Role
-from rainband.ui.answers import ListedTopologies, Settings, TopologyGraph, WorkerLogLevels
+from rainband.ui.answers import ListedTopologies, ListedVersions, Settings, TopologyGraph, WorkerLogLevels
 from rainband.ui.cluster_view import ClusterView
 from rainband.ui.planned import settings_of_daemons
 from rainband.ui.questions import (
@@ -26,6 +27,7 @@ from rainband.ui.questions import (
     ProfileSeconds,
     RebalanceOrder,
     ReplayOrder,
+    RollbackOrder,
     Since,
     StormQuery,
     WantedLetters,
@@ -76,6 +78,11 @@ class Endpoint:
 def _rebalance(view: ClusterView, asked: Question) -> Done:
     order: RebalanceOrder = asked.given
     return view.order(Rebalance(asked.name, order.wait_s, order.workers, order.parallelism))
+
+
+def _rollback(view: ClusterView, asked: Question) -> Version:
+    order: RollbackOrder = asked.given
+    return view.running(asked.name).rollback(order.to, with_state=order.with_state, active=order.active)
 
 
 def _log_level(view: ClusterView, asked: Question) -> WorkerLogLevels:
@@ -238,6 +245,20 @@ ENDPOINTS = (
         Done,
         _rebalance,
         RebalanceOrder,
+        Role.OPERATE,
+    ),
+    Endpoint(
+        f"{NAMED}/versions",
+        "Its running version, and the earlier ones that are kept",
+        ListedVersions,
+        lambda view, asked: ListedVersions(view.running(asked.name).versions()),
+    ),
+    Endpoint(
+        f"{NAMED}/rollback",
+        "Replace it by an earlier version. Answers with that version when it has taken over",
+        Version,
+        _rollback,
+        RollbackOrder,
         Role.OPERATE,
     ),
     Endpoint(

@@ -55,6 +55,14 @@ class WantedLetters(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     limit: Annotated[int, msgspec.Meta(ge=0, le=100_000)] = 100
 
 
+class RollbackOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The version to return to, by default the one before. `with_state`: also to the state with which it ended."""
+
+    to: int | None = None
+    with_state: bool = False
+    active: bool = True
+
+
 class ReplayOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The dead letters of one component, or of all. With `force`, even if they may replace newer rows in a sink."""
 

@@ -18,6 +18,7 @@ from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.files.finding import Entry, Files, LocalFiles
+from rainband.sources.files.moving import moved_files
 from rainband.sources.files.streams import HEAD, Content, Damaged
 from rainband.sources.files.tables import Rewritten, TableRecords
 from rainband.sources.files.text import Replaced, TextOptions, TextRecords, refusal
@@ -96,6 +97,9 @@ class FileSource(Source):
         self.files = self.find(context)
         self.options = replace(self.options, bytes_max=context.task.config["topology.max.value.bytes"])
         self.tracker = Tracker(self.head_of, not self.ends and not self.blocking)
+
+    def renamed(self, positions: Mapping[str, Any]) -> dict[str, str]:
+        return moved_files(positions, self.files, self.head_of)
 
     def resume(self, positions: Mapping[str, Any]) -> None:
         for name, position in positions.items():

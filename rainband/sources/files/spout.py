@@ -18,6 +18,7 @@ from rainband.formats.fields import Fields, attempt
 from rainband.formats.schemas import avro_records
 from rainband.sources.contract import Block, Source, SourceContext
 from rainband.sources.files.finding import Files, LocalFiles, RemoteFiles
+from rainband.sources.files.moving import paths_read
 from rainband.sources.files.parquet import parquet_file, values_in
 from rainband.sources.files.source import TABLES, FileSource, format_of, records_of
 from rainband.sources.files.standard_input import StandardInput, pipe
@@ -89,6 +90,9 @@ class FileSpout(SourceSpout):
         if self._process:
             return StandardInput(self._process, self._text)
         return FileSource(self._files, self._shown, self._follow, self._is_remote, self._text, self._settle_s)
+
+    def reads_from(self) -> Mapping[str, str | Sequence[str]]:
+        return {"system": "files", **paths_read(self._paths, self._folder)}
 
     def sample(self, limit: int) -> Block | None:
         """Up to `limit` records of the first file that has any, read here and now, and not converted by `of`."""

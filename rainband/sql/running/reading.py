@@ -139,7 +139,8 @@ class TableSource(Source):
             setattr(self, name, getattr(self.inner, name))
 
     def reads_from(self) -> Mapping[str, str | Sequence[str]]:
-        return self.inner.reads_from()
+        said: Mapping[str, str | Sequence[str]] = self.spout.reads_from()
+        return said
 
     def renamed(self, positions: Mapping[str, Any]) -> Mapping[str, str]:
         return self.inner.renamed({name: position[0] for name, position in positions.items()})

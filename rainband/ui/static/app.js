@@ -8,9 +8,10 @@ import { SettingsPage } from "./settings.js";
 import { StacksPage } from "./stacks.js";
 import { TopologiesPage } from "./topologies.js";
 import { TopologyPage } from "./topology.js";
+import { VersionsPage } from "./versions.js";
 
 const MENU = [["#/", "Topologies"], ["#/cluster", "Cluster"]];
-const OF_TOPOLOGY = { topology: TopologyPage, letters: LettersPage, logs: LogsPage, stacks: StacksPage, settings: SettingsPage };
+const OF_TOPOLOGY = { topology: TopologyPage, letters: LettersPage, logs: LogsPage, stacks: StacksPage, settings: SettingsPage, versions: VersionsPage };
 let page = null;
 let drawn = false;
 let entered = true; // false until the heading of a new page has the focus, so that screen readers announce it

@@ -1,0 +1,77 @@
+"""Says what a submit would do with each component, and changes nothing. The running version is not paused."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from rainband.client.blobs import Control
+from rainband.client.running import Running
+from rainband.client.savepoints import Adjustments
+from rainband.errors import TopologyNotFound
+from rainband.records.checkpoints import Checkpoint
+from rainband.records.deploys import Outcome
+from rainband.state.claims import Claims, keeps_nothing, savepoint_of_positions
+from rainband.topology.plan import ComponentPlan, Plan
+
+
+def expected_savepoint(control: Control, name: str) -> Checkpoint | None:
+    """What the topology `name` would hand over now, without the files. None if there is no such topology."""
+    with contextlib.suppress(TopologyNotFound):
+        running = Running(name, control)
+        summary, workers = running.summary(), running.statistics().workers
+        plan, assignment = Plan.decode(summary.plan), summary.assignment
+        # Workers that cannot start report nothing, but what they were given is handed on.
+        if not plan.has_state:
+            reported = {task: position for worker in workers for task, position in worker.positions.items()}
+            return savepoint_of_positions(plan, {**(assignment.positions if assignment else {}), **reported})
+        parts = tuple([worker.part for worker in workers if worker.part is not None])
+        start = assignment.checkpoint if assignment is not None else None
+        if parts or start is None:
+            return Checkpoint(0, 0, parts, plan=summary.plan)
+        return replace(start, plan=start.plan or summary.plan)
+    return None
+
+
+def outcomes(savepoint: Checkpoint | None, plan: Plan, adjustments: Adjustments) -> list[Outcome]:
+    """One for each new component, for what is dropped, and for each refusal. Raises Refused for wrong names."""
+    components = [one for _, one in sorted(plan.components.items()) if one.kind != "system"]
+    if savepoint is None:
+        return [without_predecessor(one) for one in components]
+    claims = Claims(adjustments.apply(savepoint), plan)
+    refused = [Outcome(name, "refused", problem, fix) for name, problem, fix in claims.problems()]
+    found = [outcome_of(one, claims) for one in components] + list(dropped(claims))
+    return [one for one in found if all(one.component != other.component for other in refused)] + refused
+
+
+def outcome_of(new: ComponentPlan, claims: Claims) -> Outcome:
+    taken = []
+    for name, old in sorted(claims.old.components.items()):
+        origin = f" of '{name}'" * (name != new.id)
+        if claims.component(name) == new.id and name in claims.positioned:
+            taken.append(f"the position{origin}")
+        elif claims.component(name) == new.id and old.stateful and not (old.states or keeps_nothing(old)):
+            taken.append(f"what waits{origin}")
+        taken += [f"the state {name}.{state}" for state in old.states if claims.state(name, state)[0] == new.id]
+    return Outcome(new.id, "continues", f"with {', '.join(taken)}") if taken else without_predecessor(new)
+
+
+def without_predecessor(new: ComponentPlan) -> Outcome:
+    if new.kind == "spout" and not new.seeks:
+        return Outcome(new.id, "keeps nothing", "it has no position(), so its source decides where it begins")
+    if new.kind == "spout":
+        return Outcome(new.id, "starts over", "it reads from the beginning")
+    if new.stateful and not keeps_nothing(new):
+        return Outcome(new.id, "starts over", "it begins without state")
+    return Outcome(new.id, "keeps nothing")
+
+
+def dropped(claims: Claims) -> Iterator[Outcome]:
+    for name, old in sorted(claims.old.components.items()):
+        lost = [f"the state {name}.{state}" for state in old.states if not claims.state(name, state)[0]]
+        if not claims.component(name) and name in claims.positioned:
+            lost.append("its position")
+        if lost:
+            yield Outcome(name, "dropped", f"it loses {', '.join(lost)}")

@@ -1,0 +1,58 @@
+"""Watches a version that has just been deployed, and undoes the deploy if that version fails."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from rainband.client.running import Running
+from rainband.errors import NotReached, Refused
+from rainband.records.deploys import Version
+from rainband.records.health import Verdict
+from rainband.records.statistics import Statistics
+from rainband.topology.plan import Plan
+
+FAILING_S = 5.0  # a source may be away for a moment after a start
+
+
+def why_failing(now: Statistics) -> str:
+    """The reason, or "". Health gives a bolt some time, but new code that has only failed so far has not passed."""
+    if now.health.verdict is Verdict.FAILING:
+        return now.health.findings[0].text
+    broken = [name for name, one in now.components.items() if one.errors and not (one.acked or one.emitted)]
+    return f"Each call of `{broken[0]}` has failed." if broken else ""
+
+
+def watch(running: Running, seconds: float) -> str:
+    """Why the topology has failed for FAILING_S within `seconds`, or fails at their end. "" if it has passed."""
+    since: list[float] = []
+
+    def keeps_failing(now: Statistics) -> bool:
+        since[:] = (since or [now.uptime_s]) if why_failing(now) else []
+        return bool(since) and now.uptime_s >= since[0] + FAILING_S
+
+    try:
+        return why_failing(running.wait_until(keeps_failing, seconds))
+    except NotReached:
+        return why_failing(running.statistics())
+
+
+def undo(running: Running, before: Plan, renamed: Mapping[str, str], *, has_dropped: bool) -> tuple[Version, bool]:
+    """Return to the version `before`. Returns it, and whether it has also returned to its earlier state.
+
+    The current state is better, because sinks then repeat nothing. But it lacks what the deploy has dropped.
+    """
+    failed, back = Plan.decode(running.summary().plan), {new: old for old, new in renamed.items()}
+    added = [name for name in failed.components if back.get(name, name) not in before.components]
+    added += [
+        f"{name}.{state}"
+        for name, component in failed.components.items()
+        for state in component.states
+        if name not in added and f"{name}.{state}" not in back
+        if state not in before.components[back.get(name, name)].states
+    ]
+    if not has_dropped:
+        try:
+            return running.rollback(drop_state=added, rename_state=back), False
+        except Refused:
+            pass
+    return running.rollback(with_state=True), True
