@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
+from typing import Any
 
 import sqlalchemy as sql
 from sqlalchemy import Engine
@@ -13,6 +15,10 @@ from rainband.connections.addresses import LIBPQ_DEFAULTS
 from rainband.extras import missing_extra
 
 EXTRAS = {"psycopg": "postgres", "pymysql": "mariadb"}
+# For one transaction, because a pooler passes the session on to the application. This DateStyle leaves the order of day
+# and month in the dates that a query spells out.
+POSTGRES_FORMATS = """SELECT set_config('DateStyle', 'ISO', true), set_config('IntervalStyle', 'postgres', true),
+    set_config('extra_float_digits', '3', true)"""
 
 
 def engine_of(who: str, text: str) -> Engine:
@@ -44,8 +50,26 @@ def engine_of(who: str, text: str) -> Engine:
     # A prepared statement fails once another task has widened a column.
     options = {"prepare_threshold": None} if driver == "psycopg" else {}
     try:
-        return sql.create_engine(url, pool_pre_ping=True, connect_args=options)
+        engine = sql.create_engine(url, pool_pre_ping=True, connect_args=options)
     except ImportError:
         if driver not in EXTRAS:
             raise
         raise missing_extra(who, driver, EXTRAS[driver]) from None
+    if engine.name == "sqlite":
+        sql.event.listen(engine, "checkout", partial(_check_same_file, url.database or ""))
+    return engine
+
+
+def inode_of(path: str) -> int:
+    try:
+        return Path(path).stat().st_ino
+    except OSError:
+        return 0
+
+
+def _check_same_file(path: str, _connection: Any, record: Any, _proxy: Any) -> None:
+    """A connection to SQLite would keep to a file that was deleted or replaced."""
+    inode = inode_of(path)
+    if (record.info.get("inode") or inode) != inode:
+        raise sql.exc.DisconnectionError
+    record.info["inode"] = inode

@@ -78,6 +78,10 @@ class SqlSink(Sink):
         """A subclass may, such as one with its own `write`. A truncate needs the order of rows of different keys."""
         return type(self) is not SqlSink or bool(self.__truncate_if)
 
+    def writes_columns(self) -> bool:
+        """A subclass with its own `write` may do something else."""
+        return type(self).write is SqlSink.write
+
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
         from rainband.sinks.tables.writer import TableWriter, find_table
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ from rainband import EventTime, UsageError
 from rainband.connections.addresses import checked_names, place_of
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
-from rainband.sources.messages import text_or_bytes
+from rainband.sources.copies import is_copied
 from rainband.sources.spout import SourceSpout
 
 if TYPE_CHECKING:
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 PAGE_ROWS = 10_000
 DIGEST_BYTES = 8
 TIES_MAX = 100_000  # their digests must fit into a position
+RECENT_ROWS = 100
 TIES_WATCHED_MAX = 1000  # each poll reads them again
 PATIENT_MYSQL = "SET SESSION net_write_timeout = 31536000"
 # A result is read only as fast as the topology takes it. And PostgreSQL would begin a scan where the last one stopped.
@@ -123,17 +124,14 @@ class QueryReader(Reader):
     def __init__(self, source: QuerySource, position: Any) -> None:
         import sqlalchemy  # slow to import
 
+        from rainband.sources.sql_dialects import dialect_of
+
         self.sql: Any = sqlalchemy
         self.source = source
         self.position = position
         self.engine = source.engine()
         _check_file(self.engine.url)
-        if self.engine.driver == "psycopg":
-            from rainband.sources.postgres.loaders import load_exactly
-
-            self.sql.event.listen(self.engine, "connect", lambda connection, _: load_exactly(connection))
-        elif self.engine.driver == "pysqlite":  # SQLite stores any bytes as text, and one such row would stop all
-            self.sql.event.listen(self.engine, "connect", lambda made, _: setattr(made, "text_factory", text_or_bytes))
+        self.dialect = dialect_of(self.engine, source.query, is_copied(source.context))
         self.resources = ExitStack()
         self.resources.callback(self.engine.dispose)
         self.query: Any = source.query
@@ -155,7 +153,7 @@ class QueryReader(Reader):
 
     def run(self, connection: Any, statement: Any) -> Any:
         result = connection.execute(statement)
-        self.names = list(result.keys())
+        self.names = self.dialect.names(result)
         self.source.context.decoder.fields.check_columns("the query", self.names)
         return result
 
@@ -181,27 +179,39 @@ class OnceReader(QueryReader):
                 connection = self.resources.enter_context(self.engine.connect())
                 for setting in BEFORE_STREAMING.get(self.engine.name, ()):
                     connection.exec_driver_sql(setting)
+                self.dialect.begin(connection)
+                query = self.dialect.whole(connection, self.query, self.source.context.task.report_error)
                 connection.execution_options(yield_per=PAGE_ROWS)
-                self.result = self.resources.enter_context(self.run(connection, self.query))
-                if count and _digest(next(islice(self.result, count - 1, None), ())) != last:
+                self.result = self.resources.enter_context(self.run(connection, query))
+                if count and last not in self._digests(connection, list(islice(self.result, count - 1, count))):
                     fix = "Rows may be missing or doubled: give it an ORDER BY, or use growing="
                     self.source.context.report_gap(f"the query gives other rows than before its restart. {fix}")
-            rows = self.result.fetchmany(limit)
+            rows = self.dialect.values(self.result.fetchmany(limit))
         if not rows:
             self.ended = True
             return ()
         self.position = (count + len(rows), _digest(rows[-1]))
         return self.block(rows, lambda index: f"row {count + index + 1} of the query")
 
+    def _digests(self, connection: Any, rows: list[Any]) -> list[bytes]:
+        return list(map(_digest, [*self.dialect.values(rows), *self.dialect.formerly(connection, rows)]))
+
 
 class GrowingReader(QueryReader):
     """Its position is the last value, and the digests of the rows that had it, because more of those may follow in any
-    order. Without digests, only higher values are read. Each page is a short transaction."""
+    order. Without digests, only higher values are read. Each page is a short transaction.
+
+    Then follows the identity of the server and the tables. Releases before 0.2 stored none, and had local times.
+    """
 
     def __init__(self, source: QuerySource, position: Any) -> None:
         super().__init__(source, position)
         self.page: list[Any] = []
         self.due_at = -inf
+        self.identity: dict[str, str] = dict(position[2]) if position and position[2:] else {}
+        self.recent: deque[bytes] = deque(maxlen=RECENT_ROWS)  # digests of the rows before the position
+        self.reported: Any = None
+        self.start_over = f"To read them, start over with --replace --drop-state {source.context.task.component}"
 
     def read(self, limit: int) -> Block | tuple[()]:
         if not self.page and self.source.context.now() >= self.due_at:
@@ -209,48 +219,109 @@ class GrowingReader(QueryReader):
         rows, self.page = self.page[:limit], self.page[limit:]
         if not rows:
             return ()
-        (before, digests), value = self.position or ((), b""), self._value(rows[-1])
+        (before, digests, *_), value = self.position or ((), b""), self._value(rows[-1])
         ties = takewhile(lambda row: self._value(row) == value, reversed(rows))
         digests = (digests if value == before else b"") + b"".join(map(_digest, ties))
         growing = self.source.growing
         if len(digests) > TIES_MAX * DIGEST_BYTES:
             problem = f"more than {TIES_MAX:,} rows have the same {', '.join(growing)}"
             raise UsageError(problem, f"Add a unique column, as in growing={[*growing, 'id']}, and start over")
-        self.position = (value, digests)
+        self._move(value, digests)
+        self.recent.extend(map(_digest, rows[-RECENT_ROWS:]))
         return self.block(rows, lambda index: f"the row with {growing[0]} {self._value(rows[index])[0]}")
 
     def lag(self) -> int:
         return len(self.page)
 
+    def _move(self, value: Sequence[Any], digests: bytes) -> None:
+        self.position = (value, digests, tuple(self.identity.items()))
+
     def _fetch(self) -> None:
-        value, digests = self.position or ((), b"")
-        seen = Counter([digests[at : at + DIGEST_BYTES] for at in range(0, len(digests), DIGEST_BYTES)])
-        count = seen.total()
         with self.asking(), self.engine.connect() as connection:
-            with self.run(connection, self._statement(value, bool(seen)).limit(count + PAGE_ROWS)) as result:
-                rows = list(result.cursor.fetchall())  # the driver's own rows take half the time
-        self.places = [list(map(str.lower, self.names)).index(name.lower()) for name in self.source.growing]
-        ties = list(takewhile(lambda row: self._value(row)[: len(value)] == value, rows)) if seen else []
+            self.dialect.begin(connection)
+            growing = self.source.growing
+            query = self.query.columns(*map(self.sql.column, growing)) if type(self.source.query) is str else self.query
+            self.rows = query.subquery("query")
+            self.selected = self.dialect.select(connection, self.rows)
+            if self.position and len(self.position) == 2:
+                self._convert_position(connection)
+            value, digests, *_ = self.position or ((), b"")
+            seen = _counted(digests)
+            count = seen.total()
+            rows = self.dialect.values(self._select(connection, value, bool(seen), count + PAGE_ROWS))
+            if rows:
+                self._check_zones(value, self._value(rows[0]))
+            ties = list(takewhile(lambda row: self._value(row)[: len(value)] == value, rows)) if seen else []
+            unseen = list(_unseen(ties, seen))
+            self._check_source(connection, value, rows, is_found=len(unseen) < len(ties))
         is_id = len(ties) == count == 1 and _is_unique(value)  # so it is the same row, even if it has changed
-        self.page = ([] if is_id else list(_unseen(ties, seen))) + rows[len(ties) :]
+        self.page = ([] if is_id else unseen) + rows[len(ties) :]
         if len(rows) < count + PAGE_ROWS:
             self.due_at = self.source.context.now() + self.source.poll_s
-        if not self.page and count > TIES_WATCHED_MAX:
-            self.position = (value, b"")
+        if value:
+            self._move(value, b"" if not self.page and count > TIES_WATCHED_MAX else digests)
 
-    def _statement(self, value: Sequence[Any], with_ties: bool) -> Any:
-        sql, query, growing = self.sql, self.query, self.source.growing
-        if isinstance(self.source.query, str):
-            query = query.columns(*map(sql.column, growing))
-        rows = query.subquery("query")
-        columns = [rows.c[name] for name in growing]
-        statement = sql.select(sql.text("*")).select_from(rows).where(*[each.is_not(None) for each in columns])
-        # Without a type, a value goes back to the driver just as it came. Not all databases can compare rows.
-        bounds = [sql.bindparam(None, each, sql.types.NullType()) for each in value]
+    def _convert_position(self, connection: Any) -> None:
+        """Find the rows of an earlier release's position. They also decide a local time that happened twice."""
+        value, digests = self.position
+        starts, seen = self.dialect.meanings(connection, self.source.growing, value), _counted(digests)
+        for start in starts:
+            found, read = self._select(connection, start, True, seen.total() + PAGE_ROWS), []
+            for row, former in zip(self.dialect.values(found), self.dialect.formerly(connection, found), strict=True):
+                if seen[digest := _digest(former)] > 0:
+                    seen[digest] -= 1
+                    read.append(row)
+            if read:
+                digests = b"".join([*map(_digest, read), *seen.elements()])
+                return self._move(self._value(read[-1])[: len(value)], digests)
+        return self._move(starts[0], digests)
+
+    def _check_zones(self, value: Sequence[Any], found: Sequence[Any]) -> None:
+        for name, old, new in zip(self.source.growing, value, found, strict=False):
+            if {_has_zone(old), _has_zone(new)} == {False, True}:
+                problem = f"the column {name} has gained or lost its time zone, so rows behind {old} may be skipped"
+                raise UsageError(problem, self.start_over)
+
+    def _check_source(self, connection: Any, value: Sequence[Any], rows: list[Any], *, is_found: bool) -> None:
+        """Report rows that may be new although they are before the position. `is_found`: its own row is as it was."""
+        identity = self.dialect.identity(connection)
+        changed = [name for name in identity if self.identity.get(name, identity[name]) != identity[name]]
+        may_restart = bool(value) and type(value[0]) is int  # times go on after a restore, but ids are drawn again
+        if is_found and may_restart and not self.recent:
+            self.recent.extend(map(_digest, reversed(self._before(connection, value, RECENT_ROWS))))
+        elif value and not is_found and (changed or (may_restart and not rows)):
+            if not (before := self._before(connection, value, 1)) and not rows:
+                return  # it is empty, so the next rows will tell
+            for row in before:
+                last, is_known = self._value(row)[: len(value)], _digest(row) in self.recent
+                if changed or not (is_known or last in (value, self.reported)):
+                    self.reported = last
+                    why = f"{changed[0]} is another one" if changed else f"the query now ends at {last[0]}"
+                    problem = f"{why}, and lacks the last row that was read. New rows up to {value[0]} are skipped"
+                    self.source.context.report_gap(f"{problem}. {self.start_over}")
+        self.identity = identity or self.identity
+
+    def _before(self, connection: Any, value: Sequence[Any], limit: int) -> list[Any]:
+        return self.dialect.values(self._select(connection, value, False, limit, backwards=True))
+
+    def _select(
+        self, connection: Any, value: Sequence[Any], with_ties: bool, limit: int, *, backwards: bool = False
+    ) -> list[Any]:
+        """The rows behind `value`, or `backwards` the others, as the driver gives them."""
+        sql, columns = self.sql, [self.rows.c[name] for name in self.source.growing]
+        statement = self.selected.where(*[each.is_not(None) for each in columns])
         behind = sql.true() if with_ties or not value else sql.false()
-        for column, bound in reversed(list(zip(columns, bounds, strict=False))):
-            behind = (column >= bound) & ((column > bound) | behind)
-        return statement.where(behind).order_by(*columns)
+        for column, each in reversed(list(zip(columns, value, strict=False))):  # not all databases can compare rows
+            compared, bound = self.dialect.comparable(column, each)
+            behind = (compared >= bound) & ((compared > bound) | behind)
+        if backwards:
+            statement = statement.where(~behind).order_by(*map(sql.desc, columns))
+        else:
+            statement = statement.where(behind, *self.dialect.for_index(columns[0], value[:1])).order_by(*columns)
+        with self.run(connection, statement.limit(limit)) as result:
+            rows = list(result.cursor.fetchall())  # the driver's own rows take half the time
+        self.places = [list(map(str.lower, self.names)).index(name.lower()) for name in self.source.growing]
+        return rows
 
     def _value(self, row: Any) -> tuple[Any, ...]:
         return tuple([row[place] for place in self.places])
@@ -265,6 +336,14 @@ def _check_file(url: Any) -> None:
 
 def _digest(row: Any) -> bytes:
     return blake2b(repr(tuple(row)).encode(), digest_size=DIGEST_BYTES).digest()
+
+
+def _counted(digests: bytes) -> Counter[bytes]:
+    return Counter([digests[at : at + DIGEST_BYTES] for at in range(0, len(digests), DIGEST_BYTES)])
+
+
+def _has_zone(value: Any) -> bool | None:
+    return value.tzinfo is not None if hasattr(value, "astimezone") else None
 
 
 def _is_unique(value: Sequence[Any]) -> bool:

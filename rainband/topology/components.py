@@ -273,6 +273,10 @@ class Sink(Bolt):
         """
         return True
 
+    def writes_columns(self) -> bool:
+        """Whether it stores fields in the columns of a table, where `msgspec.UNSET` leaves a column as it is."""
+        return False
+
     def publish_staged(self) -> Returned:
         """Show what is hidden. With `publish_staged_s`, it is also called at the start and at the end of input."""
         return None

@@ -96,6 +96,7 @@ class ComponentPlan(msgspec.Struct, frozen=True):
     layout: dict[str, str] = {}
     replaces_rows: bool = False  # a sink with a key
     sink_key: tuple[str, ...] | None = None
+    writes_columns: bool = False  # see Sink.writes_columns
     seeks: bool = False
     reads: dict[str, tuple[str, ...]] = {}
     has_automatic_name: bool = False

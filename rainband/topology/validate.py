@@ -250,6 +250,7 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
         replaces_rows=isinstance(component, Sink) and bool(component.key),
         state_kinds=stateful.state_kinds_of(component),
         sink_key=tuple(component.key) if isinstance(component, Sink) else None,
+        writes_columns=isinstance(component, Sink) and component.writes_columns() is True,
         seeks=can_seek(component),
         reads=input_of(component),
         has_automatic_name=declared.has_automatic_name,

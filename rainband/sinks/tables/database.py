@@ -65,18 +65,19 @@ class Table:
         return sql.Table(self.name, sql.MetaData(), *columns, schema=self.schema, comment=OWN)
 
     def read(self, connection: Connection) -> None:
-        """Read the definition. Only that of the sink's own table is checked each time: other tasks may alter it."""
+        """Read the definition, if its owner or another task has altered it."""
         if not self.columns:
             self.reflect(connection)
-        version = self.current_version(connection) if self.is_own else None
+        if self.is_own:  # this keeps the columns as they are until the transaction ends
+            connection.exec_driver_sql(f"SELECT * FROM {self.quoted} WHERE 1 = 0 {self.LOCKING}").close()
+        version = self.current_version(connection)
         if version != self.version:
             self.reflect(connection)
             self.version = version
 
     def current_version(self, connection: Connection) -> object:
-        """Something that changes with the columns. The query also keeps them as they are until the transaction ends."""
-        with connection.exec_driver_sql(f"SELECT * FROM {self.quoted} WHERE 1 = 0 {self.LOCKING}") as result:
-            return [tuple(column) for column in result.cursor.description]
+        """Something that changes with the definition. It must need no right but to insert."""
+        return None
 
     def reflected_columns(self, connection: Connection) -> list[Any]:
         return sql.inspect(connection).get_columns(self.name, self.schema)

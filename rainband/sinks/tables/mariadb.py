@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
@@ -11,12 +12,14 @@ import sqlalchemy as sql
 from sqlalchemy import Connection
 from sqlalchemy.dialects import mysql
 
+from rainband.formats import text_of
 from rainband.formats.plain import EPOCH, Columns
 from rainband.sinks.tables import columns as kinds
 from rainband.sinks.tables.columns import Column, Kind
 from rainband.sinks.tables.database import OWN, Table
 
 KEY_BYTES_MAX = 3072
+DURATION = re.compile(r"(2[4-9]|[3-9]\d|\d{3}):(\d\d):([\d.]+)")
 # Errors about a row that drivers do not class as such: a bad time, no default, a bad geometry, no partition, SIGNAL in
 # a trigger, out of range, bad JSON, and CHECK in MySQL and in MariaDB.
 ROW_ERRORS = {1292, 1364, 1416, 1526, 1644, 1690, 3140, 3819, 4025}
@@ -36,15 +39,51 @@ class MariaTime(kinds.TimeColumn):
     """Also holds durations."""
 
     def convert(self, value: Any) -> object:
+        if type(value) is str and (parts := DURATION.fullmatch(value)):  # as PostgreSQL spells it
+            value = timedelta(hours=int(parts[1]), minutes=int(parts[2]), seconds=float(parts[3]))
         if type(value) is not timedelta:
             return super().convert(value)
         kinds.check_seconds(EPOCH + value, self.sql_type)
         return value
 
 
-class MariaSet(Column):
+class MariaBits(kinds.IntegerColumn):
+    """Drivers read it as bytes."""
+
     def convert(self, value: Any) -> object:
-        return ",".join(value) if type(value) is list else super().convert(value)
+        return int.from_bytes(value) if type(value) is bytes else super().convert(value)
+
+
+class MariaYear(kinds.IntegerColumn):
+    def takes(self, values: list[Any]) -> bool:
+        return False
+
+    def convert(self, value: Any) -> object:
+        if (year := super().convert(value)) in range(1, 100):
+            raise ValueError("it would get a century")
+        return year
+
+
+class MariaEnum(Column):
+    """The server takes a number for the place of a member, and ignores case."""
+
+    native = None
+
+    def convert(self, value: Any) -> object:
+        return self.member(text_of(value), self.sql_type.enums)
+
+    def member(self, text: str, members: Collection[str]) -> str:
+        # The definition shows some characters as ? or with escapes, so only the server can compare those.
+        is_shown = text.isdigit() or not re.search(r"[?\\%]", "".join(members))
+        if is_shown and text not in members:
+            raise ValueError("it is none of its members")
+        return text
+
+
+class MariaSet(MariaEnum):
+    def convert(self, value: Any) -> object:
+        items = map(text_of, value) if type(value) is list else filter(None, text_of(value).split(","))
+        return ",".join([self.member(item, self.sql_type.values) for item in items])
 
 
 class MariaTable(Table):
@@ -52,8 +91,8 @@ class MariaTable(Table):
         Kind.DECIMAL: sql.Numeric(65, 30), Kind.BYTES: mysql.LONGBLOB(), Kind.TIMESTAMP: mysql.DATETIME(fsp=6),
     }  # fmt: skip
     COLUMNS: ClassVar = Table.COLUMNS | {
-        sql.Float: MariaFloat, mysql.TINYINT: MariaTinyInteger, mysql.BIT: kinds.IntegerColumn, sql.Time: MariaTime,
-        mysql.SET: MariaSet,
+        sql.Float: MariaFloat, mysql.TINYINT: MariaTinyInteger, mysql.BIT: MariaBits, sql.Time: MariaTime,
+        mysql.SET: MariaSet, mysql.ENUM: MariaEnum, mysql.YEAR: MariaYear,
     }  # fmt: skip
     LOCKING = "FOR UPDATE"  # a lock for reading could not be raised while another task waits to alter the table
 
@@ -73,6 +112,10 @@ class MariaTable(Table):
         names = connection.exec_driver_sql(f"SHOW COLUMNS FROM {self.quoted}").scalars().all()
         return [each | {"name": name} for each, name in zip(super().reflected_columns(connection), names, strict=True)]
 
+    def current_version(self, connection: Connection) -> object:
+        definition = connection.exec_driver_sql(f"SHOW CREATE TABLE {self.quoted}").one()[1]
+        return re.findall(r"(?m)^(?:  |CREATE ).*", definition)  # without the options, which have the next id
+
     def reflect(self, connection: Connection) -> None:
         super().reflect(connection)
         self.is_own = OWN in (sql.inspect(connection).get_table_comment(self.name, self.schema)["text"] or "")
@@ -81,7 +124,9 @@ class MariaTable(Table):
             # An index on the beginning of a column also finds other keys, so it must not equal the key.
             indexes.setdefault(part.Key_name, set()).add("" if part.Sub_part else part.Column_name)
         self.unique = list(indexes.values())
-        self.numbered = {each["name"] for each in self.reflected_columns(connection) if each.get("autoincrement")}
+        found = self.reflected_columns(connection)
+        self.numbered = {each["name"] for each in found if each.get("autoincrement")}
+        self.not_null = {each["name"] for each in found if not each["nullable"]}
         self.packet_bytes: int = connection.exec_driver_sql("SELECT @@max_allowed_packet").scalar_one()
 
     def would_round(self, connection: Connection, old: Column, new: Column) -> bool:
@@ -110,13 +155,23 @@ class MariaTable(Table):
         return super().is_about_row(error) or bool(error.orig and ROW_ERRORS.intersection(error.orig.args[:1]))
 
     def store(self, connection: Connection, columns: Columns) -> None:
+        self._set_zone(connection, columns)
         for name, values in columns.items():
             column = self.columns[name]
-            if isinstance(column.sql_type, sql.TIMESTAMP):  # it is read in the zone of the session
-                connection.exec_driver_sql("SET time_zone = '+00:00'")
+            if isinstance(column.sql_type, sql.TIMESTAMP) and name in self.not_null and None in values:
+                raise ValueError(f"None does not fit the timestamp column '{name}': it would become the current time")
             if column.kind in (Kind.TEXT, Kind.BYTES, Kind.JSON):
                 self._check_size(name, max(filter(None, values), key=len, default=""))
         super().store(connection, columns)
+
+    def delete(self, connection: Connection, keys: Columns) -> None:
+        self._set_zone(connection, keys)
+        super().delete(connection, keys)
+
+    def _set_zone(self, connection: Connection, names: Collection[str]) -> None:
+        """A value for a TIMESTAMP is read in the zone of the session."""
+        if any(isinstance(self.columns[name].sql_type, sql.TIMESTAMP) for name in names):
+            connection.exec_driver_sql("SET time_zone = '+00:00'")
 
     def _check_size(self, name: str, value: str | bytes) -> None:
         """The server answers a statement that is too large by closing the connection, which looks like an outage."""

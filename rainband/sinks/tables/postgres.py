@@ -17,6 +17,7 @@ import sqlalchemy as sql
 from sqlalchemy import Connection
 from sqlalchemy.dialects import postgresql
 
+from rainband.connections.databases import POSTGRES_FORMATS
 from rainband.formats import text_of
 from rainband.formats.json_writing import object_maker
 from rainband.formats.plain import Columns, plain
@@ -31,6 +32,10 @@ SEQUENCE_EXHAUSTED = "2200H"
 BEYOND_PYTHON = re.compile(r"-?infinity|24:00:00[\d:+-]*|\d{5,}-[\d :.+-]+|[\d :.+-]+ BC")
 
 TYPE_NAMES = "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = %s::regclass"
+VERSION = """
+    SELECT attrelid, attname, atttypid, atttypmod, attnotnull, atthasdef,
+        array(SELECT indexrelid FROM pg_index WHERE indrelid = attrelid AND indisunique AND indisvalid ORDER BY 1)
+    FROM pg_attribute WHERE attrelid = %s::regclass AND attnum > 0 ORDER BY attnum"""
 UNIQUE_INDEXES = """
     SELECT array(SELECT attname::text FROM pg_attribute
                  WHERE attrelid = indrelid AND attnum = ANY((indkey::int2[])[0:indnkeyatts - 1]))
@@ -99,13 +104,16 @@ class PostgresInterval(Column):
     def convert(self, value: Any) -> object:
         if type(value) is not timedelta:
             return super().convert(value)
-        seconds = f"+{value.seconds}.{value.microseconds:06}"
+        sign, size = "-" if value.days < 0 else "+", abs(value)  # so that -30 minutes do not become -1 day +23:30
+        seconds = f"{sign}{size.seconds}.{size.microseconds:06}"
         kinds.check_places(Decimal(seconds), self.sql_type.precision)
-        return f"{value.days} days {seconds} seconds"
+        return f"{sign}{size.days} days {seconds} seconds"
 
 
 class PostgresHstore(Column):
     def convert(self, value: Any) -> object:
+        if type(value) is str:
+            return value
         return ",".join([f"{self._quoted(key)}=>{self._quoted(item)}" for key, item in dict(value).items()])
 
     def _quoted(self, value: object) -> str:
@@ -118,9 +126,10 @@ class PostgresArray(Column):
     def __init__(self, sql_type: Any, item: Column) -> None:
         super().__init__(item.name, sql_type, item.is_key)
         self.item = item
+        self.takes_text = True
 
     def convert(self, value: Any) -> object:
-        if type(value) is str and type(self.item) is Column:  # PostgreSQL's own spelling
+        if type(value) is str and self.takes_text:  # PostgreSQL's own spelling
             return value
         if type(value) is not list:
             raise TypeError("it is not a list")
@@ -145,6 +154,9 @@ class PostgresTable(Table):
             return PostgresArray(sql_type, self.column(name, sql_type.item_type))
         return super().column(name, sql_type)
 
+    def current_version(self, connection: Connection) -> object:
+        return list(connection.exec_driver_sql(VERSION, (self.quoted.replace("%%", "%"),)))
+
     def reflect(self, connection: Connection) -> None:
         super().reflect(connection)
         self.is_own = OWN in (sql.inspect(connection).get_table_comment(self.name, self.schema)["text"] or "")
@@ -153,6 +165,8 @@ class PostgresTable(Table):
         for name, column in self.columns.items():  # SQLAlchemy knows no array whose items it does not know
             if type(column) is Column and self.type_names[name].endswith("[]"):
                 self.columns[name] = PostgresArray(column.sql_type, column)
+            elif isinstance(column, PostgresArray) and type(column.item) is not Column:
+                column.takes_text = "(" not in self.type_names[name]  # a precision would round its items unseen
         self.unique = list(map(set, connection.exec_driver_sql(UNIQUE_INDEXES, table).scalars()))
 
     @contextmanager
@@ -164,6 +178,7 @@ class PostgresTable(Table):
 
     def widen(self, connection: Connection, old: Column, new: Column) -> None:
         name, wider = self.quote(old.name), new.sql_type.compile(self.dialect)
+        connection.exec_driver_sql(POSTGRES_FORMATS)
         # By way of text, because a cast from float to numeric keeps only 15 digits.
         step = "int::text" if old.kind is Kind.BOOLEAN and new.kind is not Kind.TEXT else "text"
         connection.exec_driver_sql(f"ALTER TABLE {self.quoted} ALTER {name} TYPE {wider} USING {name}::{step}::{wider}")

@@ -15,7 +15,7 @@ from typing import Any
 import sqlalchemy as sql
 from sqlalchemy import Connection, Engine
 
-from rainband import Batch, FailTuple, Tuple, UsageError
+from rainband import Batch, FailTuple, RainbandError, Tuple, UsageError
 from rainband.sinks.refusals import find_refused, reason_of_value
 from rainband.sinks.tables.changes import Change, changes_of
 from rainband.sinks.tables.database import Table
@@ -102,6 +102,8 @@ class TableWriter:
                 if not self.shaper.alterations(connection, changes):
                     self.table.begin(connection, by_halves=by_halves)
                     yield connection
+                    if self.table.current_version(connection) != self.table.version:  # only now is it locked
+                        raise RainbandError(f"the table '{self.table.name}' was altered while a batch was written")
                     connection.commit()
                     return
             self.shaper.alter(self.engine, changes)

@@ -1,4 +1,4 @@
-"""Asks PostgreSQL about tables, the publication and the slot, on an ordinary connection."""
+"""Asks PostgreSQL about tables and the slot, on an ordinary connection."""
 
 from __future__ import annotations
 
@@ -35,15 +35,18 @@ CHILD_TABLES = """
 KEY = """
     SELECT attname,
         format_type(atttypid, atttypmod) || coalesce(' COLLATE ' || nullif(attcollation, 0)::regcollation, '')
-    FROM pg_index, unnest(indkey) WITH ORDINALITY AS part(number, place), pg_attribute
-    WHERE indrelid = %s AND CASE WHEN %s THEN indisreplident ELSE indisprimary END AND indimmediate
+    FROM pg_index JOIN pg_class ON oid = indrelid, unnest(indkey) WITH ORDINALITY AS part(number, place), pg_attribute
+    WHERE indrelid = %s AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END AND indimmediate
     AND place <= indnkeyatts AND attrelid = indrelid AND attnum = number ORDER BY place"""
-PUBLISHED = """
-    SELECT pg_class.oid FROM pg_publication_tables JOIN pg_namespace ON nspname = schemaname
-    JOIN pg_class ON relname = tablename AND relnamespace = pg_namespace.oid WHERE pubname = %s"""
-NOT_FULL = """
-    SELECT relid::text FROM pg_partition_tree(%s::oid) JOIN pg_class ON oid = relid
-    WHERE isleaf AND relreplident <> 'f'"""
+# The tables that hold the rows, with their replica identity and its columns.
+PARTS = """
+    SELECT oid::regclass::text, relkind = 'r' AND relpersistence = 'p', relreplident, array(
+        SELECT attname::text FROM pg_index JOIN pg_attribute ON attrelid = indrelid
+        WHERE indexrelid = pg_get_replica_identity_index(pg_class.oid)
+        AND attnum = ANY((indkey::int2[])[0:indnkeyatts - 1]))
+    FROM pg_class
+    WHERE relkind <> 'p' AND oid = ANY(%s::oid || array(SELECT relid::oid FROM pg_partition_tree(%s::oid)))"""
+IS_IN_THE_WAY = "SELECT 1 FROM pg_locks WHERE NOT granted AND locktype = 'relation' AND %s = ANY(pg_blocking_pids(pid))"
 SLOT = """
     SELECT confirmed_flush_lsn::text, active FROM pg_replication_slots
     WHERE slot_name = %s AND wal_status IS DISTINCT FROM 'lost'"""
@@ -87,9 +90,9 @@ class Table:
 
 
 class Catalog:
-    def __init__(self, connection: Any) -> None:
+    def __init__(self, connection: Any, *, exact: bool) -> None:
         self.connection = connection
-        self.loader_of = cache(partial(loader_of, connection))
+        self.loader_of = cache(partial(loader_of, connection, exact=exact))
 
     def rows(self, query: str, *parameters: object) -> list[Any]:
         return list(self.connection.execute(query, parameters or None))
@@ -99,15 +102,20 @@ class Catalog:
             raise UsageError(f"wal_level is {level}", "Run ALTER SYSTEM SET wal_level = logical, and restart it")
 
     def table(self, name: str, *, needs_key: bool) -> Table:
-        """Raises UsageError for a table whose updates would fail once it is published."""
+        """Raises UsageError for a table whose updates would fail once it is published, or would not all be sent."""
         oid, target, identity = self._find(name)
-        key = dict(self.rows(KEY, oid, identity == "i"))
+        key = self.key(oid)
         if identity == "n" or (not key and (needs_key or identity != "f")):
             fix = "Give it a primary key, or else REPLICA IDENTITY FULL and write snapshot=False"
             raise UsageError(f"the table {name} has no key that identifies its rows in changes", fix)
-        if identity == "f" and (others := self.rows(NOT_FULL, oid)):  # their old rows would seem to be full of NULLs
-            fix = f"Run ALTER TABLE {others[0][0]} REPLICA IDENTITY FULL, and so for each partition"
-            raise UsageError(f"the table {name} has REPLICA IDENTITY FULL, but partitions do not inherit it", fix)
+        for part, is_logged, own, columns in self.rows(PARTS, oid, oid):
+            if not is_logged:
+                problem = f"rows of the table {name} are in {part}, which is unlogged or foreign, so it has no changes"
+                raise UsageError(problem, f"Run ALTER TABLE {part} SET LOGGED, or detach it")
+            # If only the parent is FULL, old rows would seem to be full of NULLs.
+            if own != "f" and (identity == "f" or not key.keys() <= set(columns)):
+                problem = f"the partition {part} lacks the replica identity of {name}, which partitions do not inherit"
+                raise UsageError(problem, f"Run ALTER TABLE {part} REPLICA IDENTITY FULL, and so for each partition")
         if generated := [column for column in self.types(oid, generated=True) if column in key]:
             problem = f"the key of the table {name} has the generated column {generated[0]}, which is not replicated"
             raise UsageError(problem, "Give it another primary key, or REPLICA IDENTITY USING INDEX")
@@ -132,26 +140,15 @@ class Catalog:
     def types(self, oid: int, *, generated: bool = False) -> dict[str, int]:
         return dict(self.rows(COLUMNS, oid, generated))
 
+    def key(self, oid: int) -> dict[str, str]:
+        return dict(self.rows(KEY, oid))
+
     def relation(self, table: Table, types: dict[str, int]) -> Relation:
         return Relation(table.oid, table.name, {name: self.loader_of(oid) for name, oid in types.items()}, table.key)
 
-    def unpublished(self, publication: str, tables: Collection[Table]) -> list[Table]:
-        published = {oid for (oid,) in self.rows(PUBLISHED, publication)}
-        return [table for table in tables if table.oid not in published]
-
-    def publish(self, publication: str, tables: Collection[Table]) -> None:
-        name, targets = listed([publication]), ", ".join([table.target for table in tables])
-        if found := self.rows("SELECT pubviaroot FROM pg_publication WHERE pubname = %s", publication):
-            if not found[0][0] and any(table.is_partitioned for table in tables):
-                fix = f"Leave publication= out, or run ALTER PUBLICATION {name} SET (publish_via_partition_root = true)"
-                raise UsageError(f"the publication {name} would send partitions under their own names", fix)
-            statement = f"ALTER PUBLICATION {name} ADD TABLE {targets}"
-        else:
-            statement = f"CREATE PUBLICATION {name} FOR TABLE {targets} WITH (publish_via_partition_root = true)"
-        try:
-            self.connection.execute(statement)
-        except psycopg.errors.InsufficientPrivilege as error:
-            raise UsageError(str(error), f"Let the owner run: {statement}") from None
+    def is_in_the_way(self, connection: Any) -> bool:
+        """Whether somebody waits for a table that `connection` has locked."""
+        return bool(self.rows(IS_IN_THE_WAY, connection.info.backend_pid))
 
     def slot(self, name: str) -> int | None:
         """Where it stands, if it exists and has its log. A reader that has just ended gets a moment to release it."""
@@ -185,8 +182,9 @@ class Catalog:
         while self.rows(IS_RUNNING, change.transaction.xid):  # a commit is in the log before queries see it
             pass
         present = [name for name in columns if name in table.types]
-        if len(change.key) < len(table.key) or None in change.key:  # the table has got another key since
+        key = list(map(dict(zip(change.relation.columns, change.cells, strict=True)).get, table.key))
+        if set(map(type, key)) != {bytes}:  # the table has got another key since
             return {}
-        where = f"({listed(table.key)}) = {self.key_literal(table, change.key)}"
+        where = f"({listed(table.key)}) = {self.key_literal(table, key)}"
         found = cells_of(self.connection.execute(f"SELECT {listed(present)} FROM {table.target} WHERE {where}"))
         return {name: cell for row in found for name, cell in zip(present, row, strict=True) if cell is not None}

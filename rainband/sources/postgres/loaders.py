@@ -1,9 +1,15 @@
-"""Makes values of PostgreSQL's text. What Python cannot hold exactly stays text, which PostgreSQL reads back."""
+"""Makes values of PostgreSQL's text. What Python cannot hold stays text, which PostgreSQL reads back.
+
+With `exact`, so does what Python holds without a detail that a copy needs: a timedelta does not tell 24 hours from a
+day, and a list has no first subscript, and does not tell a second dimension from items that are lists.
+"""
 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable
+from datetime import UTC, datetime
 from decimal import Decimal
 from functools import partial
 from typing import Any
@@ -13,7 +19,8 @@ import psycopg
 Loader = Callable[[bytes], Any]
 
 TEXT_ARRAY = 1009
-BY_PSYCOPG = {"bool", "numeric", "bytea", "uuid", "date", "time", "timetz", "timestamp", "timestamptz", "interval"}
+DAYS_AND_LESS = re.compile(rb"(\d+ days? ?)?(([01]\d|2[0-3]):.*)?|(-\d+ days? ?)?(-([01]\d|2[0-3]):.*)?")
+BY_PSYCOPG = {"bool", "numeric", "bytea", "uuid", "date", "time", "timetz", "timestamp", "timestamptz"}
 MAY_STAY_TEXT = ("date", "time", "timetz", "timestamp", "timestamptz", "interval", "json", "jsonb")
 OWN_ARRAYS = """
     SELECT typarray FROM pg_type LEFT JOIN pg_class ON pg_class.oid = typrelid WHERE typtype = 'e' OR relkind = 'c'"""
@@ -22,34 +29,47 @@ TYPE = """
     FROM pg_type WHERE oid = %s"""
 
 
-def loader_of(connection: Any, oid: int) -> Loader:
+def loader_of(connection: Any, oid: int, *, exact: bool) -> Loader:
     """The function for the values of a type. The type may have been dropped since."""
     name, base, item = connection.execute(TYPE, [oid]).fetchone() or ("", 0, None)
     if base:
-        return loader_of(connection, base)
+        return loader_of(connection, base, exact=exact)
     if item:
-        split, load = _by_psycopg(connection, TEXT_ARRAY), loader_of(connection, item)
-        return lambda text: _items(load, split(text))
-    return _of_scalar(connection, name, oid)
+        return _of_array(connection, loader_of(connection, item, exact=exact), exact)
+    return _of_scalar(connection, name, oid, exact)
 
 
-def load_exactly(connection: Any) -> None:
-    """Let queries give the same values as changes. psycopg would fail for infinity, and take 30 days for a month."""
+def load_like_changes(connection: Any, *, exact: bool) -> None:
+    """Let queries give the same values as changes. psycopg would fail for infinity, and take 30 days for a month.
+
+    The connection keeps its time zone, on which the meaning of a query depends. It must have POSTGRES_FORMATS.
+    """
+    register = connection.adapters.register_loader
     for kind in connection.adapters.types:
         if kind.name in (*MAY_STAY_TEXT, "inet", "cidr") or kind.name.endswith("range"):
-            connection.adapters.register_loader(kind.oid, _as_class(_of_scalar(connection, kind.name, kind.oid)))
+            load = _of_scalar(connection, kind.name, kind.oid, exact)
+            register(kind.oid, _as_class(partial(_in_utc, load) if kind.name == "timestamptz" else load))
+        if exact and kind.array_oid and kind.delimiter == ",":
+            register(kind.array_oid, _as_class(_of_array(connection, _by_psycopg(connection, kind.oid), exact)))
     for (oid,) in connection.execute(OWN_ARRAYS):
-        connection.adapters.register_loader(oid, _as_class(_by_psycopg(connection, TEXT_ARRAY)))
+        register(oid, _as_class(_of_array(connection, bytes.decode, exact)))
 
 
 def _as_class(load: Loader) -> type[Any]:
     return type("ExactLoader", (psycopg.adapt.Loader,), {"load": lambda _, text: load(bytes(text))})
 
 
-def _of_scalar(connection: Any, name: str, oid: int) -> Loader:
+def _of_scalar(connection: Any, name: str, oid: int, exact: bool) -> Loader:
+    if name == "interval":
+        return partial(_exact_interval if exact else _interval, _by_psycopg(connection, oid))
     if name in BY_PSYCOPG:
-        return partial(_interval if name == "interval" else _or_text, _by_psycopg(connection, oid))
+        return partial(_or_text, _by_psycopg(connection, oid))
     return PLAIN.get(name, bytes.decode)
+
+
+def _of_array(connection: Any, load: Loader, exact: bool) -> Loader:
+    split = _by_psycopg(connection, TEXT_ARRAY)
+    return partial(_exact_array, load, split) if exact else lambda text: _items(load, split(text))
 
 
 def _by_psycopg(connection: Any, oid: int) -> Loader:
@@ -66,6 +86,30 @@ def _or_text(load: Loader, text: bytes) -> Any:
 
 def _interval(load: Loader, text: bytes) -> Any:
     return text.decode() if b"mon" in text or b"year" in text else _or_text(load, text)  # they have no fixed length
+
+
+def _exact_interval(load: Loader, text: bytes) -> Any:
+    return _or_text(load, text) if DAYS_AND_LESS.fullmatch(text) else text.decode()
+
+
+def _in_utc(load: Loader, text: bytes) -> Any:
+    moment = load(text)
+    try:
+        return moment.astimezone(UTC) if type(moment) is datetime else moment
+    except OverflowError:
+        return text.decode()
+
+
+def _exact_array(load: Loader, split: Loader, text: bytes) -> Any:
+    def scalar(item: bytes) -> Any:
+        if (value := load(item)) is None or type(value) is list:  # JSON's null or array, or a domain of arrays
+            raise LookupError
+        return value
+
+    try:
+        return _items(scalar, split(text)) if text.startswith(b"{") else text.decode()
+    except LookupError:
+        return text.decode()
 
 
 def _items(load: Loader, item: Any) -> Any:

@@ -27,7 +27,8 @@ Cells = Sequence[Any]
 
 
 class Relation:
-    """The columns that a table had at some time. `key` has the places of those that identify a row."""
+    """The columns that a table had at some time. `key` has the places of those that identify a row now. An update of
+    those in `identity` is a delete and an insert."""
 
     def __init__(self, oid: int, name: str, loaders: dict[str, Callable[[bytes], Any]], key: Collection[str]) -> None:
         self.oid = oid
@@ -35,6 +36,7 @@ class Relation:
         self.columns = list(loaders)
         self.loaders = list(loaders.values())
         self.key = [self.columns.index(column) for column in key if column in loaders]
+        self.identity = self.key
         self.wanted: list[int] | None = None
 
     def column(self, changes: list[Change], place: int) -> list[Any]:
@@ -68,7 +70,7 @@ class Change:
 
 
 class Parser:
-    """`changes` collects those behind `start`, and `place` is how far they were taken.
+    """`changes` collects those behind `start`, and `place` is how far they were taken. `begun` has transactions.
 
     `describe` takes the oid of a table and the types of its columns by name, and returns None if it is not wanted.
     """
@@ -80,6 +82,8 @@ class Parser:
         self.transaction: Transaction | None = None
         self.relations: dict[int, Relation | None] = {}
         self.changes: list[Change] = []
+        self.begun: list[Transaction] = []
+        self.sent_to = 0
 
     @property
     def place(self) -> tuple[int, int]:
@@ -102,6 +106,7 @@ class Parser:
 
     def _reach(self, lsn: int) -> None:
         """The server has read its log so far."""
+        self.sent_to = max(self.sent_to, lsn)
         if self.transaction is None and lsn > self.lsn:
             self.lsn, self.number = lsn, 0
 
@@ -114,12 +119,16 @@ class Parser:
         elif kind == ord("B"):
             self.lsn, microseconds, xid = BEGIN(message)
             self.number, self.transaction = 0, Transaction(self.lsn, EPOCH_S + microseconds / 1e6, xid)
+            self.begun.append(self.transaction)
+            self.sent_to = max(self.sent_to, self.lsn)
         elif kind == ord("C"):
             self.transaction = None
             self._reach(INT64(message, 10)[0])
         elif kind == ord("R"):
-            oid = _int32(message, 1)
-            self.relations[oid] = self.describe(oid, _types(message))
+            oid, (types, identity) = _int32(message, 1), _columns(message)
+            self.relations[oid] = relation = self.describe(oid, types)
+            if relation is not None and identity:
+                relation.identity = identity
         elif kind == ord("T"):
             for at in range(6, len(message), 4):
                 self.number += 1
@@ -129,8 +138,8 @@ class Parser:
     def _row(self, kind: int, relation: Relation, message: bytes) -> None:
         cells, end = _cells(message, 6)
         if message[5] == ord("N"):
-            op = INSERT if kind == ord("I") else UPDATE
-            self._add(op, relation, cells, self.number, op == INSERT or UNSET not in cells)
+            # An insert lacks large values if it is an update that has moved its row into the publication's filter.
+            self._add(INSERT if kind == ord("I") else UPDATE, relation, cells, self.number, UNSET not in cells)
             return
         old, is_whole = cells, message[5] == ord("O")
         if kind == ord("D"):
@@ -138,9 +147,7 @@ class Parser:
             return
         pairs = zip(_cells(message, end + 1)[0], old, strict=True)
         cells = [former if cell is UNSET and former is not None else cell for cell, former in pairs]
-        # Unless it is whole, the old row has just the key that the table had then.
-        key = relation.key if is_whole else [place for place, cell in enumerate(old) if cell is not None]
-        if all(old[place] == cells[place] for place in key):
+        if all(old[place] == cells[place] for place in relation.identity):
             self._add(UPDATE, relation, cells, self.number, UNSET not in cells, old if is_whole else None)
         else:  # the two keys may belong to different tasks
             self._add(DELETE, relation, old, self.number - 1, is_whole)
@@ -175,13 +182,21 @@ def _cells(message: bytes, at: int) -> tuple[Cells, int]:
     return tuple(cells), at
 
 
-def _types(message: bytes) -> dict[str, int]:
-    """Behind schema, name, replica identity and count, each column has flags, name, type and modifier."""
-    rest, types = message[5:].split(b"\0", 2)[2][3:], {}
+def _columns(message: bytes) -> tuple[dict[str, int], list[int]]:
+    """The types by name, and the places of the key that the table had then. REPLICA IDENTITY FULL does not name one.
+
+    Behind schema, name, replica identity and count, each column has flags, name, type and modifier.
+    """
+    rest = message[5:].split(b"\0", 2)[2]
+    is_full, rest = rest[0] == ord("f"), rest[3:]
+    types: dict[str, int] = {}
+    identity: list[int] = []
     while rest:
+        if rest[0] & 1 and not is_full:
+            identity.append(len(types))
         name, _, rest = rest[1:].partition(b"\0")
         types[name.decode()], rest = _int32(rest, 0), rest[8:]
-    return types
+    return types, identity
 
 
 def lsn_number(text: str) -> int:

@@ -26,8 +26,11 @@ from msgspec import UNSET
 
 from rainband import UsageError
 from rainband.sources.contract import Block, Reader
-from rainband.sources.postgres.catalog import Catalog, connect
+from rainband.sources.postgres.catalog import Catalog, Table, connect
+from rainband.sources.postgres.history import Log, Mark, Marks
 from rainband.sources.postgres.pgoutput import INSERT, TRUNCATE, UPDATE, Change, Parser, Relation, lsn_text
+from rainband.sources.postgres.position import KnownTable, Position, position_of
+from rainband.sources.postgres.publication import Publication
 from rainband.sources.postgres.replication import Replication
 from rainband.sources.postgres.snapshot import Snapshot
 
@@ -38,7 +41,6 @@ LOG_BYTES_PER_ROW = 200  # a guess, for the lag
 SLOW_START_S = 5.0
 CHECK_S = 5.0
 UNSTORED_LOOKS = 6  # calls of `lag`. Unlike seconds, they do not pass while the worker stalls
-START_OVER = "Start over with --drop-state, or kill the topology and submit it, and empty what it has filled"
 
 
 class ChangeReader(Reader):
@@ -50,6 +52,9 @@ class ChangeReader(Reader):
         self.server = source.address.server(context.task)
         self.has_checkpoints = context.task.plan.has_state
         self.host = socket.gethostname()
+        self.start_over = f"Start over with --replace --drop-state {context.task.component}, and empty what it filled"
+        self.left_out: list[str] = []
+        self.entries: dict[int, int | None] = {}
         self.committed = 0
         self.unstored = deque([0] * UNSTORED_LOOKS)
         self.snapshot: Snapshot | None = None
@@ -59,7 +64,7 @@ class ChangeReader(Reader):
         with self._asking(), ExitStack() as self.connections:
             timer.start()
             try:
-                self._open(position)
+                self._open(position and position_of(position))
             finally:
                 timer.cancel()
             self.connections = self.connections.pop_all()
@@ -85,10 +90,12 @@ class ChangeReader(Reader):
         self.unstored.append(self.committed)
         with self._asking():
             self.replication.report(self.unstored.popleft())
+            if self.snapshot is not None and self.catalog.is_in_the_way(self.snapshot.connection):
+                # The application's queries would wait behind that statement until the snapshot ends.
+                raise self.server.failure("the snapshot gives way to a statement that locks its table, and continues")
             if self.context.now() >= self.check_at:
                 self.check_at = self.context.now() + CHECK_S
-                for table in self.catalog.unpublished(self.source.publication, self.tables.values()):
-                    raise self.server.failure(f"the table {table.name} was dropped, or is no longer published")
+                self._check_tables(self._find_tables(), self._known_tables())
             end = self.catalog.end_of_log()
         self.context.task.gauge("slot_bytes").set(max(0, end - self.replication.safe))
         uncopied = max(1, self.snapshot.estimated_rows) if self.snapshot is not None else 0
@@ -99,65 +106,127 @@ class ChangeReader(Reader):
 
     # The start
 
-    def _open(self, position: Any) -> None:
+    def _open(self, position: Position | None) -> None:
         source = self.source
-        self.catalog = catalog = Catalog(self._connect())
+        self.catalog = catalog = self._catalog()
+        self.publication = Publication(catalog, source.publication)
         catalog.check_server()
-        tables = [catalog.table(name, needs_key=source.snapshot) for name in source.tables]
-        self.tables = {table.oid: table for table in tables}
-        catalog.check_child_tables(self.tables)
-        for table in tables:
-            source.rows.check(table.name, list(table.types), list(catalog.types(table.oid, generated=True)))
         self.replication = replication = Replication(self._connect(replication="database"))
-        at_slot = catalog.slot(source.slot)
+        log, at_slot = replication.log(), catalog.slot(source.slot)
+        self.timeline = log.timelines[-1]
+        self.tables = self._find_tables()
+        for table in self.tables.values():
+            source.rows.check(table.name, list(table.types), list(catalog.types(table.oid, generated=True)))
         if position is not None:
-            self._check_position(position[0], at_slot, is_latest=self.has_checkpoints or self.host in position[3:])
+            self._check_position(position, log, at_slot)
         catalog.drop_if_lost(source.slot)
-        self._publish(position[2] if position else ())  # first, because pgoutput looks for it at the time of a change
+        self._publish(position)  # first, because pgoutput looks for it at the time of a change
         replication.safe = replication.create_slot(source.slot) if at_slot is None else at_slot
-        self.place: tuple[int, int] = max(position[:2] if position else (0, 0), (replication.safe, 0))
+        self.place: tuple[int, int] = max(position.place if position else (0, 0), (replication.safe, 0))
         if unfinished := [(self.tables[oid], last) for oid, last in self.copied.items() if last is not None]:
             with replication.snapshot() as (lsn, name):
-                self.snapshot = Snapshot(Catalog(self._connect()), lsn, name, unfinished)
+                self.snapshot = Snapshot(self._catalog(), lsn, name, unfinished)
             self.place = self.place if position else (lsn, 0)
         self.parser = Parser(self.place, self._describe)
-        replication.start(source.slot, source.publication, self.place[0])
+        # Another publication has other transactions.
+        self._start(position.mark if position and position.publication == source.publication else None)
         self._note_position()
+
+    def _catalog(self) -> Catalog:
+        return Catalog(self._connect(), exact=bool(self.source.exact_values))
 
     def _connect(self, **options: str) -> Any:
         return self.connections.enter_context(closing(connect(self.server.url, **options)))
 
-    def _check_position(self, lsn: int, at_slot: int | None, *, is_latest: bool) -> None:
-        """PostgreSQL would begin at the slot in silence."""
-        slot, place = self.source.slot, lsn_text(lsn)
+    def _check_position(self, position: Position, log: Log, at_slot: int | None) -> None:
+        """PostgreSQL would begin at the slot in silence, and at any LSN of any log."""
+        slot, lsn = self.source.slot, position.place[0]
+        place = lsn_text(lsn)
+        if objection := log.objection(position.timeline, lsn):
+            raise UsageError(objection, self.start_over)
         if at_slot is None:
             problem = f"the slot {slot} is gone or has lost its log, and with it the changes since {place}"
-            raise UsageError(problem, START_OVER)
+            raise UsageError(problem, self.start_over)
         if lsn < at_slot:
             behind = f"the position {place} is behind the slot {slot} at {lsn_text(at_slot)}"
-            if is_latest:
-                raise UsageError(f"{behind}, so changes are gone", START_OVER)
+            if self.has_checkpoints or self.host == position.host:
+                raise UsageError(f"{behind}, so changes are gone", self.start_over)
             self.context.report_gap(f"{behind}. Changes are missing, unless the spout read them on its last host")
-        if lsn > self.catalog.end_of_log():
-            raise UsageError(f"the position {place} is beyond the log, so it is that of another server", START_OVER)
 
-    def _publish(self, stored: Any) -> None:
+    def _publish(self, position: Position | None) -> None:
         """Publish the tables, and find how far each is copied."""
-        source, known = self.source, {name: oid for name, oid, _ in stored}
-        lasts = {oid: last for _, oid, last in stored}
-        self.copied: dict[int, Any] = {oid: lasts.get(oid, ()) if source.snapshot else None for oid in self.tables}
-        unpublished = self.catalog.unpublished(source.publication, self.tables.values())
-        for table in self.tables.values():
-            if table.name in known and (table in unpublished or known[table.name] != table.oid):
-                raise UsageError(f"the table {table.name} was made anew or unpublished: changes are gone", START_OVER)
-        if unpublished:
-            self.catalog.publish(source.publication, unpublished)
+        known = {table.oid: table for table in position.tables} if position else {}
+        self.copied: dict[int, Any] = {}
+        self.keys: dict[int, set[str]] = {}  # the columns of the keys that each table has had
+        for oid, table in self.tables.items():
+            stored = known.get(oid, KnownTable(table.name, oid, ()))
+            self.copied[oid] = stored.last if self.source.snapshot else None
+            self.keys[oid] = {*table.key, *dict(stored.key or ())}
+            if self.copied[oid] and stored.key not in (None, tuple(table.key.items())):
+                raise UsageError(f"the table {table.name} has got another key during its snapshot", self.start_over)
+        is_same = position is not None and position.publication == self.source.publication
+        self._check_tables(self.tables, [each if is_same else each._replace(entry=None) for each in known.values()])
+        if unpublished := [table for oid, table in self.tables.items() if oid not in self.entries]:
+            self.publication.add(unpublished)
+            self.entries = self.publication.entries()
+
+    def _start(self, mark: Mark | None) -> None:
+        """Receive the log from the last transaction before the position, to see that it is the log that was read."""
+        replication, lsn = self.replication, self.place[0]
+        self.marks = marks = Marks(mark or Mark(lsn), lsn, replication.safe)
+        replication.start(self.source.slot, self.source.publication, marks.start)
+        while (is_same := marks.is_same_log(self.parser.sent_to)) is None:
+            replication.wait()
+            self._parse(1)
+        if not is_same:
+            problem = f"the log before the position {lsn_text(lsn)} is not the one that was read, as after a restore"
+            raise UsageError(problem, self.start_over)
+
+    # Tables, at the start and every few seconds
+
+    def _find_tables(self) -> dict[int, Table]:
+        source = self.source
+        if source.owns_publication and (names := self.publication.remove_obstructed()):
+            lost = f"the table {names[0]}, or a partition, has lost its replica identity"
+            self.context.report_gap(f"{lost}. It is no longer published, so that the application can update it")
+        found = [self.catalog.table(name, needs_key=source.snapshot) for name in source.tables]
+        tables = {table.oid: table for table in found}
+        self.catalog.check_child_tables(tables)
+        return tables
+
+    def _check_tables(self, tables: dict[int, Table], known: list[KnownTable]) -> None:
+        """Compare the tables that have the names now with those that were read."""
+        self.entries = entries = self.publication.entries()
+        oids = {table.name: oid for oid, table in tables.items()}
+        for name, oid, _, _, entry in known:
+            if oids.get(name, oid) != oid:
+                problem = f"the table {name} was made anew, or another one has got its name: changes are gone"
+                raise UsageError(problem, self.start_over)
+            if oid in tables and oid not in entries:
+                raise UsageError(f"the table {name} is no longer published: changes are gone", self.start_over)
+            if oid in tables and entry not in (None, entries[oid]):
+                self.context.report_gap(f"the table {name} was published anew. Changes in between are missing")
+        if (left_out := self.publication.left_out()) != self.left_out and left_out:
+            name, fix = self.publication.quoted, "SET (publish = 'insert, update, delete, truncate')"
+            problem = f"the publication {name} sends no {' or '.join(left_out)}"
+            self.context.report_gap(f"{problem}. Unless that is meant, run ALTER PUBLICATION {name} {fix}")
+        self.left_out = left_out
+
+    def _known_tables(self) -> list[KnownTable]:
+        return [
+            KnownTable(table.name, oid, self.copied[oid], tuple(table.key.items()), self.entries.get(oid))
+            for oid, table in self.tables.items()
+        ]
 
     def _describe(self, oid: int, types: dict[str, int]) -> Relation | None:
         if (table := self.tables.get(oid)) is None:
             return None
-        table.types = self.catalog.types(oid)  # it may have been altered
-        return self.catalog.relation(table, types)
+        table.types, table.key = self.catalog.types(oid), self.catalog.key(oid)  # it may have been altered
+        # With REPLICA IDENTITY FULL, the log does not say which key the table had at the time of a change.
+        self.keys[oid].update(table.key)
+        relation = self.catalog.relation(table, types)
+        relation.identity = [at for at, name in enumerate(types) if name in self.keys[oid]]
+        return relation
 
     # Reading
 
@@ -169,8 +238,13 @@ class ChangeReader(Reader):
             self.snapshot = None
         return rows
 
-    def _receive(self, limit: int) -> list[Change]:
+    def _parse(self, limit: int) -> None:
         self.replication.receive(self.parser, limit)
+        self.marks.note(self.parser.begun)
+        self.parser.begun.clear()
+
+    def _receive(self, limit: int) -> list[Change]:
+        self._parse(limit)
         changes = self.parser.take(limit, None if self.snapshot is None else self.snapshot.lsn)
         self.place = self.parser.place
         if self.snapshot is not None:
@@ -203,8 +277,8 @@ class ChangeReader(Reader):
         change.is_whole = not unchanged
 
     def _note_position(self) -> None:
-        copied = tuple([(self.tables[oid].name, oid, last) for oid, last in self.copied.items()])
-        self.position = (*self.place, copied, self.host)
+        tables, mark = self._known_tables(), self.marks.last_up_to(self.place[0])
+        self.position = Position(self.place, tables, self.host, self.timeline, self.source.publication, mark).stored()
 
     @contextmanager
     def _asking(self) -> Iterator[None]:

@@ -5,20 +5,25 @@ psycopg2 has a class for this, but it advances the slot by itself while the tabl
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from secrets import token_hex
+from select import POLLIN, poll
 from struct import Struct
 from typing import Any
 
 import psycopg
 
 from rainband.sources.postgres.catalog import listed
+from rainband.sources.postgres.history import Log, Timeline
 from rainband.sources.postgres.pgoutput import EPOCH_S, Parser, lsn_number, lsn_text
 
 STATUS = Struct("!cQQQq?")
 BYTES_AT_ONCE = 4 << 20
+WAIT_MS = 200
+FORK = re.compile(rb"^(\d+)\t(\w+/\w+)", re.MULTILINE)  # a line of a history: a timeline, and where it ended
 
 
 class Replication:
@@ -28,6 +33,17 @@ class Replication:
         self.connection = connection
         self.libpq = connection.pgconn
         self.safe = 0
+
+    def log(self) -> Log:
+        system, number, end, _ = self.connection.execute("IDENTIFY_SYSTEM").fetchone()
+        timelines, start = [], 0
+        if int(number) > 1:
+            with suppress(psycopg.errors.UndefinedFile):  # pg_resetwal, and some backups, leave no history
+                history = self.connection.execute(f"TIMELINE_HISTORY {number}").pgresult.get_value(0, 1)
+                for earlier, fork in FORK.findall(history):
+                    timelines.append(Timeline(system, int(earlier), start))
+                    start = lsn_number(fork.decode())
+        return Log([*timelines, Timeline(system, int(number), start)], lsn_number(end))
 
     def create_slot(self, name: str) -> int:
         """Returns where it begins. Like `snapshot`, it waits until all transactions that have written have ended."""
@@ -65,11 +81,17 @@ class Replication:
             total += size
             feed(data.tobytes())
 
-    def report(self, safe: int) -> None:
+    def wait(self) -> None:
+        """Wait for data. After a silent moment, ask the server how far it has read."""
+        waiting = poll()
+        waiting.register(self.libpq.socket, POLLIN)
+        self.report(0, wants_answer=not waiting.poll(WAIT_MS))
+
+    def report(self, safe: int, *, wants_answer: bool = False) -> None:
         """Tell the server what is safe. It ends a connection that is silent for `wal_sender_timeout`."""
         self.safe = max(self.safe, safe)
         now = round((datetime.now(UTC).timestamp() - EPOCH_S) * 1e6)
-        self.libpq.put_copy_data(STATUS.pack(b"r", self.safe, self.safe, self.safe, now, False))
+        self.libpq.put_copy_data(STATUS.pack(b"r", self.safe, self.safe, self.safe, now, wants_answer))
         self.libpq.flush()
 
 

@@ -12,6 +12,7 @@ from rainband import EventTime, TopologyContext, UsageError
 from rainband.connections.addresses import POSTGRES, Address, checked_names
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, SourceContext
+from rainband.sources.copies import is_copied
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata
 from rainband.sources.postgres.pgoutput import Change, lsn_text
 from rainband.sources.postgres.rows import WHOLE, RowMaker, values_of
@@ -26,6 +27,8 @@ class PostgresChanges(MessageSpout):
     is "snapshot", "insert", "update", "delete" or "truncate". `metadata` adds "table", "before", "lsn" or "timestamp".
     A large value that an update has not changed is `msgspec.UNSET`; with `fetch_unchanged` it is read from the table.
     That is the default if the topology has any sink other than a `SqlSink` with a key, which keeps its earlier value.
+    With `exact_values`, intervals and arrays that Python's types would change stay PostgreSQL's text. That is the
+    default if the fields are `outputs`, and go only into `SqlSink`.
 
     `url` is like `postgresql://user:password@host/shop?sslmode=verify-full`, and `secret` names a secret with that URL.
     The `slot` and the `publication` are created if they are missing, by default as rainband_TOPOLOGY_SPOUT.
@@ -46,13 +49,14 @@ class PostgresChanges(MessageSpout):
         publication: str = "",
         fetch_unchanged: bool | None = None,
         op_field: str = "op",
+        exact_values: bool | None = None,
     ) -> None:
         who, as_dict = "PostgresChanges", not (outputs or of or self.outputs)
         if not SLOT.fullmatch(slot):
             raise UsageError(f"{who}: slot is {slot!r:.80}", "Write up to 63 small letters, digits and underscores")
         source = ChangeSource(
             Address(who, POSTGRES, url, secret), checked_names(who, "table", table), slot, publication, op_field,
-            snapshot=snapshot, fetch_unchanged=fetch_unchanged, as_dict=as_dict,
+            snapshot=snapshot, fetch_unchanged=fetch_unchanged, as_dict=as_dict, exact_values=exact_values,
         )  # fmt: skip
         super().__init__(source, WHOLE if as_dict else outputs, of, None, metadata, event_time)
         own = [name for name in self.default_fields() if name not in metadata]
@@ -75,6 +79,7 @@ class ChangeSource(MessageSource):
     snapshot: bool
     fetch_unchanged: bool | None
     as_dict: bool
+    exact_values: bool | None = None
 
     METADATA: ClassVar[Metadata] = {
         "table": lambda change: change.relation.name,
@@ -93,10 +98,13 @@ class ChangeSource(MessageSource):
         self.address.check(context.task)
         self.rows = RowMaker(context.decoder, self.op_field, as_dict=self.as_dict)
         self.slot = self.slot or _slot_name(f"rainband_{context.task.topology}_{context.task.component}")
+        self.owns_publication = not self.publication
         self.publication = self.publication or self.slot
+        if self.exact_values is None:
+            self.exact_values = not self.as_dict and is_copied(context)
         if self.fetch_unchanged is None:
             sinks = [each for each in context.task.plan.components.values() if each.sink_key is not None]
-            self.fetch_unchanged = not all(each.sink_key and each.type_name.endswith("SqlSink") for each in sinks)
+            self.fetch_unchanged = not all(each.sink_key and each.writes_columns for each in sinks)
 
     def open(self, partition: str, position: Any) -> Reader:
         from rainband.sources.postgres.reader import ChangeReader  # which imports psycopg

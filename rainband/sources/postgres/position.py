@@ -1,0 +1,43 @@
+"""The position of `PostgresChanges`, and the tuple as which it is stored. Pure."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from rainband.sources.postgres.history import Mark, Timeline
+
+
+class KnownTable(NamedTuple):
+    """`last` is the last key that was copied: () before the first, and None after the last. `key` has the name and
+    type of each of its columns. `entry` is the oid of the table's entry in the publication, if it has its own."""
+
+    name: str
+    oid: int
+    last: Any
+    key: tuple[tuple[str, str], ...] | None = None
+    entry: int | None = None
+
+
+class Position(NamedTuple):
+    """`place` is an LSN and the number of a change. Releases before 0.2 stored nothing behind `host`."""
+
+    place: tuple[int, int]
+    tables: list[KnownTable]
+    host: str
+    timeline: Timeline | None = None
+    publication: str = ""
+    mark: Mark | None = None
+
+    def stored(self) -> tuple[Any, ...]:
+        copied, rest = tuple([table[:3] for table in self.tables]), tuple([table[3:] for table in self.tables])
+        timeline, mark = tuple(self.timeline or ()), tuple(self.mark or ())
+        return (*self.place, copied, self.host, timeline, self.publication, mark, rest)
+
+
+def position_of(stored: tuple[Any, ...]) -> Position:
+    lsn, number, copied, host, *more = stored
+    if not more:
+        return Position((lsn, number), [KnownTable(*table) for table in copied], host)
+    timeline, publication, mark, rest = more
+    tables = [KnownTable(*table, *facts) for table, facts in zip(copied, rest, strict=True)]
+    return Position((lsn, number), tables, host, Timeline(*timeline), publication, Mark(*mark))

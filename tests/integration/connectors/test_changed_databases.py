@@ -1,0 +1,241 @@
+"""The connectors of databases, when servers and tables change under them or have other zones and formats."""
+
+import shutil
+import subprocess
+from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo
+
+import pytest
+import sqlalchemy
+from servers.mariadb import MariaDb
+from servers.postgres import LogicalPostgres
+
+from kit.connectors import piped, reading, serving, until
+from kit.sinks import writing
+from rainband import UsageError
+from rainband.sinks import SqlSink
+from rainband.sources import PostgresChanges, SqlSpout
+from rainband.sources.postgres import catalog
+from rainband.sources.sql import _digest
+
+
+def run(server, *statements):
+    engine = sqlalchemy.create_engine(server.url, poolclass=sqlalchemy.NullPool, isolation_level="AUTOCOMMIT")
+    with engine.connect() as connection:
+        for statement in statements:
+            result = connection.exec_driver_sql(statement)
+        return list(map(tuple, result)) if result.returns_rows else None
+
+
+@pytest.fixture(scope="module")
+def server():
+    yield from serving(LogicalPostgres)
+
+
+@pytest.fixture
+def db(server, monkeypatch):
+    monkeypatch.setattr(catalog, "SLOT_LOOKS", 1000)
+    until(lambda: not run(server, "SELECT 1 FROM pg_replication_slots WHERE active"))
+    run(server, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
+    run(server, "ALTER DATABASE postgres RESET ALL", "DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+    run(server, "CREATE TABLE t (id int PRIMARY KEY, note text)")
+    return server
+
+
+@pytest.fixture(scope="module", params=["Europe/Berlin", "America/New_York"])
+def mariadb(request):
+    """`repeats` is when the second of the two hours with the same local times begins."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", request.param)
+        for made in serving(MariaDb):
+            patch.undo()
+            made.zone = ZoneInfo(request.param)
+            made.repeats = datetime(2026, *(10, 25, 1) if "Berlin" in request.param else (11, 1, 6), tzinfo=UTC)
+            yield made
+
+
+def changes_of(db, **how):
+    return PostgresChanges("t", url=db.url, outputs=["id", "note"], snapshot=False, **how)
+
+
+def check_tables(changes):
+    changes.reader.check_at = 0
+    changes.reader.lag()
+
+
+def test_a_restored_disk_is_refused_also_when_its_log_has_grown(db):
+    with reading(spout := changes_of(db)) as first:
+        pass
+    db.kill()
+    subprocess.run(["cp", "-a", "data", "copy"], cwd=db.directory, check=True)
+    db.start()
+    run(db, "INSERT INTO t VALUES (1)")
+    with reading(spout, first.reader.position[:4]) as second:  # as earlier releases stored it
+        assert second.take(1) == [(1, None, "insert")]
+    run(db, "INSERT INTO t VALUES (2)")
+    with reading(spout, second.reader.position) as third:
+        assert third.take(1) == [(2, None, "insert")]
+    db.kill()
+    shutil.rmtree(f"{db.directory}/data")
+    shutil.move(f"{db.directory}/copy", f"{db.directory}/data")
+    db.start()
+    run(db, "INSERT INTO t VALUES (3)", "CREATE TABLE other AS SELECT generate_series(1, 50000)")
+    with pytest.raises(UsageError, match="not the one that was read"), reading(spout, third.reader.position):
+        pass
+
+
+def test_a_failover_continues_only_if_it_has_lost_nothing(db):
+    with reading(spout := changes_of(db)) as first:
+        run(db, "INSERT INTO t VALUES (1)")
+        first.take(1)
+    db.kill()
+    subprocess.run(["touch", "data/standby.signal"], cwd=db.directory, check=True)
+    db.start()
+    run(db, "SELECT pg_promote()", "INSERT INTO t VALUES (2)")
+    position = first.reader.position
+    with reading(spout, position) as second:
+        assert second.take(1) == [(2, None, "insert")]
+    for other, why in [
+        ((second.reader.position[0], *position[1:]), "left the timeline 1"),
+        ((*position[:4], ("7", 1, 0), *position[5:]), "another server"),
+    ]:
+        with pytest.raises(UsageError, match=why), reading(spout, other):
+            pass
+
+
+def test_a_table_that_is_swapped_by_renaming(db):
+    with reading(changes_of(db)) as changes:
+        run(db, "ALTER TABLE t RENAME TO old; CREATE TABLE t (LIKE old INCLUDING ALL)")
+        with pytest.raises(UsageError, match="another one has got its name"):
+            check_tables(changes)
+
+
+def test_a_table_that_loses_its_key_is_released_to_the_application(db):
+    run(db, "INSERT INTO t VALUES (1)", "UPDATE t SET id = 2")
+    until(lambda: run(db, "SELECT 1 FROM pg_stat_user_tables WHERE n_tup_upd > 0"))
+    with reading(changes_of(db)) as changes:
+        run(db, "ALTER TABLE t DROP CONSTRAINT t_pkey")
+        with pytest.raises(UsageError, match="has no key"):
+            check_tables(changes)
+    run(db, "UPDATE t SET id = 3")
+
+
+def test_partitions_and_a_replaced_key(db):
+    run(db, "DROP TABLE t", "CREATE TABLE t (id int NOT NULL, note text) PARTITION BY RANGE (id)")
+    run(db, "CREATE UNIQUE INDEX i ON t (id); ALTER TABLE t REPLICA IDENTITY USING INDEX i")
+    run(db, "CREATE UNLOGGED TABLE t0 PARTITION OF t DEFAULT; INSERT INTO t VALUES (1, 'a')")
+    for why, fix in ("unlogged", "SET LOGGED"), ("lacks the replica identity", "REPLICA IDENTITY FULL"):
+        with pytest.raises(UsageError, match=why), reading(changes_of(db)):
+            pass
+        run(db, "UPDATE t SET note = 'a'", f"ALTER TABLE t0 {fix}")
+    with reading(changes_of(db)) as changes:
+        run(db, "UPDATE t SET note = 'b'")
+        assert changes.take(1) == [(1, "b", "update")]
+        run(db, "ALTER TABLE t REPLICA IDENTITY FULL, ADD PRIMARY KEY (id, note)", "UPDATE t SET note = 'c'")
+        assert changes.take(2) == [(1, "b", "delete"), (1, "c", "insert")]
+
+
+def test_a_publication_with_a_filter_and_without_deletes(db):
+    run(db, "CREATE PUBLICATION p FOR TABLE t WHERE (id > 0) WITH (publish = 'insert, update')")
+    ((large,),) = run(
+        db, "INSERT INTO t SELECT -1, string_agg(md5(n::text), '') FROM generate_series(1, 500) n RETURNING note"
+    )
+    with reading(changes_of(db, publication="p")) as changes:
+        run(db, "UPDATE t SET id = 1")
+        assert changes.take(1) == [(1, large, "insert")]
+    assert "sends no delete or truncate" in str(changes.errors[0])
+
+
+@pytest.mark.filterwarnings("ignore:Did not recognize type")
+def test_a_copy_keeps_intervals_and_arrays(db):
+    run(db, "CREATE EXTENSION hstore; CREATE DOMAIN ints AS int[]")
+    run(db, "CREATE TABLE a (id int PRIMARY KEY, b interval, c interval, d int[], e jsonb[], f hstore[], g ints[])")
+    run(db, """INSERT INTO a VALUES (1, '36 hours', '-30 min', '[0:1]={7,8}', '{"[1]"}', '{"a=>b"}', '{"{1}"}')""")
+    run(db, "CREATE TABLE copy (LIKE a)")
+    names = ["id", *"bcdefg"]
+    for spout in PostgresChanges("a", url=db.url, outputs=names), SqlSpout("TABLE a", url=db.url, outputs=names):
+        sink = SqlSink("copy", url=db.url)
+        with reading(spout, topology=piped("copy", spout, sink)) as rows, writing(sink) as write:
+            assert not write(" ".join(names), [rows.take(1)[0][:7]])
+    assert run(db, "SELECT copy::text FROM copy") == 2 * run(db, "SELECT a::text FROM a")
+    with reading(spout) as rows:
+        assert rows.take(1)[0][1] == timedelta(hours=36)
+
+
+def test_the_sink_notices_an_altered_column(db):
+    noon = datetime(2026, 7, 1, 12, tzinfo=UTC)
+    run(db, "ALTER DATABASE postgres SET TimeZone = 'Europe/Berlin'", "ALTER TABLE t ADD at timestamp")
+    with writing(SqlSink("t", url=db.url)) as write:
+        write("id at", [(1, noon)])
+        run(db, "ALTER TABLE t ALTER at TYPE timestamptz USING at AT TIME ZONE 'UTC'")
+        write("id at", [(2, noon)])
+    assert run(db, "SELECT at FROM t") == [(noon,), (noon,)]
+
+
+@pytest.mark.parametrize("zone", ["Europe/Berlin", "America/New_York"])
+def test_a_query_of_postgres_with_other_formats(db, zone):
+    for setting in (
+        f"TimeZone = '{zone}'",
+        "DateStyle = 'SQL, DMY'",
+        "IntervalStyle = iso_8601",
+        "extra_float_digits = 0",
+    ):
+        run(db, f"ALTER DATABASE postgres SET {setting}")
+    run(db, "INSERT INTO t VALUES (1), (2)")
+    query = (
+        "SELECT timestamptz '02/07/2026' + id * interval '1h' AS at, interval '2d' AS b, 0.1::float8 + 0.2 AS c FROM t"
+    )
+    spout = SqlSpout(query, url=db.url, outputs=["at", "b", "c"], growing="at")
+    one = datetime(2026, 7, 2, 1, tzinfo=ZoneInfo(zone))
+    with reading(spout, ((one,), _digest((one, timedelta(2), 0.3)))) as rows:  # as earlier releases stored it
+        assert repr(rows.read()) == repr([(one.astimezone(UTC) + timedelta(hours=1), timedelta(2), 0.1 + 0.2)])
+
+
+@pytest.mark.parametrize("count", [1, 9])
+def test_ids_that_begin_again_are_reported_but_a_delete_is_not(db, count):
+    run(db, "INSERT INTO t SELECT generate_series(1, 5), 'old'")
+    with reading(SqlSpout("TABLE t", url=db.url, outputs=["id"], growing="id", poll_s=0)) as rows:
+        rows.take(5)
+        run(db, "DELETE FROM t WHERE id = 5")
+        assert (rows.read(), rows.errors) == ([], [])
+        run(db, f"TRUNCATE t; INSERT INTO t SELECT generate_series(1, {count}), 'new'")
+        rows.read()
+        rows.read()
+    assert ["--drop-state rows" in str(error) for error in rows.errors] == [True]
+
+
+def test_timestamps_of_mariadb_when_summer_time_ends(mariadb):
+    rows = [(n, mariadb.repeats + timedelta(minutes=at)) for n, at in enumerate([-200, -30, -10, 10, 30, 70])]
+    values = ", ".join([f"({n}, '{at:%Y-%m-%d %H:%M}')" for n, at in rows])
+    run(
+        mariadb,
+        "CREATE TABLE t (id int, at TIMESTAMP, KEY (at))",
+        "SET time_zone = '+00:00'",
+        f"INSERT t VALUES {values}",
+    )
+    how = {"url": mariadb.url, "outputs": ["id", "at"]}
+    spout, position = SqlSpout("SELECT * FROM t", growing="at", **how), None
+    for number, at in rows:
+        with reading(spout, position) as found:
+            assert found.read(1) == [(number, at)]
+        position, local = found.reader.position, at.astimezone(mariadb.zone).replace(tzinfo=None, fold=0)
+        with reading(spout, ((local,), _digest((number, local)))) as found:  # as earlier releases stored it
+            assert (found.read(), found.errors) == (rows[number + 1 :], [])
+    assert len(position[2]) == 2
+    table = sqlalchemy.table("t", sqlalchemy.column("id"), sqlalchemy.column("at"))
+    text = "SELECT *, 1 AS a, 2 AS a FROM t ORDER BY id DESC"
+    for query in text, f"{text} LIMIT 9", table.select().order_by(table.c.id.desc()):
+        with reading(SqlSpout(query, **how)) as found:
+            assert (found.read(), found.errors) == (rows[::-1], [])
+    with reading(SqlSpout("SELECT id, at FROM t WHERE now() <> utc_timestamp()", **how)) as found:
+        assert sorted(found.read()) == rows
+
+
+def test_values_that_mariadb_would_change(mariadb):
+    columns = "id int, at TIMESTAMP NOT NULL, size ENUM('s', 'l'), tags SET('a', 'b'), built YEAR, paid BIT(1)"
+    run(mariadb, f"CREATE TABLE v ({columns})")
+    good = [0, mariadb.repeats, "s", ["a"], 1999, b"\1"]
+    bad = [[at, *good[1:at], value, *good[at + 1 :]] for at, value in enumerate([None, 2, 3, 69], 1)]
+    with writing(SqlSink("v", url=mariadb.url)) as write:
+        assert list(write("id at size tags built paid", [good, *bad])) == [1, 2, 3, 4]
+    assert run(mariadb, "SELECT size, tags, built, paid FROM v") == [("s", "a", 1999, b"\1")]
