@@ -26,7 +26,7 @@ export const sentence = (text) => text[0].toUpperCase() + text.slice(1) + (/[.?!
 /** The pages of one topology. */
 export function tabs(name, current) {
   const link = (kind, text) => h("a", { href: `#/${kind}/${encodeURIComponent(name)}/`, "aria-current": kind === current && "page" }, text);
-  return h("nav", { class: "tabs", "aria-label": `Pages of ${name}` }, link("topology", "Live"), link("letters", "Given up"), link("logs", "Logs"), link("stacks", "Stacks"), link("settings", "Settings"));
+  return h("nav", { class: "tabs", "aria-label": `Pages of ${name}` }, link("topology", "Live"), link("letters", "Given up"), link("logs", "Logs"), link("stacks", "Stacks"), link("settings", "Settings"), link("versions", "Versions"));
 }
 
 export function problem(error, more) {
