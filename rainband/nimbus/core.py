@@ -787,3 +787,5 @@ class NimbusCore:
             if self._attempt(topology_id, partial(self._store.write, self.epoch, [change])):  # valid from now on
                 known.written(checkpoint)
                 self._to_notify |= entry.supervisors
+            else:
+                known.not_written(self.troubles[topology_id])
