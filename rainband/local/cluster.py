@@ -44,7 +44,8 @@ class LocalCluster:
     By default it runs in this process, on a background thread. With `virtual_clock=True` it runs in the caller's
     thread, and time passes only in `advance` and in the waiting methods of the object that `submit` returns. The same
     `seed` and the same calls then give the same run. Each call of a spout takes 1 ms of virtual time, and all other
-    code takes none. With `processes=True` it starts the real daemons and workers on loopback, in a temporary directory.
+    code takes none. With `burst=n`, a spout gets n calls at one moment and then waits n ms, so that batches fill as
+    under load. With `processes=True` it starts the real daemons and workers on loopback, in a temporary directory.
 
     `record` keeps everything that components emit and execute. `raise_errors` raises the first error of user code from
     the next call of this cluster or of a topology in it. `check_values` encodes every emitted value as for another
@@ -73,6 +74,7 @@ class LocalCluster:
         config: Mapping[str, object] | None = None,
         secrets: Mapping[str, str] | Path | str | None = None,
         state: Path | str | None = None,
+        burst: int = 1,
     ) -> None:
         if state is not None and (processes or virtual_clock):
             what = "a directory for state does not work with processes or a virtual clock"
@@ -85,6 +87,10 @@ class LocalCluster:
         check_shape(supervisors, slots, seed)
         if seed is not None and not virtual_clock:
             raise UsageError("seed= needs virtual_clock=True, because runs in real time cannot be repeated", "Set both")
+        if type(burst) is not int or burst < 1:
+            raise UsageError(f"burst is {burst!r:.80}", "Give a whole number of calls, at least 1")
+        if burst > 1 and not virtual_clock:
+            raise UsageError("burst= needs virtual_clock=True, because in real time batches fill anyway", "Set both")
         self.virtual = virtual_clock
         self._processes: ProcessCluster | None = None
         self._driver: Driver | None = None
@@ -94,7 +100,7 @@ class LocalCluster:
 
             self._processes = ProcessCluster(supervisors, slots, config or {}, secrets)
             return
-        run_options = RunOptions(virtual_clock, raise_errors, check_values, record)
+        run_options = RunOptions(virtual_clock, raise_errors, check_values, record, burst)
         count = SLOTS if slots is None else slots
         found = Secrets.here(secrets)
         if virtual_clock:

@@ -81,6 +81,7 @@ class RunOptions:
     raise_errors: bool
     check_values: bool | str
     record: bool
+    burst: int = 1
 
 
 @dataclass
@@ -334,6 +335,7 @@ class Engine:
                 every_try_counts=self.every_try_counts,
                 read_blob=self._read_blob,
                 state_directory=self.storage.directories.get(assignment.topology_id),
+                burst=run_options.burst,
             ),
             survivors,
         )

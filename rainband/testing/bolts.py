@@ -89,6 +89,7 @@ def run_bolt(
     check_values: bool = True,
     seed: int = 0,
     secrets: Mapping[str, str] | None = None,
+    burst: int = 1,
 ) -> BoltRun:
     """Run this bolt instance with `rows`, as if a component called `component` had emitted them.
 
@@ -97,6 +98,8 @@ def run_bolt(
 
     The bolt runs in virtual time: `prepare`, `execute` for all rows, `ticks` times `tick`, `on_end` and `cleanup`.
     Returns what it emitted on its default stream: `run_bolt(Split(), [["a b"]], fields=["line"]) == [("a",), ("b",)]`.
+
+    With `burst=n`, n rows come at once, so that `execute_batch` gets full batches.
 
     Raises InvalidTopology if the bolt could not be part of a topology, and the first error of the bolt unless
     `raise_errors=False`.
@@ -108,7 +111,7 @@ def run_bolt(
     assert isinstance(source, TickedRows)
     source.ticking = ticks > 0
     with trial_cluster(
-        timeout_s, seed=seed, raise_errors=raise_errors, check_values=check_values, secrets=secrets
+        timeout_s, seed=seed, raise_errors=raise_errors, check_values=check_values, secrets=secrets, burst=burst
     ) as (cluster, watch):
         try:
             cluster.do(lambda engine: engine.submit(topology, {component: source, BOLT: bolt}.__getitem__))

@@ -110,12 +110,15 @@ def complete_topology(
     check_values: bool = True,
     seed: int = 0,
     secrets: Mapping[str, str] | None = None,
+    burst: int = 1,
 ) -> Completed:
     """Run a topology in virtual time until it is drained: every spout has called `finish()` and nothing is pending.
 
     `sources` has rows that replace those of spouts: `{"lines": [["a b"], ["a"]]}`, or `{"lines": {"default": [...],
     "bad": [...]}}` for several streams. `secrets` has the secrets for `TopologyContext.secret`, by name. If a spout
     never calls `finish()`, the run ends when nothing has happened for 30 virtual seconds.
+
+    Rows come one at a time, so `execute_batch` gets small batches. With `burst=n`, n rows come at once, as under load.
 
     Raises the first error of user code. With `raise_errors=False` it does not raise, but replays failed tuples or gives
     them up, as in production. Raises NotReached if the topology is not drained after `timeout_s` virtual seconds, or if
@@ -131,6 +134,7 @@ def complete_topology(
         check_values=check_values,
         slots=max(SLOTS, workers),
         secrets=secrets,
+        burst=burst,
     ) as (cluster, watch):
         running = cluster.submit(topology, config=settings | FIXED_SIZE, sources=sources)
         return run_to_end(cluster, watch, running, timeout_s)
@@ -150,7 +154,7 @@ def trial_cluster(timeout_s: float, **settings: Any) -> Iterator[tuple[LocalClus
     try:
         with watch, LocalCluster(virtual_clock=True, record=True, **settings) as cluster:
             cluster.do(engines.append)
-            engines[0].row_by_row = True
+            engines[0].row_by_row = engines[0].run_options.burst == 1
             engines[0].every_try_counts = True
             yield cluster, watch
     except CallStuck:
@@ -183,7 +187,7 @@ def wait(
     """Let virtual time pass until `reached(engine)`, or until nothing has happened for QUIET_S."""
     topology_id = running.summary().topology_id
     end = cluster.now + timeout_s
-    if running.plan.has_state:
+    if running.plan.has_state and cluster.do(lambda engine: engine.row_by_row):
         feed(cluster, topology_id, timeout_s)
     last, quiet_since = (0, 0), cluster.now
     while not cluster.run(CHECK_S, reached):

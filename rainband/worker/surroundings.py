@@ -52,3 +52,4 @@ class Surroundings:
     read_blob: Callable[[str], bytes] = _no_blob
     still_restoring: Callable[[], object] = lambda: None
     state_directory: Path | None = None
+    burst: int = 1  # how many calls of a spout may happen at one moment of a virtual clock

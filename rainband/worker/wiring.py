@@ -98,6 +98,7 @@ class Wiring:
         self.fencing_token = 0  # of the tasks that are made now
         self.every_try_counts = surroundings.every_try_counts
         self.virtual = surroundings.virtual
+        self.burst = surroundings.burst
         self.tasks: dict[int, LocalTask] = {}
         self.taps = Taps(self.tasks, surroundings.clock, frozenset(config["topology.tap.mask"]))
         self.pending_limits: dict[int, PendingLimit] = {}
@@ -250,7 +251,9 @@ class Wiring:
         local_task.spout.repeats = local_task.reliable is None and overrides(instance, "fail")
         timeout_s = float(config["topology.message.timeout.secs"])
         limit = PendingLimit(pending_max, timeout_s, self.run_queue.now, self.plan.levels)
-        local_task.spout.pending_limit = limit.size
+        # The limit grows only while time passes, so it must have room for a burst from the start.
+        limit.keep(min(max(limit.size, self.burst), pending_max), 0.0)
+        local_task.spout.pending_limit, local_task.spout.burst = limit.size, self.burst
         self.pending_limits[local_task.task] = limit
         self.tracker.spouts[local_task.task] = local_task.spout
 

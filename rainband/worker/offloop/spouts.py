@@ -165,8 +165,7 @@ class OffLoopSpoutTask(SpoutTask):
         call = OffLoopCall(self, self.run_round, self.emitter.component, "next_tuple")
         self.room = min(room, ROUND_ROWS)
         if self.pace_s > 0.0:
-            self.room = 1
-            self.paused_until = now + self.pace_s
+            self.room = self.calls_of_burst(now, self.room)
         self.runner.submit(call)
         return False
 

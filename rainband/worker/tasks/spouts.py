@@ -35,6 +35,7 @@ class SpoutTask(GatedTask):
     delivered now.
 
     If `pace_s` > 0, it is the time between two calls. It is for virtual time, which does not pass while user code runs.
+    Up to `burst` calls may happen at one moment, and then take their time together.
     """
 
     def __init__(
@@ -71,6 +72,9 @@ class SpoutTask(GatedTask):
         self.budget: i64 = 64
         self.pause_s = 0.0  # length of the last pause after an error
         self.pace_s = 0.0
+        self.burst = 1
+        self.burst_at = -1.0
+        self.burst_end = 0  # `calls` after the last call of the burst at that moment
         self.acked: i64 = 0
         self.failed: i64 = 0
         self.timed_out: i64 = 0
@@ -126,6 +130,16 @@ class SpoutTask(GatedTask):
         if self.budget < budget:
             budget = self.budget
         return self.calls_left if 0 < self.calls_left < budget else budget
+
+    def calls_of_burst(self, now: float, wanted: int) -> int:
+        """How many of the `wanted` calls may follow at this virtual moment. The last of a burst comes alone."""
+        if now != self.burst_at:
+            self.burst_at, self.burst_end = now, int(self.calls) + self.burst
+        left = self.burst_end - int(self.calls)
+        if left > 1:
+            return min(wanted, left - 1)
+        self.paused_until = now + self.pace_s * self.burst
+        return 1
 
     def next_turn_at(self) -> float:
         """When the next turn is due if nothing else wakes the spout."""
@@ -307,8 +321,7 @@ class SpoutTask(GatedTask):
         emitter.active = True
         budget = self.calls_of_turn(budget)
         if self.pace_s > 0.0:
-            budget = 1
-            self.paused_until = now + self.pace_s
+            budget = self.calls_of_burst(now, int(budget))
         look: i64 = 1
         while calls < budget:
             if calls == look:  # read the clock after 1, 8, 64 ... calls, since they may be slow

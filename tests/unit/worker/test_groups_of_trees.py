@@ -5,8 +5,10 @@ import asyncio
 import pytest
 
 from kit.bench import Bench
-from rainband import Bolt, FailTuple, ManualBolt, Spout, TopologyBuilder
+from rainband import Bolt, FailTuple, ManualBolt, Spout, State, StatefulBolt, TopologyBuilder
 from rainband.acker.tree import Tree, TreeGroup
+from rainband.errors import UsageError
+from rainband.testing import complete_topology, run_bolt
 
 ROWS = 3000
 
@@ -35,6 +37,25 @@ class Batches(Bolt):
 
     def execute_batch(self, tups):
         self.emit_many([tup.values for tup in tups])
+
+
+class Sizes(Bolt):
+    outputs = ("n",)
+
+    def execute_batch(self, tups):
+        self.emit([len(tups)])
+
+
+class Sums(StatefulBolt):
+    total = State(0)
+
+    def execute(self, tup):
+        self.total += tup["n"]
+
+
+class AsyncNumbers(Numbers):
+    async def next_tuple(self):
+        Numbers.next_tuple(self)
 
 
 class Mixes(Bolt):
@@ -74,9 +95,9 @@ class Last(Bolt):
             raise FailTuple("bad")
 
 
-def chain(*bolts):
+def chain(*bolts, spout=Numbers):
     builder = TopologyBuilder("chain")
-    builder.set_spout("step-0", Numbers())
+    builder.set_spout("step-0", spout())
     for number, bolt in enumerate(bolts, 1):
         builder.set_bolt(f"step-{number}", bolt).shuffle_grouping(f"step-{number - 1}")
     return builder
@@ -106,3 +127,26 @@ def test_a_tuple_that_names_no_roots_itself_still_fails_those_of_its_batch():
     (spout,) = bench.instances("step-0")
     assert sorted(spout.failed) == list(range(1, 65))  # the first batch
     assert sorted(spout.acked + spout.failed) == list(range(1, ROWS + 1))
+
+
+@pytest.mark.parametrize("spout", [Numbers, AsyncNumbers])
+def test_a_burst_fills_batches_under_the_virtual_clock(spout):
+    done = complete_topology(chain(Sizes(), spout=spout).create_topology(), burst=2048)
+    sizes = [size for (size,) in done.emitted("step-1")]
+    assert (max(sizes), sum(sizes)) == (1024, ROWS)
+
+
+def test_a_burst_fills_batches_beside_state():
+    builder = chain(Sizes())
+    builder.set_bolt("sums", Sums()).global_grouping("step-1")
+    done = complete_topology(builder.create_topology(), {"step-0": [[n] for n in range(300)]}, burst=100)
+    assert done.emitted("step-1") == [(100,)] * 3
+    assert done.state("sums") == {"total": 300}
+
+
+def test_a_single_bolt_gets_bursts_only_on_request():
+    rows = [[n] for n in range(5)]
+    assert run_bolt(Sizes(), rows) == [(1,)] * 5
+    assert run_bolt(Sizes(), rows, burst=3) == [(3,), (2,)]
+    with pytest.raises(UsageError, match="burst is 0"):
+        run_bolt(Sizes(), rows, burst=0)
