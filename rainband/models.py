@@ -41,9 +41,13 @@ def family_of(kind: Any) -> str:
     return next((family for mark, family in MARKS.items() if hasattr(kind, mark)), "")
 
 
-@lru_cache(1024)
 def field_names(kind: Any, only_compared: bool = False) -> tuple[str, ...]:
     """The names of all fields, or of those whose values decide whether two instances are equal."""
+    return _names(kind, only_compared)
+
+
+@lru_cache(1024)
+def _names(kind: Any, only_compared: bool) -> tuple[str, ...]:
     return tuple([field.name for field in model_fields(kind) if field.is_compared or not only_compared])
 
 

@@ -21,7 +21,7 @@ BLOCK_BYTES = 2 << 20
 TAIL = 256  # bytes before a position, by which it is recognised
 SHOWN = 1000  # bytes of a record that is too large
 BINARY = (b"PK\3\4", b"\xd0\xcf\x11\xe0", b"\x1f\x8b", b"PAR1\x15", b"%PDF-", b"\x89PNG", b"\xff\xd8\xff", b"Obj\1")
-BEFORE_TEXT = re.compile(rb"\xef\xbb\xbf|\0+(?=[^\0])")  # a byte order mark, or the hole in a truncated log
+BEFORE_TEXT: re.Pattern[bytes] = re.compile(rb"\xef\xbb\xbf|\0+(?=[^\0])")  # a byte order mark, or a hole
 NOT_WESTERN = re.compile(rb"[\xa1-\xff]{4}|[\x81\x8d\x8f\x90\x9d]")
 CUT = "it is the rest of a line whose beginning was emitted, because the file seemed complete"
 NOT_UTF_8 = 'it is not UTF-8. Name the encoding of the file, for example with FileSpout(..., encoding="cp1251")'
@@ -47,7 +47,8 @@ class Layout:
         if head.startswith(BINARY):
             raise Damaged("it is not text. Save a spreadsheet as CSV, or give the file the suffix of its format")
         self.errors = options.errors
-        self.start: int = found.end() if (found := BEFORE_TEXT.match(head)) else 0
+        before = BEFORE_TEXT.match(head)
+        self.start: int = before.end() if before else 0
         self.is_utf_8 = options.encoding is not None or not head.decode(errors="ignore").isascii()
         self.is_western = head.isascii() or not (self.is_utf_8 or NOT_WESTERN.search(head))
         self.ends_with_cr = b"\r" in head[: len(head) - (not final)] and b"\n" not in re.sub(rb'"[^"]*"', b"", head)

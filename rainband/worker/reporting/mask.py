@@ -97,7 +97,8 @@ class Mask:
         """The text without the masked values of `tup`. `is_own`: rainband may have written it."""
         if not self.names:
             return text
-        self.value(tup, found := [])
+        found: list[Any] = []
+        self.value(tup, found)
         for value in found:
             if value is not None and not isinstance(value, bool):
                 text = _without(_without(text, repr(value).strip("'\"")), str(value))
