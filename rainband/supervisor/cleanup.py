@@ -53,9 +53,10 @@ class DirectoryCleanup:
         """Each host does this when its own workers have stopped, so the last one also finds what was written last."""
         home = self._disk.home(topology_id)
         try:
-            url = read_plan(home).config.get("topology.state.url") if (home / ENDED).exists() else None
+            plan = read_plan(home) if (home / ENDED).exists() else None
         except RainbandError:
             return
+        url = plan.config.get("topology.state.url") if plan is not None else None
         if isinstance(url, str):  # on a thread, because the storage may be slow
             threading.Thread(target=delete_state, args=(url, topology_id), name="delete-state", daemon=True).start()
 

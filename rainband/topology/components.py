@@ -366,7 +366,8 @@ def can_seek(spout: object) -> bool:
 
 def input_of(spout: Any) -> dict[str, tuple[str, ...]]:
     """What a spout says that it reads, without the entries that are empty."""
-    said = spout.reads_from() if isinstance(spout, Spout) and callable(getattr(spout, "reads_from", None)) else {}
+    reads_from = getattr(spout, "reads_from", None) if isinstance(spout, Spout) else None
+    said = reads_from() if callable(reads_from) else {}
     return {
         str(entry): (names,) if isinstance(names, str) else tuple(dict.fromkeys(map(str, names)))
         for entry, names in said.items()
