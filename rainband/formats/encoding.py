@@ -43,9 +43,10 @@ class MessageEncoder:
         if isinstance(format, Avro | Protobuf) or (isinstance(format, Json) and format.registry):
             self._by_schema = message_encoder(format, topic)
 
-    def encode(self, tups: Sequence[Tuple]) -> list[Any]:
-        """The bytes of each message. With `Lines` and `Raw`, None stays None."""
-        return list(chain.from_iterable([self._messages(columns_of(run)) for run in runs_of(tups)]))
+    def encode(self, tups: Sequence[Tuple], omitted: Iterable[str] = ()) -> list[Any]:
+        """The bytes of each message, without the `omitted` fields. With `Lines` and `Raw`, None stays None."""
+        names = list(omitted)
+        return list(chain.from_iterable([self._messages(without(columns_of(run), names)) for run in runs_of(tups)]))
 
     def _messages(self, columns: Columns) -> Iterable[bytes | None]:
         format = self.format

@@ -29,6 +29,9 @@ class KafkaSink(Sink):
     headers, or maps names to fixed values. With `timestamp=True`, a message has the event time of its tuple.
     `transactional_prefix` begins the transactional ids. `settings` are passed to librdkafka. `secret` names a secret
     with more settings, one `name=value` per line.
+
+    A tuple whose fields have the values in `delete_if`, such as `{"op": "delete"}`, becomes a tombstone: a message with
+    its key and no value. Those fields are not written.
     """
 
     blocking = True
@@ -38,6 +41,7 @@ class KafkaSink(Sink):
     __header_fields: tuple[str, ...] = ()
     __fixed_headers: Mapping[str, object] = {}
     __timestamp = False
+    __delete_if: Mapping[str, object] = {}
     __prefix = ""
 
     def __init__(
@@ -53,6 +57,7 @@ class KafkaSink(Sink):
         timestamp: bool = False,
         transactional_prefix: str = "",
         partitioner: str | None = None,
+        delete_if: Mapping[str, object] | None = None,
     ) -> None:
         self.topic = topic
         self.servers = servers
@@ -70,12 +75,18 @@ class KafkaSink(Sink):
         else:
             self.__header_fields = self.required_input_fields = field_names(headers)
         self.__format = checked_format("KafkaSink", format, MESSAGE_FORMATS)
+        if delete_if and not (self.key and isinstance(delete_if, Mapping) and delete_if.keys().isdisjoint(self.key)):
+            problem = "KafkaSink: delete_if needs a key, and values of fields that are not part of it"
+            raise UsageError(problem, 'Write key=["id"], delete_if={"op": "delete"}')
+        if delete_if:
+            self.__delete_if = dict(delete_if)
+            self.required_input_fields = (*self.required_input_fields, *delete_if)
         self.__timestamp = timestamp
         self.__prefix = transactional_prefix
 
     def encode(self, tup: Tuple) -> bytes | None:
         """The value of the message for `tup`. With None, a compacted topic deletes the key."""
-        value: bytes | None = self.__encoder.encode([tup])[0]
+        value: bytes | None = self.__values([tup])[0]
         return value
 
     def prepare(self, context: TopologyContext) -> None:
@@ -106,12 +117,19 @@ class KafkaSink(Sink):
     def __messages(self, tups: Sequence[Tuple]) -> list[list[Any]]:
         """The values and keys, then the timestamps and headers if any are wanted."""
         is_overridden = getattr(self.encode, "__func__", None) is not KafkaSink.encode
-        values = list(map(self.__own_value, tups)) if is_overridden else self.__encoder.encode(tups)
+        values = list(map(self.__own_value, tups)) if is_overridden else self.__values(tups)
         parts = [values, _keys(tups, self.key)]
         if self.__timestamp or self.__header_fields or self.__fixed_headers:
             parts.append([_milliseconds(tup.time) if self.__timestamp else 0 for tup in tups])
             parts.append(list(map(self.__headers, tups)))
         return parts
+
+    def __values(self, tups: Sequence[Tuple]) -> list[Any]:
+        if not (marks := self.__delete_if):
+            return self.__encoder.encode(tups)
+        deletes = [all(tup[name] == value for name, value in marks.items()) for tup in tups]
+        values = iter(self.__encoder.encode([tup for tup, gone in zip(tups, deletes, strict=True) if not gone], marks))
+        return [None if gone else next(values) for gone in deletes]
 
     def __own_value(self, tup: Tuple) -> bytes | None:
         try:
