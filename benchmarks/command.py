@@ -22,6 +22,7 @@ COMPARISONS = {
     "sinks": "benchmarks.sinks",
     "local-checks": "benchmarks.local_checks",
     "sql": "benchmarks.nexmark.sql_costs",
+    "sql-changes": "benchmarks.nexmark.sql_changes",
     "sql-memory": "benchmarks.nexmark.sql_memory",
     "sql-trickle": "benchmarks.nexmark.sql_trickle",
     "streams": "benchmarks.streams.measure",

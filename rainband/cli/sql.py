@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import heapq
 import math
+import shutil
 import sys
 import threading
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -54,6 +57,8 @@ def sql_command(
 ) -> int:
     """Run SQL statements here, and print the rows of the SELECT: as a table, or with --json one on each line.
 
+    A result that changes is a table that updates in a terminal, and otherwise a log of insertions and deletions.
+
     For example: rainband sql "SELECT zone, avg(fare) FROM 'trips.csv' GROUP BY zone". The exit code is 2 if the query
     is refused, and 1 if rows were given up.
     """
@@ -63,7 +68,9 @@ def sql_command(
     if explain:
         _explain(query.explain(), as_json)
         return 0
-    topology = query.topology(show=Lines() if as_json else Table(query.columns), parallelism=parallelism)
+    is_live = query.changes and sys.stdout.isatty()
+    show = Lines() if as_json else LiveTable(query.columns) if is_live else Table(query.columns)
+    topology = query.topology(show=show, parallelism=parallelism)
     topology = topology.with_config(topology_settings(config_file, settings, None))
     log_to_stderr(verbose=False)
     clock, deadline = SystemClock(), ExitDeadline(as_json)
@@ -132,15 +139,47 @@ class Table(Lines):
 
     def show(self, tups: Sequence[Tuple], batch: str) -> None:
         rows, self.header = [*self.header, *[list(map(_cell, tup)) for tup in tups]], []
+        print_text("\n".join(self.lines(rows)))
+
+    def lines(self, rows: Sequence[Sequence[str]]) -> list[str]:
         self.widths = [
             max(width, *map(len, cells)) for width, cells in zip(self.widths, zip(*rows, strict=True), strict=True)
         ]
         line = "  ".join([f"{{:{side}{width}}}" for side, width in zip(self.alignments, self.widths, strict=True)])
-        print_text("\n".join([line.format(*row).rstrip() for row in rows]))
+        return [line.format(*row).rstrip() for row in rows]
 
     def cleanup(self) -> None:
         if self.header:
             self.write([], "")
+
+
+class LiveTable(Table):
+    """Shows the rows that a log has inserted and not deleted, as many as fit, and draws them anew when they change."""
+
+    def __init__(self, columns: Mapping[str, str]) -> None:
+        super().__init__(dict(list(columns.items())[:-1]))
+        self.names, self.header = self.header[0], []
+        self.rows: Counter[tuple[str, ...]] = Counter()
+        self.drawn = 0
+
+    def show(self, tups: Sequence[Tuple], batch: str) -> None:
+        for *values, op in tups:
+            row = tuple(map(_cell, values))
+            self.rows[row] += 1 if op == "insert" else -1
+            if not self.rows[row]:
+                del self.rows[row]
+        width, height = shutil.get_terminal_size()
+        shown = heapq.nsmallest(max(1, height - 3), self.rows.elements(), key=self._order)
+        lines = self.lines([self.names, *shown])
+        if more := self.rows.total() - len(shown):
+            lines.append(f"and {more:,} more rows")
+        sys.stdout.write(f"\x1b[{self.drawn}F\x1b[J" if self.drawn else "")  # back to its first line, and clear
+        print_text("\n".join([line[: width - 1] for line in lines]))
+        self.drawn = len(lines)
+
+    def _order(self, row: Sequence[str]) -> list[tuple[int, str]]:
+        """Of two numbers, the longer one is usually the larger."""
+        return [(len(cell) * (side == ">"), cell) for cell, side in zip(row, self.alignments, strict=True)]
 
 
 def _cell(value: object) -> str:

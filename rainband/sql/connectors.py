@@ -53,6 +53,7 @@ FORMATS: dict[str, Any] = {
     name.lower(): getattr(formats, name) for name in ("Json", "Csv", "Lines", "Raw", "Parquet", "Avro")
 }
 OWN_OPTIONS = {"batch_s": 1.0, "batch_rows": 200_000, "idle_s": 30.0, "parallelism": 1}
+READING_OPTIONS = ("delete_if", "ttl_s")  # which some sinks have too, with their own meaning
 FROM_COLUMNS = ("of", "outputs", "event_time")
 
 
@@ -60,7 +61,7 @@ def option_names(table: Table) -> list[str]:
     connector = CONNECTORS[table.connector]
     classes = [_class("sources", connector.spout), _class("sinks", connector.sink), _format_class(table)]
     names = {name for kind in classes if kind for name in inspect.signature(kind).parameters}
-    return sorted(names.union(OWN_OPTIONS).difference(FROM_COLUMNS))
+    return sorted(names.union(OWN_OPTIONS, READING_OPTIONS, ["op_field"]).difference(FROM_COLUMNS))
 
 
 def own_option(table: Table, name: str) -> Any:
@@ -79,16 +80,20 @@ def spout_of(table: Table) -> Any:
     kind = _class("sources", connector.spout)
     if kind is None:
         raise UsageError(f"the connector '{table.connector}' cannot be read", "Use this table after INSERT INTO")
-    if is_debezium(table):
-        raise UsageError("inputs with updates or deletions are not supported", "Read each change as a row of JSON")
     columns = {name: own for name, own in table.stored.items() if name not in table.options.get("metadata", ())}
     # As in DuckDB, any value of JSON can be read as text.
     untyped = ("JSON", "VARCHAR") if _format_class(table) is formats.Json else ("JSON",)
     model = model_of(columns, untyped, required=connector.has_schema) if columns else None
     options = {connector.named: table.name, **connector.defaults, **table.options, "of": model}
+    if is_debezium(table):
+        options["format"] = "json"
     if table.connector == "kafka" and isinstance(given := options.get("settings", {}), dict):
         options["settings"] = {"fetch.min.bytes": 65_536, "fetch.wait.max.ms": poll_ms(table), **given}
     return _made(kind, table, options)
+
+
+def takes_deletions(table: Table) -> bool:
+    return bool(table.key) and CONNECTORS[table.connector].sink in ("SqlSink", "RedisSink", "KafkaSink")
 
 
 def sink_of(table: Table, columns: Columns) -> Sink:
@@ -99,6 +104,9 @@ def sink_of(table: Table, columns: Columns) -> Sink:
         raise UsageError(f"the connector '{table.connector}' cannot be written", "Use this table after FROM")
     if is_debezium(table):
         raise UsageError(f"{table.name} cannot be written in Debezium's format", "Write format = 'json'")
+    for name in READING_OPTIONS:
+        if name in table.options and name not in inspect.signature(kind).parameters:
+            raise UsageError(f"'{table.connector}' has no option {name} for writing", "Leave it out")
     given = {connector.named: table.name, **table.options}
     options = {connector.for_sink.get(name, name): value for name, value in given.items()}
     sink: Sink = _made(kind, table, {**options, "key": table.key, "of": _written_model(columns)})

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
@@ -24,6 +24,15 @@ INPUT = "__input"  # the table that a branch reads
 NUMBER = "__number"  # of the row in the input from which it stems
 WATERMARK = "__watermark"  # of that row; NULL if it does not come straight from a source with a watermark
 TIME = "__time"  # the event time that it has as a tuple; NULL for that of its batch
+WEIGHT = "__weight"  # 1 adds the row, and -1 takes it back. In a source with a key, -1 deletes that key
+TRUNCATE = 0  # the weight of the row by which a source deletes all others
+
+# Columns and tables of the steps whose results change.
+HASH = "__hash"  # of the row's key in that step
+WEIGHED = {HASH: "UBIGINT", WEIGHT: "BIGINT"}
+SEQUENCE = "__sequence"  # grows with the order of arrival
+EXPIRES = "__expires"  # when the watermark is here, the row is deleted
+SUMMARY, CHANGED = "__summary", "__changed"  # what a step has kept for the keys of a batch, and the changes to that
 
 # Columns of the rows on their way into a stage, and of those that it releases.
 DUE = "__due"  # when the clock is here, the first result that needs the row is complete
@@ -41,6 +50,9 @@ class Table:
     """What a query reads or writes: a connector with its `options`, or a `stream` (component, name) of tuples.
 
     `columns` include the `computed` ones. `times` are the columns that the watermark follows, `delay` behind.
+
+    If a source `replaces` rows by their `key`, a row that has the values of one of its `deletions` deletes its key.
+    It reads `hidden` columns only for that. With a `ttl`, a row is deleted so long after its time.
     """
 
     name: str
@@ -58,10 +70,23 @@ class Table:
     is_guessed: bool = False
     is_database: bool = False
     renamed: tuple[tuple[str, str], ...] = ()  # columns, each with its name in the source
+    replaces: bool = False
+    deletions: tuple[Mapping[str, Any], ...] = ()
+    truncation: Mapping[str, Any] | None = None
+    hidden: tuple[str, ...] = ()
+    ttl: int = 0
 
     def as_in_source(self) -> Table:
         fields = dict(self.renamed)
         return replace(self, columns={fields.get(name, name): kind for name, kind in self.columns.items()}, renamed=())
+
+    @property
+    def shown(self) -> Columns:
+        return {name: kind for name, kind in self.columns.items() if name not in self.hidden}
+
+    @property
+    def changes(self) -> bool:
+        return self.replaces or bool(self.ttl)
 
     @property
     def stored(self) -> Columns:
@@ -87,7 +112,7 @@ class Static:
 class Branch:
     """A statement without state, for each batch of `feed`. Without a feed it runs once, on one row."""
 
-    feed: Table | Stage | None
+    feed: Table | Stage | Revising | None
     sql: str
 
 
@@ -113,7 +138,7 @@ class Holding:
     With `answers_empty` it has a result even without rows. Results that leave the query are sorted by `order`.
     """
 
-    kind: Literal["group", "session", "totals", "join", "over", "all"]
+    kind: Literal["group", "session", "totals", "join", "over", "order", "all"]
     meaning: str
     sides: tuple[Side, ...]
     release: str
@@ -125,12 +150,16 @@ class Holding:
 
     def layout(self) -> dict[str, str]:
         """What must stay the same when a changed query takes over the state."""
-        keys = [", ".join(side.keys) or "none" for side in self.sides]
-        kept = [
-            ", ".join([f"{name} {kind}" for name, kind in sorted(side.columns.items()) if not name.startswith("__")])
-            for side in self.sides
-        ]
-        return {"window": self.meaning, "key": " | ".join(keys), "content": " | ".join(kept) or "none"}
+        return {"window": self.meaning, **_layout_of(self.sides)}
+
+
+def _layout_of(sides: Sequence[Side]) -> dict[str, str]:
+    keys = [", ".join(side.keys) or "none" for side in sides]
+    kept = [
+        ", ".join([f"{name} {kind}" for name, kind in sorted(side.columns.items()) if not name.startswith("__")])
+        for side in sides
+    ]
+    return {"key": " | ".join(keys), "content": " | ".join(kept) or "none"}
 
 
 @dataclass(frozen=True, eq=False)
@@ -145,8 +174,53 @@ class Stage:
         return self.holding.columns
 
 
+@dataclass(frozen=True)
+class Revision:
+    """How a step turns the changes of its sides into those of its result. It finds each side's batch as a table.
+
+    Most steps keep a `summary` for each key, such as its totals or its top rows. `fold` gives the changes to it from
+    the batch. Where that is not enough, it gives a row without a weight, and `whole` computes them from all rows of
+    that hash. `output` makes the result, if that is not the summary itself. With `is_numbered`, rows have a SEQUENCE.
+
+    A join has only `output`, which also finds the kept rows that have the other side's hashes. For a side that it
+    `rereads`, it finds those with that side's hashes as well.
+
+    `grows` says with what the state does. With `answers_empty` there is a result even without rows.
+    """
+
+    kind: Literal["latest", "aggregate", "top", "recompute", "join", "tail", "computed", "keys"]
+    meaning: str
+    sides: tuple[Side, ...]
+    grows: str
+    summary: Columns = field(default_factory=dict)
+    fold: str = ""
+    whole: str = ""
+    output: str = ""
+    rereads: tuple[bool, ...] = ()
+    is_numbered: bool = False
+    answers_empty: bool = False
+
+    def layout(self) -> dict[str, str]:
+        """What must stay the same when a changed query takes over the state."""
+        return {"step": self.meaning, **_layout_of(self.sides)}
+
+
+@dataclass(frozen=True, eq=False)
+class Revising:
+    """A step that answers each batch at once, and the branches that fill its sides. It `deletes` if results change."""
+
+    revision: Revision
+    inputs: tuple[tuple[Branch, ...], ...]
+    columns: Columns
+    deletes: bool
+
+
 def side_name(number: int) -> str:
     return f"__side{number}"
+
+
+def kept_name(number: int) -> str:
+    return f"__kept{number}"
 
 
 def table_name(table: Table) -> str:

@@ -21,12 +21,14 @@ class Query:
     """A script of SQL statements, checked and planned. Raises QueryRefused, with line, column and the fix.
 
     `columns` are the names and types of its SELECT, if it has one. `ends` says whether all its input is finite.
+    If the result of the SELECT `changes`, its rows are a log, whose last column is "insert" or "delete".
     """
 
     def __init__(self, text: str, *, functions: Functions = ()) -> None:
         self._script = planned(text, (), _functions(functions))
         outputs = self._script.outputs
         self.columns = next((dict(output.rows.columns) for output in outputs if output.table is None), {})
+        self.changes = any(output.is_log for output in outputs if output.table is None)
         self.ends = all(output.rows.ends for output in outputs)
 
     def topology(self, name: str = "sql", *, show: Bolt | None = None, parallelism: int | None = None) -> Topology:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from sqlglot import ErrorLevel, ParseError, TokenError, TokenType, exp
@@ -40,6 +40,10 @@ class QueryRefused(UsageError, ValueError):
 
 class NeedsAllRows(QueryRefused):
     """This part of a query can be computed only at the end of its input, which an endless stream does not have."""
+
+
+class NeedsChanges(Exception):
+    """A GROUP BY was planned as running totals, which only replace rows by their key, but the query needs more."""
 
 
 class Streaming(DuckDB):
@@ -213,6 +217,11 @@ def quote(name: str) -> str:
 
 def literal(value: str) -> str:
     return text(exp.Literal.string(value))
+
+
+def marked(values: Mapping[str, Any]) -> str:
+    """The condition that a row has these values."""
+    return " AND ".join([f"{quote(name)} IS NOT DISTINCT FROM {text(exp.convert(v))}" for name, v in values.items()])
 
 
 def listed(names: Iterable[str], *more: str) -> str:

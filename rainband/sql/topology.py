@@ -5,15 +5,18 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
+from hashlib import sha256
 from pathlib import PurePath
 
 from rainband import Bolt, TopologyBuilder
 from rainband.sources import IterableSpout
 from rainband.sql.connectors import own_option, poll_ms
-from rainband.sql.plan import TIME, Branch, Stage, Static, Table
+from rainband.sql.plan import TIME, Branch, Revising, Stage, Static, Table
 from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.script import Script
 from rainband.sql.running.hold import Hold, StageBolt
+from rainband.sql.running.keep import Distribute, Keep, KeepComputed, KeepJoined
+from rainband.sql.running.latest import KeepLatest
 from rainband.sql.running.reading import TableSpout
 from rainband.sql.running.run import Feed, Prepare, Results, Run, Stream
 from rainband.sql.running.sessions import HoldSessions
@@ -24,6 +27,7 @@ from rainband.sql.running.totals import Totals
 from rainband.sql.syntax import listed, unique
 
 STAGE_BOLTS: dict[str, type[StageBolt]] = {"session": HoldSessions, "totals": Totals}
+KEEP_BOLTS: dict[str, type[Keep]] = {"latest": KeepLatest, "join": KeepJoined, "computed": KeepComputed}
 # Checkpoints save the batches under way, so there should be few. But small ones of several partitions share a call.
 PENDING_ENDLESS = 4
 # The batches of a source that is ahead wait in memory for the others, and are then released at once.
@@ -47,7 +51,9 @@ class Assembly:
         self.parallelism = parallelism
         self.lateness_s = lateness_s
         self.described: dict[str, list[str]] = {}
-        self.streams: dict[Table | Stage | None, Stream] = {}
+        self.streams: dict[Table | Stage | Revising | None, Stream] = {}
+        self.by_bucket: set[str] = set()
+        self.digest = ""
         self.query = ""
         self.is_keyed = False
         self.may_miss: list[str] = []
@@ -59,6 +65,8 @@ class Assembly:
             sink, table = output.sink or show, output.table
             self.query = name if table is None else component_name(table.name)
             self.is_keyed = bool(table and table.key)
+            recipe = "\n".join(sorted(output.rows.recipe))
+            self.digest = f"expressions {sha256(recipe.encode()).hexdigest()[:8]}" if recipe else "any"
             if sink is None:
                 self._add_results(name, output.rows)
                 continue
@@ -67,6 +75,8 @@ class Assembly:
             declarer = self.builder.set_bolt(component, sink, own_option(table, "parallelism") if table else 1)
             if table and table.key:
                 declarer.fields_grouping(rows, table.key)
+            elif output.is_log:
+                declarer.global_grouping(rows)
             else:
                 declarer.local_or_shuffle_grouping(rows)
         if self.loaded:
@@ -107,9 +117,9 @@ class Assembly:
         collects = any(table.stream in bolt.feeds for table in self.script.tables.values())
         declarer = self.builder.set_bolt(name, bolt, self.parallelism, config=COLLECTING if collects else None)
         for (source, stream), feed in bolt.feeds.items():
-            if feed.holding:  # newer results of a key must not overtake older ones
+            if feed.holding or source in self.by_bucket:  # newer results of a key must not overtake older ones
                 declarer.fields_grouping(source, ["bucket"])
-            elif isinstance(bolt, Results) and self.is_keyed:  # and neither must rows
+            elif feed.is_ordered or (isinstance(bolt, Results) and self.is_keyed):  # and neither must rows
                 declarer.global_grouping(source, stream=stream)
             else:
                 declarer.shuffle_grouping(source, stream=stream)
@@ -123,13 +133,15 @@ class Assembly:
             for branch in branches:
                 holding = branch.feed.holding if isinstance(branch.feed, Stage) else None
                 feed = feeds.setdefault(self._stream(branch.feed), Feed({}, holding))
+                feed.deletes = isinstance(branch.feed, Revising) and branch.feed.deletes
+                feed.is_ordered = isinstance(branch.feed, Table) and branch.feed.replaces
                 feed.columns |= branch.feed.columns if branch.feed else {}
                 feed.statements.append(branch.sql)
                 feed.sides.append(side)
         return feeds
 
-    def _statics(self, branches: Sequence[Branch]) -> list[Static]:
-        statements = [branch.sql for branch in branches]
+    def _statics(self, branches: Sequence[Branch], *more: str) -> list[Static]:
+        statements = [*[branch.sql for branch in branches], *more]
         statements += [branch.feed.holding.release for branch in branches if isinstance(branch.feed, Stage)]
         statics = [static for static in self.script.statics if any(static.name in sql for sql in statements)]
         for table in [table for static in statics for table in static.tables if not table.is_database]:
@@ -137,12 +149,14 @@ class Assembly:
         self.loaded |= {static.name: static for static in statics if static.tables}
         return statics
 
-    def _stream(self, feed: Table | Stage | None) -> Stream:
+    def _stream(self, feed: Table | Stage | Revising | None) -> Stream:
         if isinstance(feed, Table) and feed.stream:
             return feed.stream
         if feed not in self.streams:
             if feed is None:
                 name = self._add_start(f"{self.query}-start", "emits one tuple, for results that need no input")
+            elif isinstance(feed, Revising):
+                name = self._add_revising(feed)
             else:
                 name = self._add_table(feed) if isinstance(feed, Table) else self._add_stage(feed)
             self.streams[feed] = (name, "default")
@@ -174,9 +188,32 @@ class Assembly:
         )
         above = self._add_run(f"{name}-input", bolt, f"computes what {name} keeps")
         self._describe(name, "state:", *[f"  {entry}: {text}" for entry, text in holding.layout().items()])
+        if holding.kind == "totals" and (keys := holding.sides[0].keys):
+            self._note_growth(name, f"every distinct {', '.join(keys)}")
         keeper = STAGE_BOLTS.get(holding.kind, Hold)(holding, self.script.buckets, self.lateness_s)
         declarer = self.builder.set_bolt(name, keeper, self.parallelism).fields_grouping(above, ["bucket"])
         if holding.answers_empty:
             declarer.fields_grouping(self._stream(None)[0], ["bucket"])
         self.may_miss += [above, name]
         return name
+
+    def _add_revising(self, step: Revising) -> str:
+        revision, feeds, script = step.revision, self._feeds(step.inputs), self.script
+        statics = self._statics([branch for branches in step.inputs for branch in branches])
+        name = unique(f"{self.query}-{revision.kind}", self.described)
+        bolt = Distribute(feeds, statics, script.functions, [side.keys for side in revision.sides], script.buckets)
+        above = self._add_run(f"{name}-input", bolt, f"computes what {name} keeps")
+        self._describe(name, "state:", *[f"  {entry}: {text}" for entry, text in revision.layout().items()])
+        if revision.grows:
+            self._note_growth(name, revision.grows)
+        statics, digest = self._statics([], revision.output), self.digest if step.deletes else "any"
+        keeper = KEEP_BOLTS.get(revision.kind, Keep)(revision, statics, script.functions, script.buckets, digest)
+        declarer = self.builder.set_bolt(name, keeper, self.parallelism).fields_grouping(above, ["bucket"])
+        if revision.answers_empty:
+            declarer.fields_grouping(self._stream(None)[0], ["bucket"])
+        self.by_bucket.add(name)
+        return name
+
+    def _note_growth(self, name: str, cause: str) -> None:
+        self.builder.warn(f"the state of '{name}' grows with {cause}")
+        self.described[name].append(f"  grows with {cause}")

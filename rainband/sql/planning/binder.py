@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from functools import cache
 from typing import Any
 
@@ -10,7 +11,7 @@ import duckdb
 from sqlglot import exp
 
 from rainband.sql.database import connect, details, empty
-from rainband.sql.plan import SECOND, Columns
+from rainband.sql.plan import SECOND, WEIGHED, Columns, Side, side_name
 from rainband.sql.syntax import WINDOW_FORMS, Node, QueryRefused, at, function_name, quote, text, unique, unwrapped
 from rainband.sql.types import NO_VALUES, is_number
 
@@ -28,6 +29,7 @@ FIXES = {  # by what DuckDB says about the habits of other engines
 class Binder:
     def __init__(self) -> None:
         self.connection = connect()
+        self.functions: set[str] = set()  # the names of those in Python
 
     def declare(self, name: str, columns: Columns) -> None:
         self.connection.execute(f"CREATE OR REPLACE TEMP VIEW {quote(name)} AS {empty(columns)}")
@@ -39,6 +41,12 @@ class Binder:
         for name, kind in zip(relation.columns, relation.types, strict=True):
             found[unique(name, found)] = str(kind)
         return found
+
+    def kept(self, subquery: str, sides: Sequence[Side]) -> dict[str, str]:
+        """The columns of a subquery over the sides of a step whose results change, without hash and weight."""
+        for number, side in enumerate(sides):
+            self.declare(side_name(number), {**side.columns, **WEIGHED})
+        return {name: kind for name, kind in self.columns(f"SELECT * FROM {subquery}").items() if name not in WEIGHED}
 
     def checked(self, query: Node) -> dict[str, str]:
         """The columns of a user's query. Raises QueryRefused, at the place that DuckDB objects to."""

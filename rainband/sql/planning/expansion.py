@@ -25,6 +25,7 @@ from rainband.sql.syntax import (
     function_name,
     label,
     spelling,
+    text,
     verbatim,
 )
 from rainband.sql.types import NO_VALUES, is_time
@@ -90,8 +91,7 @@ class Expansion:
     def _source(self, node: exp.Table, views: Views) -> Node | None:
         """What stands for a table in FROM. None for a table function of DuckDB."""
         if node.args.get("version"):
-            fix = "Leave it out to join a static table; for a table that changes, write a StatefulBolt"
-            raise QueryRefused(at(node, "FOR SYSTEM_TIME is not supported"), fix)
+            raise QueryRefused(at(node, "FOR SYSTEM_TIME is not supported"), self._as_asof(node))
         if function_name(node.this) in FILE_READERS:
             fix = "Write FROM 'path', or CREATE TABLE with connector = 'file' for options"
             raise QueryRefused(at(node, f"{function_name(node.this)} is not supported"), fix)
@@ -107,6 +107,16 @@ class Expansion:
         source.meta.update(node.this.meta)
         return source
 
+    def _as_asof(self, node: exp.Table) -> str:
+        """The join that does what Flink's temporal join does."""
+        join, moment = node.parent, node.args["version"].expression
+        table = self.find(node.name, node) if isinstance(join, exp.Join) and moment else None
+        if not isinstance(join, exp.Join) or not isinstance(table, Table) or table.is_database:
+            return "Leave it out. A table of a database is read once, or with cache_s asked for the keys of each batch"
+        time = f"{node.alias_or_name}.{table.times[0] if table.times else 'time'}"
+        on = " AND ".join([*map(text, filter(None, [join.args.get("on")])), f"{text(moment)} >= {time}"])
+        return f"Write {' '.join(filter(None, ['ASOF', join.side, 'JOIN', node.name, node.alias]))} ON {on}"
+
     def _named(self, name: str, node: Node, views: Views) -> Node:
         if name.lower() in views:
             self._grow(weight_of(views[name.lower()]), node)
@@ -118,7 +128,7 @@ class Expansion:
             self._grow(weight_of(table), node)
             return table
         self.tables[table_name(table)] = table
-        self.binder.declare(table_name(table), table.columns)
+        self.binder.declare(table_name(table), table.shown)
         alias = _alias(PurePath(name).name.partition(".")[0] or name)
         return exp.Table(this=exp.to_identifier(table_name(table), quoted=True), alias=alias)
 

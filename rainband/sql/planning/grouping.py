@@ -1,4 +1,4 @@
-"""GROUP BY: per window, over all of a finite input, or as running totals.
+"""GROUP BY: per window, over all of a finite input, as running totals, or else with `aggregates`.
 
 Counts, sums and extremes are computed for each batch, and the stage keeps only these partial results. For every other
 aggregate it keeps the arguments of each row.
@@ -11,18 +11,18 @@ from dataclasses import dataclass, replace
 
 from sqlglot import exp
 
-from rainband.sql.plan import DUE, GROUP, LAST, SINCE, TIME, UNTIL, WATERMARK, Columns, Holding, Side
+from rainband.sql.plan import DUE, GROUP, HASH, LAST, SINCE, TIME, UNTIL, WATERMARK, Columns, Holding, Side
+from rainband.sql.planning.aggregates import aggregated, recomputed
 from rainband.sql.planning.arguments import Arguments
 from rainband.sql.planning.clauses import GROUPING_SETS, keys_in, substituted
 from rainband.sql.planning.relations import Relation, Running, Schedule, compacting, released, staged
 from rainband.sql.planning.times import Time, after_waiting
 from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, ends_of_local, group_text
-from rainband.sql.syntax import Node, QueryRefused, at, function_name, label, listed, quote, text, verbatim
+from rainband.sql.syntax import Node, function_name, label, listed, quote, text, verbatim
 from rainband.sql.types import is_number, is_plain, is_time
 
 MERGED_BY = {"count": "sum", "sum": "sum", "min": "min", "max": "max"}
 PICKS_A_VALUE = ("min", "max", "first", "last", "any_value")
-USE_WINDOW = "Read FROM TUMBLE(table, time, size) and GROUP BY window_start itself"
 
 
 @dataclass(frozen=True)
@@ -71,13 +71,14 @@ class Grouping:
         self.partials: dict[str, Partial] = {}
         self.merged = {name: sql for name, call in self.calls.items() if (sql := self._split(call))}
 
-    def result(self, cause: Node) -> Relation:
-        """Raises QueryRefused, at `cause`."""
+    def result(self, as_totals: bool) -> Relation:
+        """`as_totals`: running totals will do, where they are possible. Raises QueryRefused."""
         if self.panes:
             return self._by_panes(self.panes)
         rows, window = self.rows, self.rows.window_among(self.plain_keys)
         if window is None and not rows.ends:
-            return self._running(cause)
+            rows.now.check_not_compared()
+            return self._running() if as_totals and self._can_run else self._changing()
         times = after_waiting(rows.times, rows.times[window]) if window else {}
         known = {name: time for name, time in times.items() if name in self.plain_keys}
         for name, call in self.calls.items():
@@ -161,17 +162,22 @@ class Grouping:
         times = {name: self.times[name] for name in BOUNDS if name in self.plain_keys and end.follows_clock}
         return self._staged(holding, Schedule(f"{first} + {skipped(WATERMARK)}", end.due(last_end)), times)
 
-    def _running(self, cause: Node) -> Relation:
-        for name, call in self.calls.items():
-            if name not in self.merged or not is_plain(self.rows.type_of(call)):
-                fix = f"{USE_WINDOW}, or use only count, sum, min, max and avg of plain values, without DISTINCT"
-                raise QueryRefused(at(call, f"{name} over an endless stream needs a window"), fix)
-        if self.rows.now.compared is not None:
-            problem = "a row is compared with the current time only when it arrives, so it would count for ever"
-            fix = "For recent rows, read FROM HOP(table, time, step, size) and GROUP BY window_end"
-            raise QueryRefused(at(self.rows.now.compared, problem), fix)
-        if self.sets:
-            raise QueryRefused(at(cause, "grouping sets over an endless stream need a window"), USE_WINDOW)
+    def _changing(self) -> Relation:
+        if not self.sets and (totals := aggregated(self.rows, self.keys, self.calls)):
+            return totals
+        items = listed(self.keys, *[f"{text(call)} AS {quote(name)}" for name, call in self.calls.items()])
+        by = listed(self.plain_keys, *[HASH] * bool(self.plain_keys), *self.sets) or "()"
+        return recomputed(
+            self.rows, self.plain_keys, items, f"GROUP BY {by}", ", ".join([*sorted(self.calls), *self.sets])
+        )
+
+    @property
+    def _can_run(self) -> bool:
+        are_plain = all(is_plain(self.rows.type_of(call)) for call in self.calls.values())
+        return self._is_split and are_plain and not self.sets and not self.rows.changes
+
+    def _running(self) -> Relation:
+        """Totals that only replace each other by their key. They need no weights, and fit any sink with that key."""
         self.rows = self.rows.keep(self.rows.columns, {GROUP: group_text(self.keys)})
         side = self._side()
         # Several batches may be released together. The latest totals of a key are those with the highest DUE.
@@ -179,7 +185,7 @@ class Grouping:
         merges = {name: partial.merge for name, partial in self.partials.items()}
         holding = Holding("totals", "none", (side,), self._release(latest, "NULL::BIGINT"), merges=merges)
         keys = [name for key, name in self.computed.items() if name in self.keys and key.find(exp.Column)]
-        running = Running(cause, frozenset(keys), frozenset(self.calls))
+        running = Running(frozenset(keys), frozenset(self.calls))
         return replace(self._staged(holding, Schedule(), {}), running=running)
 
 
@@ -188,12 +194,3 @@ def _in_every_set(group: Node) -> list[Node]:
         return []
     first, *others = [keys_in([one]) for one in group.expressions]
     return [key for key in first if all(key in other for other in others)]
-
-
-def refusal_of(running: Running) -> QueryRefused:
-    """For running totals that go anywhere but straight to a sink with their key."""
-    key = ", ".join(sorted(running.keys)) if all(running.keys) else "all that it groups by"
-    return QueryRefused(
-        at(running.cause, "GROUP BY or DISTINCT without a window never has a final result on an endless stream"),
-        f"{USE_WINDOW}; or INSERT it, without HAVING, straight into a table whose PRIMARY KEY is {key or 'a constant'}",
-    )

@@ -1,4 +1,7 @@
-"""Joins of two streams. A common window is a time bound of zero, and finite input needs no bound at all."""
+"""Joins of two streams. A common window is a time bound of zero, and finite input needs no bound at all.
+
+Without a bound, the rows of an endless stream are kept until they are deleted, and each batch is answered at once.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +14,27 @@ from itertools import product
 import duckdb
 from sqlglot import exp
 
-from rainband.sql.plan import DUE, LAST, SECOND, SINCE, TIME, UNTIL, Holding, Side
+from rainband.sql.plan import (
+    DUE,
+    LAST,
+    SECOND,
+    SINCE,
+    TIME,
+    UNTIL,
+    WEIGHT,
+    Holding,
+    Revision,
+    Side,
+    kept_name,
+    side_name,
+)
 from rainband.sql.planning.arguments import Arguments
 from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.clauses import Item
-from rainband.sql.planning.relations import Relation, Schedule, released, staged
+from rainband.sql.planning.relations import Relation, Schedule, released, revised, staged
 from rainband.sql.planning.times import Time, after_waiting, floored
-from rainband.sql.planning.windows import ADD_WATERMARK, seconds
+from rainband.sql.planning.volatility import check_repeatable
+from rainband.sql.planning.windows import seconds
 from rainband.sql.syntax import (
     NeedsAllRows,
     Node,
@@ -28,12 +45,14 @@ from rainband.sql.syntax import (
     column,
     columns_in,
     function_name,
+    label,
     listed,
     text,
     unwrapped,
     verbatim,
 )
 from rainband.sql.types import is_number
+from rainband.sql.weights import negated, netted, scan, together
 
 KEEPS_UNMATCHED = {
     "INNER": (False, False),
@@ -61,15 +80,17 @@ class Bound:
 
 
 def joined(left: Relation, right: Relation, item: Item, needed: set[str]) -> Relation:
-    """The `needed` columns of the join. Raises QueryRefused if it would have to keep rows for ever."""
+    """The `needed` columns of the join. Raises QueryRefused if an endless one has no equal key."""
     if item.kind not in KEEPS_UNMATCHED:
-        fix = "Join within a time bound; for the latest row of a key, write a StatefulBolt"
+        fix = "Join by an equal key"
         raise NeedsAllRows(at(item.node, f"{item.kind} JOIN of endless streams is not supported"), fix)
     sides, keys, conditions = _prepared([left.noting(item.on), right.noting(item.on)], item, needed)
     bound = _bound(sides, conditions)
     has_key = any(key not in sides[0].times for key in keys[0])
     if not (left.ends and right.ends) and not (bound and (bound.window or has_key)):
-        raise _refusal(item, [left, right], bound)
+        if not keys[0]:
+            raise QueryRefused(at(item.node, "this join of streams has no equal key"), "Add one, as in ON a.id = b.id")
+        return _without_bound(sides, keys, conditions, item, needed)
     schedules, lingers, times, meaning = [Schedule(), Schedule()], [0, 0], dict[str, Time](), "all input"
     if bound is not None:
         schedules, lingers, times = _timing(sides, bound, item.kind)
@@ -83,10 +104,74 @@ def joined(left: Relation, right: Relation, item: Item, needed: set[str]) -> Rel
     release = _release(sides, item.kind, conditions, risky, needed | columns_in(*risky))
     inputs = [rows.scheduled(when, rows.columns) for rows, when in zip(sides, schedules, strict=True)]
     pairs = staged(Holding("join", f"{item.kind} JOIN, {meaning}", kept, release, order=(TIME,)), inputs, sides, times)
+    return _checked(pairs, risky, needed)
+
+
+def _checked(pairs: Relation, risky: list[Node], needed: set[str]) -> Relation:
+    """A pair for which a condition fails has passed the join, so that it fails alone here."""
     if not risky:
         return pairs
-    # A pair for which a condition fails has passed the join, so that it fails alone here.
     return pairs.where([verbatim(f"CASE WHEN is_matched_pair THEN {all_of(risky)} ELSE true END")]).keep(needed)
+
+
+def _without_bound(
+    sides: list[Relation], keys: list[list[str]], conditions: list[Node], item: Item, needed: set[str]
+) -> Relation:
+    """The new pairs, and the change in the rows that count by whether they have a partner."""
+    kind, keeps = item.kind, KEEPS_UNMATCHED[item.kind]
+    deletes = any(keeps) or kind == "SEMI" or any(rows.changes for rows in sides)
+    check_repeatable(conditions if deletes else ())
+    for pair in [[part.left.name, part.right.name] for part in conditions if _is_key(part, keys)]:
+        for number in [number for number in (0, 1) if not keeps[number]]:  # NULL is no key, and would be a hot one
+            sides[number] = sides[number].where([column(pair[number]).is_(exp.null()).not_()])
+    risky = [part for part in conditions if not _is_plain(part) and _takes_try(part)]
+    on = all_of([part for part in conditions if part not in risky])
+    if risky:
+        on += f" AND TRY(({all_of(risky)}) IS TRUE) IS {'TRUE' if kind in ONLY_LEFT else 'NOT FALSE'}"
+    risky = [] if kind in ONLY_LEFT else risky
+    shown = sides[:1] if kind in ONLY_LEFT else sides
+    columns = {name: own for rows in shown for name, own in rows.columns.items() if name in needed | columns_in(*risky)}
+    new, old = [[scan(name(n), rows.columns) for n, rows in enumerate(sides)] for name in (side_name, kept_name)]
+    both, parts = [together(*pair) for pair in zip(old, new, strict=True)], []
+    if kind not in ONLY_LEFT:
+        items = listed(columns, "true AS is_matched_pair", f"__l.{WEIGHT} * __r.{WEIGHT} AS {WEIGHT}")
+        parts += [
+            f"(SELECT {items} FROM {a} AS __l JOIN {b} AS __r ON {on})"
+            for a, b in [(new[0], both[1]), (old[0], new[1])]
+        ]
+    alone = [number for number in (0, 1) if keeps[number] or (kind, number) == ("SEMI", 0)]
+    for number in alone:
+        items, other = listed([name for name in columns if name in sides[number].columns], WEIGHT), 1 - number
+        for rows, partners in ((both[number], both[other]), (negated(old[number]), old[other])):
+            live = netted(partners, sides[other].columns) if sides[other].changes else partners
+            parts.append(f"(SELECT {items} FROM {rows} {'SEMI' if kind == 'SEMI' else 'ANTI'} JOIN {live} ON {on})")
+    columns |= {"is_matched_pair": "BOOLEAN"} if risky else {}
+    output = f"SELECT {listed(columns, WEIGHT)} FROM {together(*parts)}"
+    if deletes:
+        total = f"CAST(sum({WEIGHT}) AS BIGINT)"
+        output = f"SELECT {listed(columns, f'{total} AS {WEIGHT}')} FROM ({output}) GROUP BY ALL HAVING {total} <> 0"
+    kept = tuple([Side(rows.columns, tuple(names)) for rows, names in zip(sides, keys, strict=True)])
+    meaning = f"{kind} JOIN" + (f" ON {' AND '.join(sorted(map(label, conditions)))}" if deletes else "")
+    revision = Revision(
+        "join", meaning, kept, "every row of both sides", output=output, rereads=(1 in alone, 0 in alone)
+    )
+    return _checked(revised(revision, sides, columns, deletes), risky, needed)
+
+
+def _is_key(condition: Node, keys: list[list[str]]) -> bool:
+    is_pair = isinstance(condition, exp.EQ) and _is_plain(condition)
+    return is_pair and (condition.this.name, condition.expression.name) in zip(*keys, strict=True)
+
+
+def _is_plain(condition: Node) -> bool:
+    """Whether it only compares columns."""
+    return isinstance(condition, exp.Predicate) and all(
+        type(part) is exp.Column for part in condition.iter_expressions()
+    )
+
+
+def _takes_try(condition: Node) -> bool:
+    return not any(isinstance(part, exp.Select) or function_name(part) in VOLATILE for part in condition.walk())
 
 
 def key_check(pairs: Relation, static: str, names: list[str], conditions: list[Node]) -> str:
@@ -109,8 +194,9 @@ def key_check(pairs: Relation, static: str, names: list[str], conditions: list[N
 
 def _may_fail(condition: Node) -> bool:
     """Whether it may, and TRY can be put around it."""
-    is_refused = any(isinstance(part, exp.Select) or function_name(part) in VOLATILE for part in condition.walk())
-    return not is_refused and bool(condition.find(exp.Anonymous, exp.Cast, exp.Mul, exp.Div, exp.IntDiv, exp.Mod))
+    return _takes_try(condition) and bool(
+        condition.find(exp.Anonymous, exp.Cast, exp.Mul, exp.Div, exp.IntDiv, exp.Mod)
+    )
 
 
 def _prepared(
@@ -279,16 +365,3 @@ def _release(sides: list[Relation], kind: str, conditions: list[Node], risky: li
     return f"""
         SELECT {listed(names, *more)} FROM {left} AS __l {kind} JOIN {right} AS __r
         ON {on} WHERE {due} > {since} AND {due} <= {until}"""
-
-
-def _refusal(item: Item, sides: list[Relation], bound: Bound | None) -> QueryRefused:
-    if not all(rows.times for rows in sides):
-        fix = f"{ADD_WATERMARK}; a subquery must select that time. A static table cannot be the side that is kept whole"
-        return QueryRefused(at(item.node, "a side of this join has no watermark, so rows would be kept for ever"), fix)
-    if bound is not None:
-        return QueryRefused(at(item.node, "this join of streams has no equal key"), "Add one, as in ON a.id = b.id")
-    return QueryRefused(
-        at(item.node, "this join of streams has no time bound and no common window, so rows would be kept for ever"),
-        "Beside an equal key in ON, add b.time BETWEEN a.time AND a.time + INTERVAL 1 MINUTE for the columns with a "
-        "watermark, or a.window_start = b.window_start",
-    )

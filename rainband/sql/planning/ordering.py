@@ -1,4 +1,6 @@
-"""Steps that compare rows with each other: OVER within a window, and ORDER BY and LIMIT at the end of the input."""
+"""Steps that compare rows with each other: OVER, ORDER BY and LIMIT. Here they are planned within a window or at the
+end of the input, and otherwise by `waiting` or `ranking`.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +9,12 @@ from sqlglot import exp
 from rainband.sql.plan import DUE, TIME, Holding, Side
 from rainband.sql.planning.arguments import Arguments
 from rainband.sql.planning.clauses import Clauses
+from rainband.sql.planning.ranking import RANKS, highest, order_of, over_all_rows, top_rows
 from rainband.sql.planning.relations import Relation, Schedule, compacting, released, staged
 from rainband.sql.planning.times import after_waiting
-from rainband.sql.syntax import Node, QueryRefused, at, columns_in, function_name, label, listed, quote, text
+from rainband.sql.planning.waiting import looks_back, over_earlier_rows
+from rainband.sql.syntax import Node, QueryRefused, at, column, columns_in, function_name, label, listed, quote, text
 
-RANKS = ("rank", "dense_rank", "row_number")
 TOP_N = "For the top n of each window, write QUALIFY row_number() OVER (PARTITION BY window_end ORDER BY ...) <= n"
 
 
@@ -19,8 +22,18 @@ def with_window_functions(rows: Relation, clauses: Clauses) -> Relation:
     """Turn every call with OVER into a column. Calls with the same PARTITION BY share a stage."""
     while calls := list(dict.fromkeys([call for node in clauses.results for call in node.find_all(exp.Window)])):
         same = [call for call in calls if set(_partition(call)) == set(_partition(calls[0]))]
-        rows = _over(rows, same, clauses, _top(calls[0], clauses.qualify) if len(calls) == 1 else None)
+        # These go first, because after a result that changes there is no watermark to wait for.
+        if waiting := [call for call in calls if not _is_bounded(call, rows) and looks_back(call, rows)]:
+            first = set(_partition(waiting[0])), order_of(waiting[0])
+            same = [call for call in waiting if (set(_partition(call)), order_of(call)) == first]
+        rows = _over(rows, same, clauses, is_last=len(calls) == 1, waits=bool(waiting))
     return rows
+
+
+def _is_bounded(call: exp.Window, rows: Relation) -> bool:
+    """Whether there is a moment at which a partition is complete."""
+    times = map(rows.time_of, _partition(call))
+    return rows.ends or any(time and time.window and not time.is_optional for time in times)
 
 
 def _partition(call: exp.Window) -> list[Node]:
@@ -28,24 +41,29 @@ def _partition(call: exp.Window) -> list[Node]:
 
 
 def _top(call: exp.Window, conditions: list[Node]) -> int | None:
-    """The highest rank that QUALIFY can accept."""
+    """The highest rank that QUALIFY can accept. It is part of the state of a window, so no other forms count."""
     for condition in conditions if function_name(call.this) in RANKS else ():
         if isinstance(condition, exp.EQ | exp.LT | exp.LTE) and condition.left == call and condition.right.is_int:
             return int(condition.right.to_py())
     return None
 
 
-def _over(rows: Relation, calls: list[exp.Window], clauses: Clauses, top: int | None) -> Relation:
+def _over(rows: Relation, calls: list[exp.Window], clauses: Clauses, is_last: bool, waits: bool) -> Relation:
+    is_top = is_last and function_name(calls[0].this) in RANKS
+    top, most = (_top(calls[0], clauses.qualify), highest(calls[0], clauses.qualify)) if is_top else (None, None)
     arguments = Arguments(rows.columns)
     keys = sorted({arguments.add(key) for key in _partition(calls[0])})
     computed: dict[Node, str] = {call: arguments.name(label(call)) for call in calls}
-    lifted = {name: text(arguments.lift(call)) for call, name in computed.items()}
+    nodes = {name: arguments.lift(call) for call, name in computed.items()}
+    lifted = {name: text(node) for name, node in nodes.items()}
     clauses.substitute(computed)
     rows = rows.keep(columns_in(*clauses.results), arguments.values)
     window = rows.window_among(keys)
     if window is None and not rows.ends:
-        fix = "Add window_end to PARTITION BY; to follow a key for ever, write a StatefulBolt"
-        raise QueryRefused(at(calls[0], "OVER cannot reach across the windows of an endless stream"), fix)
+        if waits:
+            return over_earlier_rows(rows, keys, nodes)
+        rows.now.check_not_compared()
+        return over_all_rows(rows, keys, nodes, most)
     meaning, qualify, compact = rows.until(window), "", ""
     if top is not None:
         qualify = f"QUALIFY {lifted[computed[calls[0]]]} <= {top}"
@@ -64,13 +82,19 @@ def check_unordered(query: Node, rows: Relation) -> None:
     for clause, words in (("order", "ORDER BY"), ("limit", "LIMIT"), ("offset", "OFFSET")):
         if query.args.get(clause) and not rows.ends:
             problem = f"{words} needs all rows, but this stream is endless"
-            raise QueryRefused(at(query.args[clause], problem), f"Leave it out. {TOP_N}")
+            raise QueryRefused(at(query.args[clause], problem), f"For the top n, write ORDER BY ... LIMIT n. {TOP_N}")
 
 
 def in_order(rows: Relation, order: list[Node], query: Node) -> Relation:
     """The rows sorted by `order`, within the LIMIT and OFFSET of `query`."""
-    check_unordered(query, rows)
     limit, offset = query.args.get("limit"), query.args.get("offset")
+    if order and not rows.ends and (counts := _counts(limit, offset)):
+        rows.now.check_not_compared()
+        ordered = exp.Order(expressions=[one.copy() for one in order])
+        call = exp.Window(this=exp.Anonymous(this="row_number"), order=ordered, over="OVER")
+        ranked = top_rows(rows, [], "__rank", call, sum(counts))
+        return ranked.where([exp.GT(this=column("__rank"), expression=exp.convert(counts[1]))]).keep(rows.columns)
+    check_unordered(query, rows)
     parts = [exp.Order(expressions=order) if order else None, limit, offset]
     clauses = " ".join([text(part) for part in parts if part is not None])
     if not clauses:
@@ -80,3 +104,12 @@ def in_order(rows: Relation, order: list[Node], query: Node) -> Relation:
     release = f"SELECT {listed(rows.columns)}, NULL::BIGINT AS {TIME} FROM {released(rows.columns)} {clauses}"
     holding = Holding("all", f"all input, {clauses}", (side,), release)
     return staged(holding, [rows.scheduled(Schedule(), rows.columns)], [rows], {})
+
+
+def _counts(limit: Node | None, offset: Node | None) -> tuple[int, int] | None:
+    """The numbers in LIMIT or FETCH and in OFFSET, if they are plain."""
+    options = limit and limit.args.get("limit_options")
+    if limit is None or (options and (options.args.get("percent") or options.args.get("with_ties"))):
+        return None
+    count, skipped = limit.expression or limit.args.get("count"), offset.expression if offset else exp.convert(0)
+    return (int(count.to_py()), int(skipped.to_py())) if count and count.is_int and skipped.is_int else None

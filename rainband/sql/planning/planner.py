@@ -18,14 +18,18 @@ from rainband.sql.planning.arguments import Arguments
 from rainband.sql.planning.binder import Binder, aggregates_in
 from rainband.sql.planning.clauses import Clauses, Item, keys_in
 from rainband.sql.planning.expansion import window_of
-from rainband.sql.planning.grouping import Grouping, refusal_of
+from rainband.sql.planning.grouping import Grouping
 from rainband.sql.planning.joins import joined, key_check
+from rainband.sql.planning.keyed import current_rows, versions
 from rainband.sql.planning.ordering import check_unordered, in_order, with_window_functions
+from rainband.sql.planning.ranking import limit_ranks
 from rainband.sql.planning.relations import Relation, Schedule, released, staged, union
 from rainband.sql.planning.times import Time
+from rainband.sql.planning.waiting import joined_as_of
 from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, with_sessions, with_windows
 from rainband.sql.syntax import (
     NeedsAllRows,
+    NeedsChanges,
     Node,
     QueryRefused,
     all_of,
@@ -33,6 +37,7 @@ from rainband.sql.syntax import (
     cast,
     column,
     columns_in,
+    conjuncts,
     function_name,
     listed,
     spelling,
@@ -46,9 +51,14 @@ USE_JOIN = "Write it as a JOIN, SEMI JOIN or ANTI JOIN"
 
 
 class Planner:
-    """`tables` are by their name in DuckDB. The static tables that queries need are added to `statics`."""
+    """`tables` are by their name in DuckDB. The static tables that queries need are added to `statics`.
 
-    def __init__(self, binder: Binder, tables: Mapping[str, Table], statics: list[Static]) -> None:
+    With `as_totals`, a GROUP BY becomes running totals where it can, and NeedsChanges is raised if they will not do.
+    """
+
+    def __init__(self, binder: Binder, tables: Mapping[str, Table], statics: list[Static], as_totals: bool) -> None:
+        self.as_totals = as_totals
+        self.current: dict[Table, Relation] = {}  # so that a table that changes is kept once
         self.binder = binder
         self.tables = tables
         self.statics = statics
@@ -69,7 +79,7 @@ class Planner:
             try:
                 rows = self._in_steps(node.copy(), columns)
             except NeedsAllRows:
-                if not all(table.ends for table in self._tables_in(node)):
+                if not self._ends(node):
                     raise
                 rows = self._at_the_end(node.copy())
             self.known[sql] = rows.renamed(columns)
@@ -78,7 +88,7 @@ class Planner:
     def _final(self, node: Node) -> Relation:
         rows = self.plan(node)
         if rows.running:
-            raise refusal_of(rows.running)
+            raise NeedsChanges
         return rows
 
     def _in_steps(self, node: Node, columns: Columns) -> Relation:
@@ -95,6 +105,8 @@ class Planner:
                 raise NeedsAllRows(at(node, problem), "Compute its expressions in a subquery first") from None
         if any(node.args.get(clause) for clause in ("order", "limit", "offset")):
             clauses = {clause: node.args.pop(clause, None) for clause in ("order", "limit", "offset")}
+            if clauses["order"] and clauses["limit"] and not self._ends(node):
+                return self.plan(exp.Select(expressions=[exp.Star()], **clauses).from_(exp.Subquery(this=node)))
             check_unordered(exp.Select(**clauses), self._final(node))
             raise NeedsAllRows(at(node, "this query sorts all rows"))
         if isinstance(node, exp.SetOperation):
@@ -106,6 +118,8 @@ class Planner:
         if node.name not in self.tables:
             raise NeedsAllRows(at(node, "a table function cannot read an endless stream"), USE_JOIN)
         table = self.tables[node.name]
+        if table.changes:
+            return self.current.get(table) or self.current.setdefault(table, current_rows(self.binder, table))
         rows = Relation.of(self.binder, table, table.columns, table.ends)
         return replace(rows, times={name: Time() for name in table.times})
 
@@ -119,9 +133,13 @@ class Planner:
             on: list[Node] = [exp.NullSafeEQ(this=column(name), expression=column(f"other {name}")) for name in columns]
             kind = "ANTI" if isinstance(node, exp.Except) else "SEMI"
             rows = joined(left, right, Item(node.right, {}, kind=kind, on=on), set(columns))
+        elif left.ends and right.ends:
+            raise NeedsAllRows(at(node.right, f"{node.key.upper()} ALL runs at the end of the input"))
         else:
-            raise NeedsAllRows(at(node.right, f"{node.key.upper()} ALL needs finite input"), "Leave out ALL")
-        return _distinct(rows, node.right) if node.args.get("distinct") else rows
+            rows = _by_counts(
+                left, right, "__left - __right" if isinstance(node, exp.Except) else "least(__left, __right)"
+            )
+        return _distinct(rows, self.as_totals) if node.args.get("distinct") else rows
 
     def _select(self, select: exp.Select, columns: Columns) -> Relation:
         if windowed := window_of(select):
@@ -133,6 +151,9 @@ class Planner:
                 fix = "Put SESSION first in the FROM of a query with GROUP BY or PARTITION BY key, window_end"
                 raise QueryRefused(at(window.time, "sessions are per group, but there is none here"), fix)
             return with_sessions(rows, window, {}, set(rows.columns))
+        if select.args.get("from_") and not self._ends(select):
+            limit_ranks(select)
+            self._join_subqueries(select)
         self._replace_subqueries(select)
         if not select.args.get("from_") or any(_matches_columns(part) for part in _own_parts(select)):
             raise NeedsAllRows(at(select, "patterns of columns need finite input"), "Name the columns")
@@ -142,9 +163,9 @@ class Planner:
         rows = self._grouped(clauses)
         is_plain = not any(_repeats_or_ranks(value) for value in clauses.values)
         if rows.running and (clauses.having or clauses.qualify or clauses.is_distinct or not is_plain):
-            raise refusal_of(rows.running)
+            raise NeedsChanges
         rows = with_window_functions(rows.where(clauses.having), clauses)
-        return _projected(rows.where(clauses.qualify), clauses, columns)
+        return _projected(rows.where(clauses.qualify), clauses, columns, self.as_totals)
 
     def _grouped(self, clauses: Clauses) -> Relation:
         """FROM, WHERE and GROUP BY."""
@@ -160,7 +181,7 @@ class Planner:
         grouping = Grouping(
             rows.where(clauses.where), groups, calls, window if window and window.kind == "hop" else None
         )
-        rows = grouping.result(clauses.node.args.get("group") or clauses.node)
+        rows = grouping.result(self.as_totals)
         clauses.substitute(grouping.computed)
         return rows
 
@@ -200,8 +221,16 @@ class Planner:
                     *([deferred.time] if deferred else ()),
                 ]
                 uses += [part for other in later for part in [*other.on, *[other.node] * other.is_lateral]]
-                rows = joined(rows, self._final(item.node).renamed(names), item, columns_in(*uses))
+                rows = self._joined(rows, item, columns_in(*uses))
         return rows
+
+    def _joined(self, left: Relation, item: Item, needed: set[str]) -> Relation:
+        table = self.tables.get(item.node.name) if isinstance(item.node, exp.Table) else None
+        if item.kind.startswith("ASOF") and table and table.replaces and (table.times or not table.ends):
+            return joined_as_of(left, versions(self.binder, table).renamed(item.names.values()), item, needed)
+        right = self._final(item.node).renamed(item.names.values())
+        is_temporal = item.kind.startswith("ASOF") and not (left.ends and right.ends)
+        return (joined_as_of if is_temporal else joined)(left, right, item, needed)
 
     def _with_static(self, rows: Relation, item: Item, conditions: list[Node]) -> Relation:
         name, names = self._static(item.node), list(item.names.values())
@@ -219,6 +248,21 @@ class Planner:
         *before, last, stream = items[: place + 1]
         last = replace(last, kind=stream.kind.replace("RIGHT", "LEFT"), on=[*last.on, *stream.on])
         return [stream, *before, last, *items[place + 1 :]]
+
+    def _join_subqueries(self, select: exp.Select) -> None:
+        """`WHERE value IN (a query over a stream)` is a semi join."""
+        where = select.args.get("where")
+        for number, test in enumerate(conjuncts(where and where.this)):
+            query = test.args.get("query") if isinstance(test, exp.In) else None
+            if query and not self._is_static(query):
+                values = test.this.expressions if isinstance(test.this, exp.Tuple) else [test.this]
+                names = [exp.to_identifier(f"__in{number}_{place}") for place in range(len(values))]
+                on = exp.and_(
+                    *[exp.paren(value).eq(exp.column(name)) for value, name in zip(values, names, strict=True)]
+                )
+                query.set("alias", exp.TableAlias(this=exp.to_identifier(f"__in{number}"), columns=names))
+                test.replace(exp.true())
+                select.append("joins", exp.Join(this=query, kind="SEMI", on=on))
 
     def _replace_subqueries(self, select: exp.Select) -> None:
         """Subqueries in expressions become static tables."""
@@ -240,9 +284,15 @@ class Planner:
         names = dict.fromkeys([table.name for table in node.find_all(exp.Table)])
         return [self.tables[name] for name in names if name in self.tables]
 
+    def _ends(self, node: Node) -> bool:
+        return all(table.ends for table in self._tables_in(node))
+
     def _is_static(self, node: Node) -> bool:
         has_windows = any(window_of(query) for query in node.find_all(exp.Select))
-        return not has_windows and all(table.ends and not table.times for table in self._tables_in(node))
+        return not has_windows and all(
+            table.is_database or (table.ends and not table.times and not table.changes)
+            for table in self._tables_in(node)
+        )
 
     def _static(self, node: Node) -> str:
         tables = tuple(self._tables_in(node))
@@ -334,7 +384,7 @@ def _looks_up(rows: Relation, item: Item) -> bool:
 def _beside(rows: Relation, item: Item, source: str) -> Relation:
     """A join that needs no state."""
     join = f"{item.kind} JOIN {source} AS __item({listed(item.names.values())}) ON {all_of(item.on)}"
-    return rows.noting(item.on).wrapped("SELECT * FROM", join)
+    return rows.wrapped("SELECT * FROM", join, [*item.on, item.node])
 
 
 def _deferred_window(clauses: Clauses) -> Window | None:
@@ -359,12 +409,24 @@ def _in_sessions(rows: Relation, window: Window, clauses: Clauses, groups: list[
     return with_sessions(rows.where(early), window, {name: keys.values[name] for name in names}, needed)
 
 
-def _distinct(rows: Relation, cause: Node) -> Relation:
+def _distinct(rows: Relation, as_totals: bool) -> Relation:
     values = {name: column(name) for name in rows.columns}
-    return Grouping(rows, list(values.values()), []).result(cause).select(values)
+    return Grouping(rows, list(values.values()), []).result(as_totals).select(values)
 
 
-def _projected(rows: Relation, clauses: Clauses, columns: Columns) -> Relation:
+def _by_counts(left: Relation, right: Relation, copies: str) -> Relation:
+    """Each distinct row as often as `copies` says, from how often it is in `__left` and in `__right`."""
+    names, sides = list(left.columns), {"__left": left, "__right": right}
+    parts = [rows.keep(names, {name: exp.convert(int(name == own)) for name in sides}) for own, rows in sides.items()]
+    sums: dict[str, Node] = {name: exp.Anonymous(this="sum", expressions=[column(name)]) for name in sides}
+    grouping = Grouping(union(parts), list(map(column, names)), list(sums.values()))
+    rows = grouping.result(as_totals=False)
+    rows = rows.keep(names, {name: column(grouping.computed[call]) for name, call in sums.items()})
+    rows = rows.keep(names, {"__copy": verbatim(f"unnest(range(CAST({copies} AS BIGINT)))")})
+    return rows.select({name: column(name) for name in names})
+
+
+def _projected(rows: Relation, clauses: Clauses, columns: Columns, as_totals: bool) -> Relation:
     """The select list, DISTINCT, ORDER BY and LIMIT."""
     # UNNEST of a struct makes several columns of one value.
     names = list(columns) if len(columns) == len(clauses.values) else [f"__{n}" for n in range(len(clauses.values))]
@@ -379,5 +441,5 @@ def _projected(rows: Relation, clauses: Clauses, columns: Columns) -> Relation:
     if clauses.is_distinct:
         if helpers:
             raise NeedsAllRows(at(clauses.node.args["order"], "ORDER BY needs finite input"), "Leave it out")
-        rows = _distinct(rows, clauses.node)
+        rows = _distinct(rows, as_totals)
     return in_order(rows, clauses.order, clauses.node).keep(rows.columns.keys() - set(helpers))

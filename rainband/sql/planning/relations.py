@@ -11,6 +11,7 @@ from sqlglot import exp
 from rainband import UsageError
 from rainband.sql.database import empty, micros, typed
 from rainband.sql.plan import (
+    CHANGED,
     DEADLINE,
     DUE,
     END,
@@ -24,20 +25,36 @@ from rainband.sql.plan import (
     TIME,
     UNTIL,
     WATERMARK,
+    WEIGHT,
     Branch,
     Columns,
     Holding,
+    Revising,
+    Revision,
+    Side,
     Stage,
     Table,
     side_name,
 )
 from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.times import Time, either
-from rainband.sql.planning.volatility import Now
-from rainband.sql.syntax import Node, all_of, column, columns_in, function_name, listed, quote, text, unwrapped
+from rainband.sql.planning.volatility import Now, check_repeatable
+from rainband.sql.syntax import (
+    NeedsChanges,
+    Node,
+    all_of,
+    column,
+    columns_in,
+    function_name,
+    listed,
+    quote,
+    text,
+    unwrapped,
+)
 from rainband.sql.types import TIMESTAMPTZ, keeps_apart
+from rainband.sql.weights import netted, repeated, replacing, scan
 
-COMPANIONS = dict.fromkeys((NUMBER, WATERMARK, TIME), "BIGINT")
+COMPANIONS = dict.fromkeys((NUMBER, WATERMARK, TIME, WEIGHT), "BIGINT")
 IS_DUE = f"{DUE} > {SINCE} AND {DUE} <= {UNTIL}"
 
 
@@ -45,10 +62,9 @@ IS_DUE = f"{DUE} > {SINCE} AND {DUE} <= {UNTIL}"
 class Running:
     """Rows are replaced by newer ones with the same `keys`, in which the `changing` columns differ.
 
-    A key that is no longer among the columns is "". `cause` is the GROUP BY.
+    A key that is no longer among the columns is "".
     """
 
-    cause: Node
     keys: frozenset[str]
     changing: frozenset[str]
 
@@ -60,7 +76,7 @@ class Running:
             if isinstance(inner, exp.Column) and keeps_apart(before.get(inner.name, ""), after.get(name, "")):
                 names[inner.name] = name
         changing = [name for name, value in values.items() if columns_in(value) & self.changing]
-        return Running(self.cause, frozenset([names.get(key, "") for key in self.keys]), frozenset(changing))
+        return Running(frozenset([names.get(key, "") for key in self.keys]), frozenset(changing))
 
 
 @dataclass(frozen=True)
@@ -74,7 +90,11 @@ class Schedule:
 
 @dataclass(frozen=True)
 class Relation:
-    """The rows of all `branches` together. Steps without state wrap their statements, and a stage begins a new one."""
+    """The rows of all `branches` together. Steps without state wrap their statements, and a stage begins a new one.
+
+    If it `changes`, rows may take earlier ones back, and then no column follows the watermark. `recipe` has what was
+    computed from such rows so far: were it to change, a deletion would no longer equal its row.
+    """
 
     binder: Binder
     branches: tuple[Branch, ...]
@@ -83,16 +103,36 @@ class Relation:
     times: Mapping[str, Time] = field(default_factory=dict)
     running: Running | None = None
     now: Now = field(default_factory=Now)
+    changes: bool = False
+    recipe: frozenset[str] = frozenset()
 
     @classmethod
-    def of(cls, binder: Binder, feed: Table | Stage | None, columns: Columns, ends: bool) -> Relation:
+    def of(cls, binder: Binder, feed: Table | Stage | Revising | None, columns: Columns, ends: bool) -> Relation:
         return cls(binder, (Branch(feed, f"SELECT {typed(columns, *COMPANIONS)} FROM {INPUT}"),), columns, ends)
 
-    def wrapped(self, before: str, after: str = "") -> Relation:
-        """The rows of `before (these rows) after`, which must pass the companions on."""
+    def wrapped(self, before: str, after: str = "", values: Sequence[Node] = ()) -> Relation:
+        """The rows of `before (these rows) after`, which computes `values`, and must pass the companions on."""
         found = self.binder.columns(f"{before} ({empty({**self.columns, **COMPANIONS})}) {after}")
         columns = {name: kind for name, kind in found.items() if name not in COMPANIONS}
-        return replace(self, branches=self._around(before, after), columns=columns)
+        rows = self.noting(values)
+        if self.changes and any(self._may_answer_otherwise(part) for value in values for part in value.walk()):
+            return rows._kept(before, after, columns)
+        return replace(rows, branches=self._around(before, after), columns=columns)
+
+    def _may_answer_otherwise(self, node: Node) -> bool:
+        return function_name(node) in self.binder.functions or isinstance(node, exp.Table)
+
+    def _kept(self, before: str, after: str, columns: Columns) -> Relation:
+        """The same as a step that keeps its results, so that it can take back exactly these."""
+        (own,) = Relation.of(self.binder, None, self.columns, self.ends)._around(before, after)
+        side, fold = Side(self.columns, tuple(sorted(self.columns))), replacing(CHANGED, columns)
+        revision = Revision("computed", "results of functions", (side,), "every row", columns, fold, output=own.sql)
+        return revised(revision, [self], columns)
+
+    def live(self) -> str:
+        """A subquery for the rows that count, among all that a step has kept of these."""
+        rows = scan(side_name(0), self.columns)
+        return repeated(netted(rows, self.columns)) if self.changes else rows
 
     def _around(self, before: str, after: str) -> tuple[Branch, ...]:
         return tuple([Branch(branch.feed, f"{before} ({branch.sql}) {after}") for branch in self.branches])
@@ -102,9 +142,10 @@ class Relation:
             return self
         items = [f"{text(value)} AS {quote(name)}" for name, value in values.items()]
         times = {name: time for name, value in values.items() if (time := self.time_of(value))}
-        rows = self.wrapped(f"SELECT {listed(COMPANIONS, *items)} FROM")
+        rows = self.wrapped(f"SELECT {listed(COMPANIONS, *items)} FROM", values=list(values.values()))
         running = self.running and self.running.through(values, self.columns, rows.columns)
-        return replace(rows, times=times, running=running, now=self.now.through(values))
+        recipe = rows.recipe.union(items) if self.changes else rows.recipe
+        return replace(rows, times=times, running=running, now=self.now.through(values), recipe=recipe)
 
     def keep(self, names: Iterable[str], added: Mapping[str, Node] | None = None) -> Relation:
         """Those of the columns that are among `names`, and `added` ones."""
@@ -115,11 +156,14 @@ class Relation:
         return self.select({name: column(old) for name, old in zip(names, self.columns, strict=True)})
 
     def where(self, conditions: Sequence[Node]) -> Relation:
-        return self.noting(conditions).wrapped("SELECT * FROM", f"WHERE {all_of(conditions)}") if conditions else self
+        return self.wrapped("SELECT * FROM", f"WHERE {all_of(conditions)}", conditions) if conditions else self
 
-    def noting(self, conditions: Sequence[Node]) -> Relation:
-        """The same rows, about to be tested with these conditions."""
-        return replace(self, now=self.now.noting(conditions))
+    def noting(self, values: Sequence[Node]) -> Relation:
+        """The same rows, for which these values are about to be computed. Raises QueryRefused."""
+        if self.changes:
+            check_repeatable(values)
+        recipe = self.recipe.union(map(text, values)) if self.changes else self.recipe
+        return replace(self, now=self.now.noting(values), recipe=recipe)
 
     def type_of(self, value: Node) -> str:
         sql = f"SELECT {text(value)} AS __value FROM ({empty({**self.columns, **COMPANIONS})})"
@@ -207,7 +251,24 @@ def staged(
     stage = Stage(replace(holding, columns=columns), tuple(inputs))
     result = Relation.of(binder, stage, columns, all(relation.ends for relation in above))
     times = {name: time for name, time in times.items() if name in columns}
-    return replace(result, times=times, now=Now.of_all([rows.now for rows in above]))
+    return _below(replace(result, times=times), above)
+
+
+def revised(revision: Revision, above: Sequence[Relation], columns: Columns, deletes: bool = True) -> Relation:
+    """The results of a new step that has the relations `above` as its sides, and answers each batch at once."""
+    if any(rows.running for rows in above):
+        raise NeedsChanges
+    for kept in (*[side.columns for side in revision.sides], columns):
+        _check_kept(kept)
+    inputs = [rows._around(f"SELECT {listed(rows.columns, WEIGHT)} FROM", "") for rows in above]
+    step = Revising(revision, tuple(inputs), columns, deletes)
+    result = _below(Relation.of(above[0].binder, step, columns, all(rows.ends for rows in above)), above)
+    return replace(result, changes=deletes, recipe=result.recipe.union([revision.meaning] * deletes))
+
+
+def _below(rows: Relation, above: Sequence[Relation]) -> Relation:
+    recipe = frozenset[str]().union(*[other.recipe for other in above])
+    return replace(rows, now=Now.of_all([other.now for other in above]), recipe=recipe)
 
 
 def _check_kept(columns: Columns) -> None:
@@ -233,5 +294,5 @@ def union(parts: Sequence[Relation]) -> Relation:
     timed = [name for name in first.times if all(name in part.times for part in parts)]
     times = {name: either([part.times[name] for part in parts]) for name in timed}
     branches = tuple([branch for part in parts for branch in part.branches])
-    now = Now.of_all([part.now for part in parts])
-    return Relation(first.binder, branches, first.columns, all(part.ends for part in parts), times, now=now)
+    rows = Relation(first.binder, branches, first.columns, all(part.ends for part in parts), times)
+    return _below(replace(rows, changes=any(part.changes for part in parts)), parts)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -13,7 +13,7 @@ import duckdb
 from sqlglot import exp
 
 from rainband import Sink, UsageError
-from rainband.sql.connectors import sink_of, spout_of
+from rainband.sql.connectors import sink_of, spout_of, takes_deletions
 from rainband.sql.database import Function, not_null, reason
 from rainband.sql.plan import Columns, Static, Table
 from rainband.sql.planning.binder import Binder
@@ -26,13 +26,14 @@ from rainband.sql.planning.declarations import (
     without_connector,
 )
 from rainband.sql.planning.expansion import Expansion
-from rainband.sql.planning.grouping import refusal_of
 from rainband.sql.planning.guessing import check_header, guessed_columns
 from rainband.sql.planning.inner_tables import InnerTable
+from rainband.sql.planning.keyed import as_source
 from rainband.sql.planning.planner import Planner, fitted
 from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.size import SizeLimit
-from rainband.sql.syntax import STATEMENTS, Node, QueryRefused, at, parse, unique, verbatim
+from rainband.sql.planning.writing import DELETE, as_log, by_key
+from rainband.sql.syntax import STATEMENTS, NeedsChanges, Node, QueryRefused, at, parse, spelling, unique, verbatim
 from rainband.sql.wording import in_sql
 
 BUCKETS = (1, 2, 4, 8, 16, 32, 64)
@@ -40,11 +41,12 @@ BUCKETS = (1, 2, 4, 8, 16, 32, 64)
 
 @dataclass(frozen=True)
 class Output:
-    """The rows of an INSERT, with their table and its sink, or those of a SELECT."""
+    """The rows of an INSERT, with their table and its sink, or those of a SELECT. A log must stay in order."""
 
     rows: Relation
     table: Table | None = None
     sink: Sink | None = None
+    is_log: bool = False
 
 
 def planned(text: str, inputs: Sequence[Table] = (), functions: Sequence[Function] = ()) -> Script:
@@ -96,6 +98,22 @@ def _filled(table: Table, insert: exp.Insert, given: Columns) -> Columns:
     return columns
 
 
+def _keyed(table: Table, insert: exp.Insert, rows: Relation) -> tuple[Table, Relation]:
+    """The table with the marks of a deletion for its sink, and the rows that keep it current. Raises QueryRefused."""
+    if not takes_deletions(table):
+        fix = (
+            "Write into a database, Redis or Kafka, with a PRIMARY KEY; or add op_field = 'op' to its WITH, for a log "
+            "of insertions and deletions; or GROUP BY a window"
+        )
+        raise QueryRefused(
+            at(insert.this, f"this result changes, but {table.name} cannot replace and delete rows"), fix
+        )
+    if missing := [name for name in table.key if name not in rows.columns]:
+        raise QueryRefused(at(insert.this, f"this result changes, so it needs the key {missing[0]}"), "Select it too")
+    marks = table.options.get("delete_if") or {unique("op", table.columns): DELETE}
+    return replace(table, options={**table.options, "delete_if": marks}), by_key(rows, table.key, marks)
+
+
 class Script:
     """The types of the columns `by_majority` are guessed from most of their values, not from all."""
 
@@ -108,6 +126,8 @@ class Script:
         self.tables = {table.name.lower(): table for table in inputs}
         self.views: dict[str, exp.Subquery] = {}
         self.inner: dict[Table, InnerTable] = {}
+        self.sources: dict[Table, Table] = {}  # each declared table as it is read
+        self.written: set[str] = set()
         self.functions: list[Function] = []
         self.statics: list[Static] = []
         self.settings: dict[str, Any] = {}
@@ -118,7 +138,10 @@ class Script:
 
     def read(self, text: str) -> Script:
         self.expansion.limit = SizeLimit(text)
-        for statement in parse(text):
+        statements = parse(text)
+        writers = [one for one in statements if isinstance(one, exp.Insert | exp.Create) and one.expression]
+        self.written = {table.name.lower() for one in writers if (table := one.this.find(exp.Table))}
+        for statement in statements:
             self.expansion.weight = 0
             with located(statement):
                 self._statement(statement)
@@ -144,10 +167,11 @@ class Script:
         elif isinstance(statement, exp.Query | exp.Values | exp.Pivot):
             if any(output.table is None for output in self.outputs):
                 raise QueryRefused(at(statement, "only one SELECT can be shown"), "INSERT the others into tables")
-            rows = self._plan(statement)
-            if rows.running:
-                raise refusal_of(rows.running)
-            self.outputs.append(Output(rows.renamed(_field_names(rows.columns))))
+            rows = self._plan(self._expanded(statement), as_totals=False)
+            rows = rows.renamed(_field_names(rows.columns))
+            self.outputs.append(
+                Output(as_log(rows, unique("op", rows.columns)), is_log=True) if rows.changes else Output(rows)
+            )
         else:
             raise QueryRefused(at(statement, "this kind of statement is not supported"), STATEMENTS)
 
@@ -172,6 +196,7 @@ class Script:
 
     def _add_function(self, function: Function) -> None:
         function.register(self.binder.connection)
+        self.binder.functions.add(function.name.lower())
         self.functions.append(function)
 
     def _create(self, create: exp.Create) -> None:
@@ -193,10 +218,9 @@ class Script:
             query = exp.select("*").from_(exp.Subquery(this=query), copy=False)
         return self.expansion.expand(query, self.views)
 
-    def _plan(self, query: Node) -> Relation:
-        query = self._expanded(query)
+    def _plan(self, query: Node, as_totals: bool) -> Relation:
         self.binder.checked(query)
-        return Planner(self.binder, self.expansion.tables, self.statics).plan_statement(query)
+        return Planner(self.binder, self.expansion.tables, self.statics, as_totals).plan_statement(query)
 
     def _insert(self, insert: exp.Insert) -> None:
         target, query = insert.this.find(exp.Table), insert.expression
@@ -209,27 +233,41 @@ class Script:
             raise QueryRefused(at(insert, "this form of INSERT is not supported"), fix)
         if insert.args.get("with_"):
             query.set("with_", insert.args["with_"])
+        query = self._expanded(query)
         if table in self.inner:
-            query = self._expanded(query)
             self.inner[table].insert(query, list(_filled(table, insert, self.binder.checked(query))), target)
-        else:
-            self._write(table, insert, self._plan(query))
+            return
+        with suppress(NeedsChanges):
+            return self._write(table, insert, self._plan(query, as_totals="op_field" not in table.options))
+        self._write(table, insert, self._plan(query, as_totals=False))
 
     def _write(self, table: Table, insert: exp.Insert, rows: Relation) -> None:
+        op_field = table.options.get("op_field")
+        if op_field is not None and not (op_field and isinstance(op_field, str) and not op_field.startswith("__")):
+            raise UsageError(f"op_field is {op_field!r}", "Write the name of a field, such as 'op'")
         if not table.columns:
             table = replace(table, columns=dict(rows.columns))
+            if op_field and spelling(op_field, rows.columns):
+                raise UsageError(f"the query has a column {op_field} itself", "Give op_field another name")
+        elif op_field and (declared := spelling(op_field, table.columns)):
+            op_field, others = declared, {name: kind for name, kind in table.columns.items() if name != declared}
+            table = replace(table, columns=others)
         columns = _filled(table, insert, rows.columns)
         rows = fitted(rows, columns)
         if rows.running and not (
             table.key and rows.running.keys <= set(table.key) <= columns.keys() - rows.running.changing
         ):
-            raise refusal_of(rows.running)
+            raise NeedsChanges
         if not table.is_database:  # which has its own defaults
             rows = fitted(rows, table.stored, by_name=True)
         rows = rows.keep(
             rows.columns, {name: verbatim(not_null(name)) for name in table.required if name in rows.columns}
         )
-        self.outputs.append(Output(rows, table, sink_of(table, rows.columns)))
+        if op_field:
+            rows = as_log(rows, op_field)
+        elif rows.changes:
+            table, rows = _keyed(table, insert, rows)
+        self.outputs.append(Output(rows, table, sink_of(table, rows.columns), is_log=bool(op_field)))
 
     def _source(self, name: str, node: Node) -> Table | Node:
         """The table of that name, or the file. Its columns are known afterwards."""
@@ -242,21 +280,27 @@ class Script:
             table = self.tables[name] = Table(name, {}, "file", {"path": name})
         if table in self.inner:
             return self.inner[table].read()
-        with located(node):
-            if not table.columns:
-                self._guess(table)
-            if table.is_database:
-                sink_of(table, table.columns)  # checks the options
-            elif table.connector:
-                table.spout = spout_of(table.as_in_source())
-                check_header(table)
-        table.ends = table.is_database or (table.spout is not None and table.spout.make_source().ends)
-        if table.key and not table.ends:
-            problem = f"{name} has a PRIMARY KEY, but inputs with updates or deletions are not supported"
-            raise QueryRefused(at(node, problem), "Leave the key out to read each message as a new row")
+        if table not in self.sources:
+            with located(node):
+                self.sources[table] = self._opened(table)
         if table.is_database and (table.times or table.computed):
             problem = f"{name} is read once, as a static table, so it has no watermark and no computed columns"
             raise QueryRefused(at(node, problem), "Leave them out")
+        return self.sources[table]
+
+    def _opened(self, table: Table) -> Table:
+        if not table.columns:
+            self._guess(table)
+        if table.is_database:
+            sink_of(table, table.columns)  # checks the options
+        elif table.connector:
+            table.spout = spout_of(table.as_in_source())
+        table.ends = table.is_database or (table.spout is not None and table.spout.make_source().ends)
+        table = as_source(table, table.ends, is_written=table.name.lower() in self.written)
+        if table.hidden and table.spout is not None:
+            table.spout = spout_of(table.as_in_source())
+        if table.spout is not None:
+            check_header(table)
         return table
 
     def _guess(self, table: Table) -> None:

@@ -1,4 +1,4 @@
-"""Follows the current time through a query. It is read when a row arrives, and nothing looks at that row again."""
+"""Values that are not the same when they are computed again, such as the current time, which a row gets only once."""
 
 from __future__ import annotations
 
@@ -7,13 +7,24 @@ from dataclasses import dataclass
 
 from sqlglot import exp
 
-from rainband.sql.syntax import Node, columns_in, function_name
+from rainband.sql.syntax import Node, QueryRefused, at, columns_in, function_name, label
 
 NOW_KEYWORDS = (exp.CurrentTimestamp, exp.CurrentDate, exp.CurrentTime, exp.Localtimestamp, exp.Localtime)
 NOW_FUNCTIONS = (
     *("now", "today", "ago", "transaction_timestamp", "get_current_time", "get_current_timestamp"),
     *("current_date", "current_localtime", "current_localtimestamp"),
 )
+RANDOM_FUNCTIONS = ("random", "uuid", "uuidv4", "uuidv7", "gen_random_uuid")
+USE_TTL = "For recent rows, give the table a watermark and ttl_s, or GROUP BY the window_end of a HOP"
+
+
+def check_repeatable(values: Iterable[Node]) -> None:
+    """Raises QueryRefused unless the values are the same for a row and for its deletion."""
+    for part in [part for value in values for part in value.walk()]:
+        if is_now(part) or function_name(part) in RANDOM_FUNCTIONS:
+            problem = f"{label(part)} would differ between a row and its deletion, and rows can be deleted here"
+            fix = f"Compute it in a column of the table, such as arrived AS now(). {USE_TTL}"
+            raise QueryRefused(at(part, problem), fix)
 
 
 def is_now(node: Node) -> bool:
@@ -38,6 +49,12 @@ class Now:
     def through(self, values: Mapping[str, Node]) -> Now:
         columns = frozenset([name for name, value in values.items() if self.is_in(value)])
         return Now(columns, self.noting(values.values()).compared)
+
+    def check_not_compared(self) -> None:
+        """Raises QueryRefused. For rows that are about to be kept for good."""
+        if self.compared is not None:
+            problem = "a row is compared with the current time only when it arrives, so it would count for ever"
+            raise QueryRefused(at(self.compared, problem), USE_TTL)
 
     @classmethod
     def of_all(cls, parts: Iterable[Now]) -> Now:

@@ -97,6 +97,9 @@ class Window:
             return time
         if rows.ends:
             return NO_WATERMARK
+        if rows.changes:
+            fix = "GROUP BY time_bucket(size, time) instead, which gives a result that changes too"
+            raise QueryRefused(at(self.time, "these rows can be replaced or deleted, so no window is ever final"), fix)
         known = [name for name, time in rows.times.items() if not time.is_optional]
         problem = f"{label(self.time)} has no watermark, so a window over this endless stream would never close"
         fix = f"Use {' or '.join(known)}" if known else ADD_WATERMARK

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import reduce
+from itertools import product
 from typing import Any
 
 import pyarrow as pa
@@ -14,13 +15,14 @@ import pyarrow.json
 
 from rainband.formats import Csv, Fields, JoinedLines, Json
 from rainband.sources import Block
-from rainband.sql.connectors import json_form
+from rainband.sql.connectors import is_debezium, json_form
 from rainband.sql.database import Function, connect, not_null, typed
-from rainband.sql.plan import INPUT, NUMBER, JsonForm, Table
+from rainband.sql.plan import INPUT, NUMBER, TRUNCATE, WEIGHT, JsonForm, Table
+from rainband.sql.running.deletions import Changes
 from rainband.sql.running.new_fields import new_field
 from rainband.sql.running.steps import Step, as_table
 from rainband.sql.running.tables import UNFIT, Arrow, TableMaker
-from rainband.sql.syntax import listed, quote
+from rainband.sql.syntax import listed, marked, quote
 
 SPELLED_OTHERWISE = ("JSON", "BLOB", "INTERVAL")  # than pyarrow reads them in text
 NANOSECONDS = r"(\.\d{6})\d+"
@@ -33,15 +35,20 @@ class TableDecoder:
         self.connection = connect(functions)
         self.maker = TableMaker(self.connection, table.stored)
         self.schema = self.maker.schema
+        self.changes = Changes(table, fields) if table.replaces else None
         self.json_form = json_form(table)
         names = table.as_in_source().stored
         self.guessed = dict(zip(names, self.schema.types, strict=True)) if table.is_guessed else {}
         self.left_out = ""
         self.places = [list(fields).index(name) for name in names]
+        if self.changes:
+            self.maker = TableMaker(self.connection, {**table.stored, WEIGHT: "BIGINT"})
+            self.places.append(len(fields))
         kinds = " ".join(table.stored.values())
-        has_other_fields = "metadata" in table.options or table.renamed
+        has_other_fields = "metadata" in table.options or table.renamed or is_debezium(table)
         self.is_plain = not has_other_fields and not any(kind in kinds for kind in SPELLED_OTHERWISE)
-        self.step = Step(self.connection, [_completing(table)]) if table.computed or table.required else None
+        has_step = table.computed or table.required or table.replaces
+        self.step = Step(self.connection, [_completing(table)]) if has_step else None
         self.no_rows, _ = self.of_rows([])  # this also makes pyarrow import what it needs, which takes a while
 
     def decode(self, blocks: Sequence[Block]) -> tuple[Arrow, list[tuple[Block, int, Exception]]]:
@@ -49,7 +56,7 @@ class TableDecoder:
         table = self._at_once(blocks)
         if table is None:
             self._look_for_new_fields(blocks)
-            rows = [row for block in blocks for row in block.decode()]
+            rows = [row for block in blocks for row in (self.changes.rows(block) if self.changes else block.decode())]
             table, errors = self.of_rows(rows, "text" if blocks[0].columns else None)
         else:
             table, errors = self._completed(table, range(len(table)), {})
@@ -174,9 +181,26 @@ def _has_empty_row(table: Arrow) -> bool:
 
 def _completing(table: Table) -> str:
     """The statement that adds the computed columns, and fails for NULL where that is not allowed."""
-    names, sql = list(table.stored), f"SELECT {typed(table.stored, NUMBER)} FROM {INPUT}"
+    names, sql = list(table.stored), f"SELECT {typed(table.stored, NUMBER, WEIGHT)} FROM {INPUT}"
+    marks = [(table.truncation, TRUNCATE)] if table.truncation else []
+    if cases := [f"WHEN {marked(mark)} THEN {weight}" for mark, weight in [*marks, *product(table.deletions, [-1])]]:
+        sql = f"SELECT {listed(names, NUMBER)}, CASE {' '.join(cases)} ELSE {WEIGHT} END AS {WEIGHT} FROM ({sql})"
     for name, formula in table.computed.items():
-        sql = f"SELECT {listed(names, NUMBER)}, {formula} AS {quote(name)} FROM ({sql})"
+        sql = (
+            f"SELECT {listed(names, NUMBER, WEIGHT)}, {_if_needed(table, name, formula)} AS {quote(name)} FROM ({sql})"
+        )
         names.append(name)
-    checked = [f"{not_null(name) if name in table.required else quote(name)} AS {quote(name)}" for name in names]
-    return f"SELECT {listed(table.columns)} FROM (SELECT {', '.join(checked)}, {NUMBER} FROM ({sql}))"
+    required = [*table.required, *(table.key if table.replaces else ())]
+    checked = [
+        f"{_if_needed(table, name, not_null(name)) if name in required else quote(name)} AS {quote(name)}"
+        for name in names
+    ]
+    columns = listed(table.columns, *[WEIGHT] * table.replaces)
+    return f"SELECT {columns} FROM (SELECT {', '.join(checked)}, {NUMBER}, {WEIGHT} FROM ({sql}))"
+
+
+def _if_needed(table: Table, name: str, value: str) -> str:
+    """A deletion needs only its key, and a truncation nothing."""
+    if not table.replaces:
+        return value
+    return f"CASE WHEN {WEIGHT} {f'<> {TRUNCATE}' if name in table.key else '> 0'} THEN {value} END"

@@ -44,6 +44,14 @@ def moment(due: int) -> float:
     return (due - 0.5) / SECOND
 
 
+def closed_at(clock: float, done: int) -> int:
+    """The latest time that is due by this clock, or was `done` before it fell back."""
+    if abs(clock) == inf:
+        return FOREVER if clock > 0 else done
+    micros = round(clock * SECOND)
+    return max(done, micros + (moment(micros + 1) <= clock))
+
+
 class StageOperator(Operator):
     """What all stages share."""
 
@@ -77,10 +85,7 @@ class HoldOperator(StageOperator):
     @property
     def closed(self) -> int:
         """Results that are due up to here take no more rows."""
-        if abs(self.scope.clock) == inf:
-            return FOREVER if self.scope.clock > 0 else int(self.bolt.done)
-        clock = round(self.scope.clock * SECOND)
-        return max(int(self.bolt.done), clock + (moment(clock + 1) <= self.scope.clock))
+        return closed_at(self.scope.clock, self.bolt.done)
 
     def receive_batch(self, tups: list[Tuple]) -> None:
         """All at once. With a few in each turn, a later stage would fall behind the sources, and its input pile up."""

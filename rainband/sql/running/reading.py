@@ -157,7 +157,7 @@ class TableSource(Source):
         if self.decoder.left_out and not self.has_reported:
             self.has_reported = True
             problem = f"{self.decoder.left_out}, but the first rows do not, so all such fields are left out"
-            self.context.task.report_error(RainbandError(problem, "List the columns in CREATE TABLE, or use JSON"))
+            self.context.task.report_error(RainbandError(problem, "List the columns in CREATE TABLE"))
 
     def report_ahead(self, ahead_s: float) -> None:
         """All rows of a batch are that far in the future."""
@@ -203,7 +203,8 @@ class TableSource(Source):
         return reader
 
     def decode_again(self, raw: Any, state: Any) -> Any:
-        rows, errors = self.decoder.of_rows([self.inner.decode_again(raw, state)])
+        row, changes = self.inner.decode_again(raw, state), self.decoder.changes
+        rows, errors = self.decoder.of_rows([changes.row(raw, state, row) if changes else row])
         return errors[0] if errors else (rows, None)
 
     def close(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import compress
 from typing import Any
 
 import numpy as np
@@ -23,13 +24,14 @@ from rainband.sql.plan import (
     TIME,
     UNTIL,
     WATERMARK,
+    WEIGHT,
     Holding,
     Static,
 )
 from rainband.sql.running.broken_functions import FunctionWatch
 from rainband.sql.running.statics import Statics
 from rainband.sql.running.steps import Release, Result, Step, as_rows, as_table
-from rainband.sql.running.streams import BATCH, MISSED, MISSED_FIELDS, PIECE, RELEASE, visible
+from rainband.sql.running.streams import BATCH, CHANGES, MISSED, MISSED_FIELDS, PIECE, RELEASE, visible
 from rainband.sql.running.tables import Arrow, TableMaker, by_bucket, combined, with_column
 
 Stream = tuple[str, str]
@@ -40,12 +42,17 @@ NO_TIME = "its time is NULL, so it belongs to no window. Drop such rows with WHE
 
 @dataclass
 class Feed:
-    """A stream that a bolt reads: the `statements` for its rows, and the side of the next stage that each one fills."""
+    """A stream that a bolt reads: the `statements` for its rows, and the side of the next stage that each one fills.
+
+    If it `deletes`, a row may take an earlier one back. If it `is_ordered`, one task must get all its rows.
+    """
 
     columns: dict[str, str]
     holding: Holding | None
     statements: list[str] = field(default_factory=list)
     sides: list[int] = field(default_factory=list)
+    deletes: bool = False
+    is_ordered: bool = False
 
 
 Feeds = Mapping[Stream, Feed]
@@ -61,13 +68,16 @@ class RunOperator(Operator):
     def receive_batch(self, tups: list[Tuple]) -> None:
         failure = None
         try:
-            self.bolt.take(tups)
+            self.take(tups)
         except Exception as error:
             failure = error
             raise
         finally:
             if watches := self.bolt.watches:  # then it is retried without end, which must show
                 self.bolt.context.report_outage(next((watch.outage for watch in watches if watch.outage), failure))
+
+    def take(self, tups: Sequence[Tuple]) -> None:
+        self.bolt.take(tups)
 
 
 class Run(StatefulBolt, operator=RunOperator):
@@ -98,8 +108,8 @@ class Run(StatefulBolt, operator=RunOperator):
         for tup in tups:
             alike[(tup.component, tup.stream), tup.fields].append(tup)
         for (stream, fields), group in alike.items():
-            if fields == BATCH:
-                tables = [(tup[0], tup.time) for tup in group]
+            if fields in (BATCH, CHANGES):
+                tables = [(tup["arrow_rows"], tup.time) for tup in group]
                 if sum([len(table) for table, _ in tables]) < SMALL_ROWS:
                     tables = [(combined([table for table, _ in tables]), group[-1].time)]
             elif fields == RELEASE:
@@ -123,6 +133,9 @@ class Run(StatefulBolt, operator=RunOperator):
     def give_up(self, stream: Stream, table: Arrow, reasons: Sequence[str]) -> None:
         for watch in self.watches:
             watch.check(len(table))
+        if self.feeds[stream].deletes:  # a row that is taken back has had its letter
+            is_new = table[WEIGHT].to_numpy() > 0
+            table, reasons = table.filter(is_new), list(compress(reasons, is_new))
         rows = visible(table)
         where: dict[str, Any] = {"component": stream[0], "stream": stream[1], "fields": tuple(rows.column_names)}
         for row, reason in zip(rows.to_pylist(), reasons, strict=True):
@@ -132,12 +145,14 @@ class Run(StatefulBolt, operator=RunOperator):
         """The tuple that brings the row of a dead letter here again."""
         stream, row = (state["component"], state["stream"]), dict(zip(state["fields"], values, strict=True))
         fields = self.context.fields(*stream)
-        if fields not in (BATCH, RELEASE):
+        if self.feeds[stream].deletes:
+            raise ValueError("this row may have changed since: correct it in its source")
+        if fields not in (BATCH, CHANGES, RELEASE):
             return [[row.get(name) for name in fields]]
         table, problems = self.makers[stream].table([[row[name] for name in self.feeds[stream].columns]], "text")
         if problems:
             raise ValueError(problems[0])
-        return [[table, 0.0] if fields == BATCH else [0, None, None, [table]]]
+        return [[table, 0.0] if fields == BATCH else [0, table] if fields == CHANGES else [0, None, None, [table]]]
 
     def _released(self, stream: Stream, tups: Sequence[Tuple]) -> Iterator[tuple[Arrow, float]]:
         yield from [(tup["sides"][0], tup.time) for tup in tups if tup["until"] is None]

@@ -15,7 +15,7 @@ from rainband import Bolt, RainbandError, TopologyContext, Tuple
 from rainband.sources import SqlSpout
 from rainband.sql.connectors import model_of, own_option
 from rainband.sql.database import Connection, Function, connect, reason, typed
-from rainband.sql.plan import INPUT, Static, Table, table_name
+from rainband.sql.plan import INPUT, WEIGHT, Static, Table, table_name
 from rainband.sql.running.bad_rows import ROW_ERRORS, by_halving
 from rainband.sql.running.reading import TableSpout
 from rainband.sql.running.tables import Arrow, combined, without
@@ -72,14 +72,14 @@ class Statics:
                             rows, errors = source.decoder.decode([source.block_of(records)])
                             good += len(rows)
                             bad += errors if table.is_database else []  # the spout of a file makes its own letters
-                            yield rows
+                            yield rows.filter(rows[WEIGHT].to_numpy() > 0) if table.replaces else rows
         if len(bad) > good:
             raise RainbandError(f"most rows of {table.name} are bad: {bad[0][2]}", "Correct the type in CREATE TABLE")
         self.bad += [BadRow(table.name, block.raw(at), str(error)) for block, at, error in bad if block.raw]
 
     def _fill(self, table: Table, rows: Arrow) -> None:
         create = f"CREATE OR REPLACE TEMP TABLE {quote(table_name(table))}"
-        self.connection.register(INPUT, rows).execute(f"{create} AS SELECT {typed(table.columns)} FROM {INPUT}")
+        self.connection.register(INPUT, rows).execute(f"{create} AS SELECT {typed(table.shown)} FROM {INPUT}")
 
     def _compute(self, static: Static) -> None:
         self.connection.execute(f"CREATE OR REPLACE TEMP TABLE {static.name} AS {static.sql}")

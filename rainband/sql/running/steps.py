@@ -10,7 +10,7 @@ import numpy as np
 import pyarrow as pa
 
 from rainband.sql.database import Connection, empty, reason
-from rainband.sql.plan import DUE, INPUT, NUMBER, RELEASED, TIME, WATERMARK, Holding, side_name
+from rainband.sql.plan import DUE, INPUT, NUMBER, RELEASED, TIME, WATERMARK, WEIGHT, Holding, side_name
 from rainband.sql.running.bad_rows import ROW_ERRORS, bad_rows, by_halving
 from rainband.sql.running.broken_functions import BROKEN_ROWS, FunctionWatch
 from rainband.sql.running.statements import Statement, Tables
@@ -44,6 +44,8 @@ class Step:
         """The result of each statement, and by their index the errors of the rows that were left out of all."""
         for name in sorted({WATERMARK, TIME}.difference(table.column_names)):
             table = table.append_column(name, pa.nulls(len(table), pa.int64()))
+        if WEIGHT not in table.column_names:
+            table = with_column(table, WEIGHT, np.ones(len(table), np.int64))
         table = with_column(table, NUMBER, np.arange(len(table)))
 
         def run(rows: Arrow) -> list[Result]:

@@ -13,6 +13,9 @@ PIECE = ("bucket", "side", "source", "arrow_rows")
 RELEASE = ("bucket", "since", "until", "sides")
 """From a stage: for each side a table, or None. Without `until` it has a result that is replayed."""
 
+CHANGES = ("bucket", "arrow_rows")
+"""From a step whose results may change: rows with weights. The bucket is the same for all that one task emits."""
+
 MISSED, MISSED_FIELDS = "missed", ("source", "arrow_rows", "late_by_s")
 """Late rows go to the last bolt of their query, so that users find them under its name."""
 

@@ -66,10 +66,15 @@ def by_bucket(table: Arrow, keys: Sequence[str], number: int) -> Iterator[tuple[
     buckets = np.zeros(len(table), np.uint8)
     for key in keys:
         buckets = (buckets * 7 + _hashes(table[key].combine_chunks())) % number
-    order, start = np.argsort(buckets, kind="stable"), 0
+    return in_buckets(table, buckets)
+
+
+def in_buckets(table: Arrow, buckets: Any) -> Iterator[tuple[int, Arrow]]:
+    """The same, given the bucket of each row."""
+    order, start, is_mixed = np.argsort(buckets, kind="stable"), 0, buckets.any()
     # A slice costs less, but keeps the whole table in memory, and a checkpoint would save all of it for each bucket.
-    copies = bool(keys) and len(table) > SLICED_ROWS
-    if keys and not copies:
+    copies = is_mixed and len(table) > SLICED_ROWS
+    if is_mixed and not copies:
         table = table.take(order)
     for bucket, size in enumerate(np.bincount(buckets).tolist()):
         if size:

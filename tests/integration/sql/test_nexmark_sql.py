@@ -4,16 +4,17 @@ import pytest
 
 from benchmarks.nexmark import events
 from benchmarks.nexmark.in_sql import QUERIES
-from kit.queries import bag, in_duckdb, moment, run, table
+from kit.changes import logged
+from kit.queries import bag, cluster_to_kill_in, in_duckdb, moment, run, table, topology_of, written
 from rainband.sql import Query
 
 COLUMNS = {
     "persons": "id BIGINT, name TEXT, city TEXT, state TEXT, t TIMESTAMPTZ",
-    "auctions": "id BIGINT, seller BIGINT, category BIGINT, expires DOUBLE, t TIMESTAMPTZ",
-    "bids": "auction BIGINT, bidder BIGINT, price BIGINT, channel TEXT, t TIMESTAMPTZ",
+    "auctions": "id BIGINT, seller BIGINT, category BIGINT, expires DOUBLE, date_time DOUBLE, t TIMESTAMPTZ",
+    "bids": "auction BIGINT, bidder BIGINT, price BIGINT, channel TEXT, date_time DOUBLE, t TIMESTAMPTZ",
     "side": "key BIGINT, value TEXT",
 }
-WITHOUT_TIME_BOUND = (3, 20)
+WITHOUT_TIME_BOUND = (3, 4, 6, 9, 15, 16, 18, 19, 20)
 SESSIONS = """SELECT bidder, count(*), min(t), max(t) + INTERVAL 10 SECOND FROM (
     SELECT *, count_if(pause >= INTERVAL 10 SECOND) OVER (PARTITION BY bidder ORDER BY t) AS number
     FROM (SELECT *, t - lag(t, 1, t) OVER (PARTITION BY bidder ORDER BY t) AS pause FROM bids))
@@ -36,6 +37,12 @@ def test_equal_to_duckdb(files, number):
     (folder, script), query = files, QUERIES[number].replace("moment", "t")
     expected = in_duckdb(folder, SESSIONS if number == 11 else query, COLUMNS)
     assert expected
-    assert bag(run(script + query).rows) == bag(expected)
-    if number not in WITHOUT_TIME_BOUND:
-        assert not Query(script.replace("batch_rows", "follow = true, batch_rows") + query).ends
+    endless = script.replace("batch_rows", "follow = true, batch_rows") + query
+    assert not (planned := Query(endless)).ends
+    if number in WITHOUT_TIME_BOUND:
+        with cluster_to_kill_in() as cluster:
+            cluster.submit(topology_of(endless))
+            cluster.advance(5)
+        assert (logged() if planned.changes else bag(written())) == bag(expected)
+    else:
+        assert bag(run(script + query).rows) == bag(expected)

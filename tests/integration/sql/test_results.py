@@ -1,5 +1,6 @@
 """A query gives what DuckDB gives for the same rows."""
 
+import re
 from pathlib import Path
 from random import Random
 
@@ -34,7 +35,7 @@ def test_queries_over_finite_files(tmp_path, query):
     script = tables(tmp_path, Random(2), batch_rows=25) + query
     rows, expected = run(script).rows, in_duckdb(tmp_path, query)
     assert rows == expected if "ORDER BY" in query else bag(rows) == bag(expected)
-    if "range" not in query:
+    if not re.search("range|median|LIMIT|ASOF|FULL JOIN", query):  # which also run on endless streams
         with pytest.raises(QueryRefused, match=r"^line [45], column \d+: "):
             Query(script.replace("batch_rows", "follow = true, batch_rows"))
 

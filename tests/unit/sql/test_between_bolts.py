@@ -49,9 +49,11 @@ def test_a_query_without_state_has_dead_letters_too():
     assert [tuple(letter[2]) for letter in result.emitted("found", "dead_letters")] == clicks[1:]
 
 
-def test_a_join_needs_lateness():
+def test_without_lateness_a_join_keeps_its_rows_and_a_window_is_refused():
+    builder, _ = shop(BOUGHT)
+    assert "the state of 'found-join' grows with every row of both sides" in builder.create_topology().warnings
     with pytest.raises(QueryRefused, match="lateness_s"):
-        shop(BOUGHT)
+        shop("SELECT count(*) FROM TUMBLE(clicks, seen, INTERVAL 1 MINUTE) GROUP BY window_end")
 
 
 @dataclass

@@ -1,0 +1,204 @@
+"""GROUP BY without a window over an endless stream, where the result changes.
+
+Counts, sums and extremes take in each batch without looking at earlier rows. With DISTINCT they are two groupings. Any
+other aggregate is computed anew from all rows of the groups that a batch touches.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from rainband.sql.plan import HASH, WEIGHT, Revision, Side, side_name
+from rainband.sql.planning.arguments import Arguments
+from rainband.sql.planning.relations import Relation, revised, union
+from rainband.sql.syntax import Node, cast, column, function_name, listed, quote, text, verbatim
+from rainband.sql.types import is_number
+from rainband.sql.weights import netted, replacing, scan, summary, together
+
+SIMPLE = {
+    **{name: name for name in ("count", "sum", "avg", "min", "max")},
+    "mean": "avg", "bool_and": "min", "bool_or": "max",
+}
+ROWS = "__rows"
+DRIFT_MAX = 10_000  # a sum of floats is made anew when what has passed through it is so many times what is left
+
+
+class Simple(NamedTuple):
+    """An aggregate that can be merged from parts. Its FILTER is part of the `value`, which is NULL for other rows."""
+
+    function: str
+    value: Node
+    is_distinct: bool = False
+
+
+def simple(call: Node, rows: Relation) -> Simple | None:
+    """None if this aggregate needs all its values at once."""
+    function = call.this if isinstance(call, exp.Filter) else call
+    name, (value, *others) = SIMPLE.get(function_name(function)), function.expressions or [exp.Star()]
+    if is_distinct := isinstance(value, exp.Distinct):
+        value, *others = value.expressions
+    if name is None or others or isinstance(value, exp.Order):
+        return None
+    value = exp.true() if isinstance(value, exp.Star) else value.copy()
+    if name in ("sum", "avg") and not is_number(rows.type_of(value)):
+        return None
+    if isinstance(call, exp.Filter):
+        value = exp.case().when(call.expression.this.copy(), value)
+    return Simple(name, value, is_distinct and name not in ("min", "max"))
+
+
+def aggregated(rows: Relation, keys: Sequence[str], calls: Mapping[str, Node]) -> Relation | None:
+    """The `keys` and the columns of the `calls`, or None unless all of these are simple."""
+    found = {name: own for name, call in calls.items() if (own := simple(call, rows))}
+    if len(found) < len(calls):
+        return None
+    kinds = {name: rows.type_of(calls[name]) for name in found}
+    if any(own.is_distinct for own in found.values()):
+        rows, values = _by_distinct_values(rows, keys, found)
+    else:
+        rows, values = _totals(rows, keys, found)
+    finished = {name: cast(verbatim(sql), kinds[name]) for name, sql in values.items()}
+    return rows.keep(keys, finished)
+
+
+def recomputed(rows: Relation, keys: Sequence[str], selected: str, rest: str, meaning: str) -> Relation:
+    """`SELECT selected FROM (all rows of the keys) rest`, again whenever one of these rows changes."""
+    select = f"SELECT {selected}, {HASH if keys else f'0::UBIGINT AS {HASH}'}, 1 AS {WEIGHT}"
+    new = f"({select} FROM {rows.live()} {rest})"
+    side = Side(rows.columns, tuple(keys))
+    columns = rows.binder.kept(new, [side])
+    revision = Revision(
+        "recompute", meaning, (side,), "every row", columns, whole=replacing(new, columns), answers_empty=not keys
+    )
+    return revised(revision, [rows], columns)
+
+
+def _totals(rows: Relation, keys: Sequence[str], calls: Mapping[str, Simple]) -> tuple[Relation, dict[str, str]]:
+    """A summary for each group, and SQL that finishes each call from it."""
+    arguments = Arguments(rows.columns)
+    for key in keys:
+        arguments.add(column(key))
+    values = {name: arguments.add(own.value) for name, own in calls.items()}
+    totals = Totals(rows.select(arguments.values), keys)
+    finished = {name: totals.finished(own.function, values[name]) for name, own in calls.items()}
+    return totals.result(), finished
+
+
+def _by_distinct_values(
+    rows: Relation, keys: Sequence[str], calls: Mapping[str, Simple]
+) -> tuple[Relation, dict[str, str]]:
+    """First by the keys and the value. Each value has its own copy of the rows, and so have all other aggregates."""
+    distinct = {name: own for name, own in calls.items() if own.is_distinct}
+    others = {name: own for name, own in calls.items() if not own.is_distinct}
+    values = list(dict.fromkeys([own.value for own in distinct.values()]))
+    names = {value: f"distinct {text(value)}" for value in values}
+    plain = {f"all {text(own.value)}": own.value for own in others.values()}
+    columns = {**{name: value for value, name in names.items()}, **plain}
+    nulls = {name: cast(exp.null(), rows.type_of(value)) for name, value in columns.items()}
+    if len(values) == 1:
+        parts = [rows.keep(keys, columns)]
+    else:
+        parts = [rows.keep(keys, nulls | plain)]
+        parts += [rows.where([verbatim(f"({text(v)}) IS NOT NULL")]).keep(keys, nulls | {names[v]: v}) for v in values]
+    first = Totals(union(parts), [*keys, *names.values()])
+    merged: dict[str, list[Simple]] = {}
+    for name, own in others.items():
+        functions = ("sum", "count") if own.function == "avg" else (own.function,)
+        sqls = [first.finished(function, f"all {text(own.value)}") for function in functions]
+        merged[name] = [
+            Simple(f.replace("count", "sum"), verbatim(sql)) for f, sql in zip(functions, sqls, strict=True)
+        ]
+    merged |= {name: [Simple(own.function, column(names[own.value]))] for name, own in distinct.items()}
+    flat = {f"{name} {place}": own for name, pair in merged.items() for place, own in enumerate(pair)}
+    rows, sql = _totals(first.result(), keys, flat)
+    finished = {name: sql[f"{name} 0"] for name in calls}
+    for name, own in others.items():
+        if own.function == "avg":
+            finished[name] = f"CAST({finished[name]} AS DOUBLE) / nullif({sql[f'{name} 1']}, 0)"
+        elif own.function == "count":
+            finished[name] = f"coalesce({finished[name]}, 0)"
+    return rows, finished
+
+
+class Totals:
+    """Collects the columns of a summary. `parts` has for each its SQL over a batch, and the aggregate that merges it.
+
+    `stale` are the conditions under which merging is not enough, and `deleted` what they need to know of the batch.
+    """
+
+    def __init__(self, rows: Relation, keys: Sequence[str]) -> None:
+        self.rows = rows
+        self.keys = sorted(keys)
+        self.parts: dict[str, tuple[str, str]] = {ROWS: (f"sum({WEIGHT})::BIGINT", "sum")} if rows.changes else {}
+        self.deleted: dict[str, str] = {}
+        self.stale: list[str] = []
+
+    def finished(self, function: str, name: str) -> str:
+        """SQL for an aggregate of the column `name`, over the summary."""
+        value, changes = quote(name), self.rows.changes
+        if function == "count":
+            sql = f"sum(CASE WHEN {value} IS NULL THEN 0 ELSE {WEIGHT} END)::BIGINT" if changes else f"count({value})"
+            return f"coalesce({self._part(f'count of {name}', sql, 'sum')}, 0)"
+        if function == "avg":
+            return f"CAST({self.finished('sum', name)} AS DOUBLE) / nullif({self.finished('count', name)}, 0)"
+        if function == "sum":
+            return self._sum(name) if changes else self._part(f"sum of {name}", f"sum({value})", "sum")
+        extreme = self._part(f"{function} of {name}", f"{function}({value}) FILTER ({WEIGHT} > 0)", function)
+        if changes:
+            gone = quote(f"deleted {function} of {name}")
+            self.deleted[gone] = f"{function}({value}) FILTER ({WEIGHT} < 0)"
+            self.stale.append(f"{function}({gone}) {'<=' if function == 'min' else '>='} {function}({extreme})")
+        return extreme
+
+    def _sum(self, name: str) -> str:
+        kind = self.rows.type_of(verbatim(f"sum({quote(name)})"))
+        value = f"CAST({quote(name)} AS {kind})"
+        total = self._part(f"sum of {name}", f"sum({value} * {WEIGHT})", "sum")
+        if kind == "DOUBLE":  # 1e20 + 1 - 1e20 is 0, and NaN cannot be subtracted at all
+            left = self._part(f"magnitude of {name}", f"sum(abs({value}) * {WEIGHT})", "sum")
+            passed = self._part(f"turnover of {name}", f"sum(abs({value} * {WEIGHT}))", "sum")
+            self.deleted["__deletes"] = f"bool_or({WEIGHT} < 0)"
+            is_exact = f"isfinite(sum({passed})) AND sum({passed}) / {DRIFT_MAX} <= sum({left})"
+            self.stale.append(f"bool_or(__deletes) AND NOT ({is_exact})")
+        return f"CASE WHEN {self.finished('count', name)} > 0 THEN {total} END"
+
+    def _part(self, name: str, sql: str, merge: str) -> str:
+        self.parts[name] = sql, merge
+        return quote(name)
+
+    def result(self) -> Relation:
+        side, keys = Side(self.rows.columns, tuple(self.keys)), self.keys
+        by, group = listed(keys, HASH), f"GROUP BY {listed(keys, HASH)}"
+        head = by if keys else f"0::UBIGINT AS {HASH}"
+        parts = [f"{sql} AS {quote(name)}" for name, (sql, _) in sorted(self.parts.items())]
+
+        def grouped(items: Sequence[str], source: str) -> str:
+            return f"(SELECT {', '.join([head, *items])} FROM {source} {group if keys else ''})"
+
+        batch = scan(side_name(0), side.columns)
+        whole = grouped([*parts, f"1 AS {WEIGHT}"], netted(batch, side.columns))
+        columns = self.rows.binder.kept(whole, [side])
+        merged = [f"{merge}({quote(name)}) AS {quote(name)}" for name, (_, merge) in self.parts.items()]
+        stale = f"coalesce({' OR '.join(dict.fromkeys(self.stale)) or 'false'}, false) AS __is_stale"
+        added = grouped([*parts, *[f"{sql} AS {name}" for name, sql in self.deleted.items()]], batch)
+        new = grouped([*merged, stale, f"1 AS {WEIGHT}"], together(summary(columns), added))
+        exists = f"{ROWS} > 0" if keys and self.rows.changes else "true"
+        fold = replacing(f"(SELECT * FROM {new} WHERE {exists})", columns)
+        if self.stale:
+            marks = f"SELECT {HASH} FROM __new WHERE __is_stale AND {exists}"
+            changes = replacing(f"(SELECT * FROM __new WHERE {exists})", columns)
+            fold = f"SELECT * FROM (WITH __new AS MATERIALIZED {new} {changes} UNION ALL BY NAME {marks})"
+        revision = Revision(
+            "aggregate",
+            ", ".join(sorted(self.parts.keys() - {ROWS})) or "distinct rows",
+            (side,),
+            "every row" if self.stale else f"every distinct {', '.join(keys)}" * bool(keys),
+            columns,
+            fold,
+            replacing(whole, columns) if self.stale else "",
+            answers_empty=not keys,
+        )
+        return revised(revision, [self.rows], columns)

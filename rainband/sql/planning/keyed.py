@@ -1,0 +1,120 @@
+"""Tables that change: what their options mean, and how their current rows are kept."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from rainband import UsageError
+from rainband.sql.connectors import is_debezium
+from rainband.sql.plan import (
+    DUE,
+    EXPIRES,
+    LAST,
+    SECOND,
+    SEQUENCE,
+    SUMMARY,
+    TIME,
+    TRUNCATE,
+    WATERMARK,
+    WEIGHT,
+    Holding,
+    Revision,
+    Side,
+    Table,
+    side_name,
+)
+from rainband.sql.planning.binder import Binder
+from rainband.sql.planning.relations import Relation, Schedule, compacting, released, revised, staged
+from rainband.sql.planning.times import Time
+from rainband.sql.planning.windows import ADD_WATERMARK, seconds
+from rainband.sql.syntax import column, listed, literal, quote, spelling, verbatim
+from rainband.sql.types import SQL_TYPES
+from rainband.sql.weights import negated, netted, scan, together
+
+
+def as_source(table: Table, ends: bool, is_written: bool) -> Table:
+    """The table as it is read. If it is also written, `delete_if` and `ttl_s` are its sink's. Raises UsageError."""
+    options = {} if is_written else table.options
+    marks, ttl_s = options.get("delete_if"), options.get("ttl_s")
+    if marks is not None and not (
+        isinstance(marks, dict) and marks and all(type(v) in SQL_TYPES or v is None for v in marks.values())
+    ):
+        raise UsageError(f"delete_if is {marks!r}", "Write the values that mark a deletion: {'op': 'delete'}")
+    if (marks or is_debezium(table)) and not table.key:
+        raise UsageError(f"{table.name} has deletions, but no PRIMARY KEY", "Mark the columns that tell its rows apart")
+    if ttl_s is not None:
+        if type(ttl_s) not in (int, float) or ttl_s <= 0:
+            raise UsageError(f"ttl_s is {ttl_s!r}", "Write seconds above 0, such as 86400")
+        if not table.times:
+            raise UsageError(f"{table.name} has ttl_s, but no watermark that could pass its rows", ADD_WATERMARK)
+        table = replace(table, ttl=round(ttl_s * SECOND))
+    if not table.key or (ends and not marks and not is_debezium(table)):
+        return table
+    table = replace(table, replaces=True, columns=dict(table.columns))
+    deletions = [marks] if marks else []
+    if table.connector == "postgres-changes":
+        op = table.options.get("op_field", "op")
+        deletions.append({op: "delete"})
+        table.truncation = {op: "truncate"}
+    for name, value in [pair for mark in deletions for pair in mark.items()]:
+        if spelling(name, table.computed):
+            raise UsageError(f"delete_if names the computed column {name}", "Name a field of the source")
+        if not spelling(name, table.columns):
+            table.columns[name] = SQL_TYPES.get(type(value), "VARCHAR")
+            table.hidden += (name,)
+    table.deletions = tuple(deletions)
+    return table
+
+
+def current_rows(binder: Binder, table: Table) -> Relation:
+    """Those of a table that `changes`. If it ends, they come at its end, and so never change."""
+    rows = Relation.of(binder, table, table.columns, table.ends).keep(table.shown)
+    expires = {EXPIRES: verbatim(f"{rows.micros(table.times[0])} + {table.ttl}")} if table.ttl else {}
+    if table.ends:
+        return _at_the_end((_latest(rows, table) if table.replaces else rows).keep(table.shown, expires), table)
+    return _latest(rows.keep(table.shown, expires), table).keep(table.shown)
+
+
+def _latest(rows: Relation, table: Table) -> Relation:
+    keys, fold, columns = table.key if table.replaces else [], "", rows.columns
+    if keys:
+        batch = scan(side_name(0), columns, SEQUENCE)
+        last = f"(SELECT max({SEQUENCE}) FROM {batch} GROUP BY {listed(keys)})"
+        new = f"(SELECT * EXCLUDE ({SEQUENCE}) FROM {batch} WHERE {SEQUENCE} IN {last} AND {WEIGHT} > 0)"
+        old = f"(SELECT * FROM {scan(SUMMARY, columns)} SEMI JOIN {batch} USING ({listed(keys)}))"
+        fold = f"SELECT * FROM {netted(together(new, negated(old)), columns)}"
+    meaning = f"the current rows of {table.name}" + (f", for {seconds(table.ttl)}" if table.ttl else "")
+    grows = "" if table.ttl or table.ends else f"every distinct {', '.join(keys)}"
+    side = Side(columns, tuple(keys or table.times))
+    return revised(Revision("latest", meaning, (side,), grows, columns, fold, is_numbered=bool(keys)), [rows], columns)
+
+
+def _at_the_end(rows: Relation, table: Table) -> Relation:
+    """The rows that are left. Those with a time to live are measured against the last watermark."""
+    names = list(rows.columns)
+    rows = replace(rows.keep(names, {"__copies": verbatim(WEIGHT)}), changes=False)
+    total = "CAST(sum(__copies) AS BIGINT) AS __copies"
+    compact = f"SELECT {listed(names, DUE, LAST, total)} FROM {compacting(rows.columns)} GROUP BY ALL"
+    left = f"SELECT {listed(names, total)} FROM {released(rows.columns)} GROUP BY ALL"
+    if table.ttl:
+        watermark = f"max({EXPIRES}) OVER () - {table.ttl + table.delay}"
+        left = f"SELECT * FROM ({left}) QUALIFY ({EXPIRES} <= {watermark}) IS NOT TRUE"
+    else:
+        compact += " HAVING sum(__copies) <> 0"
+    release = f"SELECT {listed(table.shown)}, NULL::BIGINT AS {TIME} FROM ({left}), unnest(range(__copies)) AS __copy"
+    holding = Holding("all", "all changes", (Side(rows.columns, tuple(table.key), compact=compact),), release)
+    return staged(holding, [rows.scheduled(Schedule(), rows.columns)], [rows], {})
+
+
+def versions(binder: Binder, table: Table) -> Relation:
+    """All rows of a table with a key, for an ASOF JOIN. A deletion is no older than the newest time so far."""
+    rows = Relation.of(binder, table, table.columns, table.ends)
+    values = {name: column(name) for name in table.shown}
+    for name in table.times:
+        newest = f"CAST(make_timestamp({WATERMARK} + {table.delay}) AS {table.columns[name]})"
+        problem = literal(f"{table.name} was truncated, which an ASOF JOIN cannot follow: its keys keep their versions")
+        values[name] = verbatim(
+            f"CASE WHEN {WEIGHT} = {TRUNCATE} THEN error({problem}) "
+            f"WHEN {WEIGHT} < 0 THEN greatest({quote(name)}, {newest}) ELSE {quote(name)} END"
+        )
+    return replace(rows.select(values), times=dict.fromkeys(table.times, Time()))

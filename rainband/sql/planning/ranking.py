@@ -1,0 +1,113 @@
+"""OVER without a window over an endless stream, where the result changes: the top n, and all others."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from sqlglot import exp
+
+from rainband.sql.plan import HASH, WEIGHT, Revision, Side, side_name
+from rainband.sql.planning.aggregates import recomputed
+from rainband.sql.planning.relations import Relation, revised
+from rainband.sql.syntax import Node, column, conjuncts, function_name, label, listed, quote, text, unwrapped
+from rainband.sql.weights import netted, repeated, replacing, scan, summary, together
+
+RANKS = ("rank", "dense_rank", "row_number")
+BY_POSITION = ("row_number", "lag", "lead", "ntile")
+RESERVE_ROWS = 32  # after the top n, so that not each deletion makes a step read all rows of its key
+
+
+def highest(rank: Node, conditions: Iterable[Node]) -> int | None:
+    """The highest value of `rank` that the conditions can accept."""
+    limits = []
+    for test in conditions:
+        if isinstance(test, exp.EQ | exp.LT | exp.LTE) and unwrapped(test.left) == rank:
+            limits.append([test.right])
+        elif isinstance(test, exp.EQ | exp.GT | exp.GTE) and unwrapped(test.right) == rank:
+            limits.append([test.left])
+        elif isinstance(test, exp.Between) and test.this == rank:
+            limits.append([test.args["low"], test.args["high"]])
+        elif isinstance(test, exp.In) and test.this == rank and test.expressions:
+            limits.append(test.expressions)
+    return min([max([int(n.to_py()) for n in own]) for own in limits if all(n.is_int for n in own)], default=None)
+
+
+def limit_ranks(select: exp.Select) -> None:
+    """In `FROM (SELECT row_number() OVER (...) AS n ...) WHERE n <= 3`, tell the subquery that it is a top n."""
+    source, where = select.args["from_"].this, select.args.get("where")
+    if where is None or not isinstance(source, exp.Subquery) or source.alias_column_names or select.args.get("joins"):
+        return
+    inner = source.this
+    if not isinstance(inner, exp.Select) or any(map(inner.args.get, ("limit", "offset", "distinct", "qualify"))):
+        return
+    if (group := inner.args.get("group")) and group.args.get("all"):  # which DuckDB refuses beside QUALIFY
+        return
+    for value in inner.expressions:
+        if isinstance(call := value.unalias(), exp.Window) and function_name(call.this) in RANKS and value.alias:
+            uses = [use for use in where.find_all(exp.Column) if use.name.lower() == value.alias.lower()]
+            if uses and (top := highest(uses[0], conjuncts(where.this))) is not None:
+                # With the number first, it changes nothing for the top n of a window, whose state must still fit.
+                inner.qualify(exp.GTE(this=exp.Literal.number(top), expression=call.copy()), copy=False)
+
+
+def without_ties(call: Node, names: Iterable[str]) -> Node:
+    """If it depends on the order of equal rows, the whole row decides, and not the batches in which they came."""
+    spec = call.args.get("spec")
+    function = call.this.this if isinstance(call.this, exp.IgnoreNulls | exp.RespectNulls) else call.this
+    if function_name(function) not in BY_POSITION and not (spec and spec.text("kind").upper() == "ROWS"):
+        return call
+    call, given = call.copy(), order_of(call)
+    more = [name for name in sorted(names) if column(name) not in [ordered.this for ordered in given]]
+    order = [*[ordered.copy() for ordered in given], *[exp.Ordered(this=column(name)) for name in more]]
+    call.set("order", exp.Order(expressions=order) if order else None)
+    return call
+
+
+def order_of(call: Node) -> list[Node]:
+    return call.args["order"].expressions if call.args.get("order") else []
+
+
+def over_all_rows(rows: Relation, keys: Sequence[str], calls: Mapping[str, Node], top: int | None) -> Relation:
+    """The rows with the columns of these `calls`. With `top`, only ranks up to that are needed."""
+    if top is not None:
+        ((name, call),) = calls.items()
+        if not (rows.changes and function_name(call.this) == "dense_rank"):
+            return top_rows(rows, keys, name, call, top)
+    items = [f"{text(without_ties(call, rows.columns))} AS {quote(name)}" for name, call in calls.items()]
+    return recomputed(rows, keys, listed(rows.columns, *items), "", ", ".join(sorted(calls)))
+
+
+def top_rows(rows: Relation, keys: Sequence[str], name: str, call: Node, top: int) -> Relation:
+    """The rows whose rank, in the column `name`, is at most `top`. The summary of a key is the beginning of its rows.
+
+    Where rows can be deleted it has a reserve too, all with the rank after `top`. It takes in no row beyond its last
+    one, since others may lie between. So it shrinks, and is made anew once it has fewer than `top`.
+    """
+    side, exact = Side(rows.columns, tuple(keys)), without_ties(call, rows.columns)
+    names, rank, batch = listed(rows.columns, HASH), text(exact), scan(side_name(0), rows.columns)
+    columns = {**rows.columns, name: "BIGINT"}
+    meaning, by = f"top {top} by {label(call)}", listed(keys, HASH)
+    if not rows.changes:
+        both = together(repeated(summary(columns)), batch)
+        new = f"(SELECT {names}, {rank} AS {quote(name)}, {WEIGHT} FROM {both} QUALIFY {rank} <= {top})"
+        grows = f"every distinct {', '.join(keys)}" * bool(keys)
+        fold, whole = replacing(new, columns), ""
+    else:
+        order = text(exact.args["order"]) if exact.args.get("order") else ""
+        place = text(exp.Window(**{**exact.copy().args, "this": exp.Anonymous(this="rank")}))
+
+        def beginning(source: str) -> str:
+            ranked = f"SELECT {names}, least({rank}, {top + 1}) AS {quote(name)}, {WEIGHT} FROM {repeated(source)}"
+            return replacing(f"({ranked} QUALIFY {place} <= {2 * top + RESERVE_ROWS})", columns)
+
+        both = together(f"(SELECT *, true AS __was FROM {summary(columns)})", batch)
+        merged = f"SELECT {names}, sum({WEIGHT})::BIGINT AS __copies, bool_or(__was) AS __was FROM {both} GROUP BY ALL"
+        onwards = f"PARTITION BY {by} {order} RANGE BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING"
+        known = f"SELECT {names}, if(bool_or(__was) OVER ({onwards}), __copies, 0) AS {WEIGHT} FROM ({merged})"
+        marks = f"SELECT {HASH} FROM __known GROUP BY {by} HAVING sum({WEIGHT}) < {top}"
+        fold = (
+            f"SELECT * FROM (WITH __known AS MATERIALIZED ({known}) {beginning('__known')} UNION ALL BY NAME {marks})"
+        )
+        grows, whole = "every row", beginning(netted(batch, rows.columns))
+    ranked = revised(Revision("top", meaning, (side,), grows, columns, fold, whole), [rows], columns)
+    return ranked.where([exp.LTE(this=column(name), expression=exp.Literal.number(top))])

@@ -1,0 +1,233 @@
+"""Results that wait for the watermark, and then never change: OVER that looks only back in time, and ASOF joins.
+
+A `Hold` releases the rows of each key in order of time. The step after it keeps a *tail*: those rows, and totals of the
+earlier ones, that later results may need.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from sqlglot import exp
+
+from rainband.sql.plan import DUE, HASH, SEQUENCE, TIME, WEIGHT, Holding, Revision, Side, side_name
+from rainband.sql.planning.aggregates import simple
+from rainband.sql.planning.clauses import Item
+from rainband.sql.planning.ranking import RANKS, order_of, without_ties
+from rainband.sql.planning.relations import Relation, Schedule, released, revised, staged, union
+from rainband.sql.planning.times import Time, after_waiting, either
+from rainband.sql.planning.windows import ADD_WATERMARK
+from rainband.sql.syntax import (
+    Node,
+    QueryRefused,
+    at,
+    cast,
+    column,
+    columns_in,
+    function_name,
+    label,
+    listed,
+    quote,
+    text,
+    verbatim,
+)
+from rainband.sql.weights import repeated, replacing, scan, summary, together
+
+LOOKS_AHEAD = ("lead", "ntile", "percent_rank", "cume_dist", "fill")
+ASOF_FORM = "Write ASOF JOIN r ON a.k = r.k AND a.time >= r.time, and put other conditions into WHERE"
+
+
+def looks_back(call: Node, rows: Relation) -> bool:
+    """Whether this call with OVER is in the order of a watermark, and needs no later row."""
+    order, spec, function = order_of(call), call.args.get("spec"), _function(call)
+    if not order or order[0].args.get("desc") or _followed(rows, order[0].this) is None:
+        return False
+    if function_name(function) == "lag":
+        return all(offset.is_int and int(offset.to_py()) >= 0 for offset in function.expressions[1:2])
+    sides = [spec.text(side).upper() for side in ("start_side", "end_side")] if spec else []
+    return function_name(function) not in LOOKS_AHEAD and "FOLLOWING" not in sides
+
+
+def _function(call: Node) -> Node:
+    return next(iter(call.this.find_all(exp.Anonymous)), call.this)
+
+
+def _followed(rows: Relation, value: Node) -> Time | None:
+    time = rows.time_of(value)
+    return time if time and time.follows_clock and not time.is_optional else None
+
+
+def _in_order(rows: Relation, keys: Sequence[str], name: str, meaning: str) -> Relation:
+    """The same rows, each when the watermark has passed its column `name`."""
+    release = f"SELECT {listed(rows.columns)}, {DUE} - 1 AS {TIME} FROM {released(rows.columns)}"
+    holding = Holding("order", meaning, (Side(rows.columns, tuple(keys)),), release)
+    times = after_waiting(rows.times, rows.times[name])
+    return staged(holding, [rows.scheduled(Schedule(rows.due(name)), rows.columns)], [rows], times)
+
+
+class Tail:
+    """What the calls need of earlier rows. `wanted` are conditions for rows to keep, and `carried` totals, each with
+    its SQL over a batch and the aggregate that merges it."""
+
+    def __init__(self, rows: Relation, keys: Sequence[str], order: list[Node]) -> None:
+        self.rows = rows
+        self.order = order
+        self.partition = f"PARTITION BY {listed(keys, HASH)}"
+        call = exp.Window(this=exp.Anonymous(this="row_number"), order=exp.Order(expressions=[o.copy() for o in order]))
+        self.place = f"row_number() OVER ({self.partition} {text(without_ties(call, rows.columns).args['order'])})"
+        self.wanted: list[str] = []
+        self.carried: dict[str, tuple[str, str]] = {}
+
+    def value(self, call: Node) -> str:
+        """SQL for the call, over the tail and the new rows."""
+        function, spec = _function(call), call.args.get("spec") or exp.WindowSpec(start="UNBOUNDED")
+        name, start, exact = function_name(function), spec.args.get("start"), without_ties(call, self.rows.columns)
+        is_unbounded = isinstance(start, str) and start.upper() == "UNBOUNDED"
+        is_running = is_unbounded and not spec.args.get("end_side") and not spec.args.get("exclude")
+        if name in RANKS:
+            peers = f"DISTINCT row({', '.join([text(ordered.this) for ordered in self.order])})"
+            counted = self._carry(f"count({peers if name == 'dense_rank' else '*'})", "sum")
+            return f"coalesce({counted}, 0) + {_over_new_rows(exact, function)}"
+        if is_running and (own := simple(call.this, self.rows)) and not own.is_distinct:
+            return self._running(exact, own.function, text(own.value))
+        if call.this.find(exp.IgnoreNulls) and (is_unbounded or name == "lag"):
+            self.wanted.append("true")
+        elif name == "lag":
+            self._keep_last(next((int(offset.to_py()) for offset in function.expressions[1:2]), 1))
+        elif is_running and name in ("first_value", "last_value"):
+            self.wanted.append(f"{self.place} = 1")
+        elif isinstance(start, str):  # UNBOUNDED or CURRENT ROW
+            self.wanted += ["true"] * is_unbounded
+        elif spec.text("kind").upper() == "ROWS" and start.is_int:
+            self._keep_last(int(start.to_py()))
+        elif spec.text("kind").upper() == "RANGE" and not columns_in(start):
+            time = text(self.order[0].this)
+            self.wanted.append(f"{time} >= max({time}) OVER ({self.partition}) - {text(start)}")
+        else:
+            self.wanted.append("true")
+        return text(exact)
+
+    def _keep_last(self, count: int) -> None:
+        self.wanted.append(f"{self.place} > count(*) OVER ({self.partition}) - {count}")
+
+    def _running(self, call: Node, function: str, value: str) -> str:
+        if function == "avg":
+            total, count = self._running(call, "sum", value), self._running(call, "count", value)
+            return f"CAST({total} AS DOUBLE) / nullif({count}, 0)"
+        sql = f"{function}({value})"
+        before, since = self._carry(sql, function.replace("count", "sum")), _over_new_rows(call, verbatim(sql))
+        if function in ("min", "max"):
+            return f"{'least' if function == 'min' else 'greatest'}({before}, {since})"
+        return f"coalesce({before} + {since}, {before}, {since})"
+
+    def _carry(self, sql: str, merge: str) -> str:
+        self.carried[name := f"carried {label(verbatim(sql))}"] = sql, merge
+        return quote(name)
+
+
+def _over_new_rows(call: Node, function: Node) -> str:
+    call = call.copy()
+    call.set("this", function.copy())
+    call.append("partition_by", column("__is_new"))
+    return text(call)
+
+
+def over_earlier_rows(rows: Relation, keys: Sequence[str], calls: Mapping[str, Node]) -> Relation:
+    """The rows with the columns of these `calls`, which all look back in the same order."""
+    order = order_of(next(iter(calls.values())))
+    rows = _in_order(rows, keys, order[0].this.name, f"in order of {order[0].this.name}")
+    tail, side, by = Tail(rows, keys, order), Side(rows.columns, tuple(keys)), listed(keys, HASH)
+    kinds = {name: rows.type_of(call) for name, call in calls.items()}
+    values = [f"CAST({tail.value(call)} AS {kinds[name]}) AS {quote(name)}" for name, call in calls.items()]
+    totals = {name: rows.type_of(verbatim(sql)) for name, (sql, _) in sorted(tail.carried.items())}
+    columns, batch = {**rows.columns, **totals, "__is_total": "BOOLEAN"}, scan(side_name(0), rows.columns)
+    earlier = f"(SELECT {listed(rows.columns, HASH, WEIGHT)} FROM {summary(columns)} WHERE NOT __is_total)"
+    both = together(
+        f"(SELECT *, false AS __is_new FROM {repeated(earlier)})", f"(SELECT *, true AS __is_new FROM {batch})"
+    )
+    kept = f"SELECT *, false AS __is_total FROM {both}"
+    wanted = " OR ".join(dict.fromkeys(tail.wanted)) or "false"
+    new = f"({kept} {'QUALIFY' if 'OVER' in wanted else 'WHERE'} {wanted})"
+    if totals:
+        before = f"(SELECT {listed([*keys, *totals], HASH)} FROM {summary(columns)} WHERE __is_total)"
+        parts = ", ".join([f"{sql} AS {quote(name)}" for name, (sql, _) in tail.carried.items()])
+        merged = ", ".join([f"{merge}({quote(name)}) AS {quote(name)}" for name, (_, merge) in tail.carried.items()])
+        added = together(before, f"(SELECT {by}, {parts} FROM {batch} GROUP BY {by})")
+        new = together(new, f"(SELECT {by}, {merged}, true AS __is_total, 1 AS {WEIGHT} FROM {added} GROUP BY {by})")
+        same = " AND ".join([f"__rows.{name} IS NOT DISTINCT FROM __t.{name}" for name in [*map(quote, keys), HASH]])
+        both = f"(SELECT __rows.*, {listed(totals)} FROM {both} AS __rows LEFT JOIN {before} AS __t ON {same})"
+    items = listed(rows.columns, *values, f"{rows.micros(order[0].this.name)} AS {TIME}", "__is_new")
+    output = f"SELECT * EXCLUDE (__is_new) FROM (SELECT {items} FROM {both}) WHERE __is_new ORDER BY {TIME}"
+    grows = "every row" if "true" in tail.wanted else f"every distinct {', '.join(keys)}" * bool(keys)
+    revision = Revision(
+        "tail", ", ".join(sorted(calls)), (side,), grows, columns, replacing(new, columns), output=output
+    )
+    return replace(revised(revision, [rows], {**rows.columns, **kinds}, deletes=False), times=rows.times)
+
+
+def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) -> Relation:
+    """Each left row with the version of its key at its time. A right row with a negative weight ends a version."""
+    if left.changes or right.changes:
+        fix = "Join a stream that only appends with such a stream, or directly with a table that has a PRIMARY KEY"
+        raise QueryRefused(at(item.node, "a side of this ASOF JOIN changes, so its rows have no order in time"), fix)
+    pairs, moments, comparison = _as_of_conditions(left, right, item)
+    times = [_followed(rows, value) for rows, value in zip((left, right), moments, strict=True)]
+    if times[0] is None or times[1] is None:
+        problem = f"{label(moments[times[0] is not None])} has no watermark, so this ASOF JOIN would wait for ever"
+        raise QueryRefused(at(item.node, problem), ADD_WATERMARK)
+    keys = [f"__key{place}" for place in range(len(pairs))]
+    own = [{name: kind for name, kind in rows.columns.items() if name in needed} for rows in (left, right)]
+    shared = dict(zip([*keys, "__at"], [*pairs, moments], strict=True))
+    kinds = {name: left.binder.common_type(left.type_of(a), right.type_of(b)) for name, (a, b) in shared.items()}
+    parts = []
+    for number, rows in enumerate((left, right)):
+        values = {name: cast(exp.null(), kind) for columns in own for name, kind in columns.items()}
+        values |= {name: column(name) for name in own[number]}
+        values |= {name: cast(pair[number], kinds[name]) for name, pair in shared.items()}
+        parts.append(rows.select({**values, "__is_left": exp.convert(not number), "__ends": verbatim(f"{WEIGHT} < 0")}))
+    awaited = either([times[0], times[1]])
+    meaning = " AND ".join([f"{label(one)} = {label(other)}" for one, other in pairs])
+    meaning = f"{item.kind} JOIN, {meaning or 'no key'}, {label(moments[0])} {comparison} {label(moments[1])}"
+    rows = _in_order(replace(union(parts), times={"__at": awaited}), keys, "__at", meaning)
+    columns = {name: rows.columns[name] for name in [*own[1], *keys, "__at", "__ends"]}
+    batch, by = scan(side_name(0), rows.columns, SEQUENCE), listed(keys, HASH)
+    added = f"(SELECT {listed(columns, HASH, WEIGHT, SEQUENCE)} FROM {batch} WHERE NOT __is_left)"
+    both = together(summary(columns), added)
+    newest = f"row_number() OVER (PARTITION BY {by}{{}} ORDER BY __at DESC, {SEQUENCE} DESC NULLS LAST) = 1"
+    fold = replacing(f"(SELECT * FROM {both} QUALIFY {newest.replace('{}', '')} AND NOT __ends)", columns)
+    versions = f"(SELECT * FROM {both} QUALIFY {newest.replace('{}', ', __at')})"
+    on = " AND ".join([*[f"__l.{key} = __r.{key}" for key in keys], f"__l.__at {comparison} __r.__at"])
+    items = [f"__l.{quote(name)}" for name in own[0]]
+    items += [f"CASE WHEN NOT __r.__ends THEN __r.{quote(name)} END AS {quote(name)}" for name in own[1]]
+    output = f"""
+        SELECT {", ".join([*items, f"epoch_us(__l.__at) AS {TIME}"])}
+        FROM (SELECT * FROM {batch} WHERE __is_left) AS __l ASOF LEFT JOIN {versions} AS __r ON {on}
+        WHERE {"true" if "LEFT" in item.kind else "NOT __r.__ends"} ORDER BY __l.__at"""
+    grows = f"every distinct {', '.join([label(other) for _, other in pairs])}" * bool(pairs)
+    side = Side(rows.columns, tuple(keys))
+    revision = Revision("tail", meaning, (side,), grows, columns, fold, output=output, is_numbered=True)
+    waited = after_waiting(left.times, times[0], awaited.lag - times[0].lag)
+    result = revised(revision, [rows], own[0] | own[1], deletes=False)
+    return replace(result, times={name: time for name, time in waited.items() if name in own[0]})
+
+
+def _as_of_conditions(left: Relation, right: Relation, item: Item) -> tuple[list[list[Node]], list[Node], str]:
+    """The equal keys and the times, each with the left one first, and how the times are compared."""
+    pairs, moments, comparison = [], [], ""
+    for condition in item.on:
+        operands = [condition.left, condition.right] if isinstance(condition, exp.Binary) else []
+        is_turned = bool(operands) and columns_in(operands[0]) <= right.columns.keys()
+        operands = operands[::-1] if is_turned else operands
+        used = list(map(columns_in, operands))
+        fits = used and all(used) and used[0] <= left.columns.keys() and used[1] <= right.columns.keys()
+        comparisons: dict[type, str] = {exp.LTE: ">=", exp.LT: ">"} if is_turned else {exp.GTE: ">=", exp.GT: ">"}
+        if fits and isinstance(condition, exp.EQ):
+            pairs.append(operands)
+        elif fits and not moments and type(condition) in comparisons:
+            moments, comparison = operands, comparisons[type(condition)]
+        else:
+            raise QueryRefused(at(condition, "an ASOF JOIN of endless streams cannot have this condition"), ASOF_FORM)
+    if not moments or item.kind not in ("ASOF", "ASOF INNER", "ASOF LEFT"):
+        raise QueryRefused(at(item.node, f"this {item.kind} JOIN of endless streams is not supported"), ASOF_FORM)
+    return sorted(pairs, key=lambda pair: text(pair[0])), moments, comparison

@@ -1,0 +1,77 @@
+"""Hashes of keys, by which changing rows are sent to buckets and found in a `Store`.
+
+They are stored, so they must never change. That is why they are not DuckDB's. Equal keys have equal hashes, and other
+keys may have them too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+from zlib import crc32
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from rainband.sql.running.tables import BUCKETS_MAX, Arrow
+
+BUCKET_SHIFT = np.uint64(58)  # the bits above tell the bucket, so rows in the order of hashes are in that of buckets
+NULL = np.uint64(0x5BD1E9955BD1E995)
+
+
+def hashes_of(table: Arrow, keys: Sequence[str]) -> Any:
+    """One for each row. Without keys it is 0."""
+    return _of_all([table[key].combine_chunks() for key in keys], len(table))
+
+
+def buckets_of(hashes: Any, buckets: int) -> Any:
+    return ((hashes >> BUCKET_SHIFT) // np.uint64(BUCKETS_MAX // buckets)).astype(np.uint8)
+
+
+def lowest_hash(bucket: int, buckets: int) -> int:
+    return bucket * (BUCKETS_MAX // buckets) << int(BUCKET_SHIFT)
+
+
+def _of_all(columns: Sequence[Any], length: int) -> Any:
+    hashes = np.zeros(length, np.uint64)
+    for values in columns:
+        numbers = _numbers(values)
+        if values.null_count:
+            numbers = np.where(values.is_null().to_numpy(zero_copy_only=False), NULL, numbers)
+        hashes = _mixed(hashes + numbers + np.uint64(0x9E3779B97F4A7C15))
+    return hashes
+
+
+def _mixed(numbers: Any) -> Any:
+    """The last step of SplitMix64."""
+    numbers = (numbers ^ (numbers >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
+    numbers = (numbers ^ (numbers >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)
+    return numbers ^ (numbers >> np.uint64(31))
+
+
+def _numbers(values: Any) -> Any:
+    """64 bits for each value. Those for NULL mean nothing."""
+    kind, types = values.type, pa.types
+    if types.is_dictionary(kind):
+        return _numbers(values.dictionary_decode())
+    if types.is_temporal(kind) and not types.is_interval(kind):
+        return _numbers(values.view(pa.int64() if kind.bit_width == 64 else pa.int32()))
+    if types.is_integer(kind) or types.is_boolean(kind):
+        return values.cast(pa.int64(), safe=False).fill_null(0).to_numpy().view(np.uint64)
+    if types.is_floating(kind):
+        floats = values.cast(pa.float64()).fill_null(0).to_numpy() + 0.0  # which turns -0.0 into 0.0
+        return np.where(np.isnan(floats), np.inf, floats).view(np.uint64)
+    if types.is_decimal(kind):
+        return _numbers(values.cast(pa.string()))
+    if types.is_string(kind) or types.is_binary(kind):
+        encoded = values.cast(pa.binary()).fill_null(b"").dictionary_encode()
+        return np.fromiter(map(crc32, encoded.dictionary.to_pylist()), np.uint64)[encoded.indices.to_numpy()]
+    if types.is_struct(kind):
+        return _of_all(values.flatten(), len(values))
+    if types.is_list(kind) or types.is_fixed_size_list(kind):
+        items, sums = pc.list_flatten(values), np.zeros(len(values), np.uint64)
+        owners = np.repeat(np.arange(len(values)), pc.list_value_length(values).fill_null(0).to_numpy())
+        np.add.at(sums, owners, _of_all([items], len(items)))
+        return sums
+    return np.zeros(len(values), np.uint64)  # such as intervals, which can be equal with other parts

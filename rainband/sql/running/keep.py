@@ -1,0 +1,293 @@
+"""The components for results that change.
+
+    Distribute =bucket=> Keep -> Distribute =bucket=> Keep ... -> rows
+
+`Keep` has the state, in stores. It takes the pieces of all its buckets together, so that one call of DuckDB serves
+them, and emits how its results have changed. Everything from one of its tasks goes the same way, so a deletion never
+overtakes the row that it takes back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+
+from rainband import State, Tuple
+from rainband.sql.database import Function, reason
+from rainband.sql.plan import (
+    CHANGED,
+    HASH,
+    NUMBER,
+    SEQUENCE,
+    SUMMARY,
+    TRUNCATE,
+    WEIGHT,
+    Columns,
+    Revision,
+    Static,
+    kept_name,
+    side_name,
+)
+from rainband.sql.running.bad_rows import ROW_ERRORS, by_halving
+from rainband.sql.running.hashing import buckets_of, hashes_of
+from rainband.sql.running.run import ENDLESS_RETRIES, Feeds, Run, RunOperator, Stream
+from rainband.sql.running.statements import Statement
+from rainband.sql.running.steps import Step, as_table
+from rainband.sql.running.store import DISK_PAGE_BYTES, PAGE_BYTES, Store
+from rainband.sql.running.streams import CHANGES, PIECE, visible
+from rainband.sql.running.tables import Arrow, bucket_key, combined, filtered, in_buckets, with_column
+
+ALL_ROWS = -1  # as the side of a piece: the table was truncated
+
+
+class Distribute(Run):
+    """Sends the results of its statements to the buckets of a `Keep`, with the hash of each side's `keys`."""
+
+    outputs = PIECE
+    max_retries = ENDLESS_RETRIES  # without a batch of changes, the results would be wrong for good
+
+    def __init__(
+        self,
+        feeds: Feeds,
+        statics: Sequence[Static],
+        functions: Sequence[Function],
+        keys: Sequence[Sequence[str]],
+        buckets: int,
+    ) -> None:
+        super().__init__(feeds, statics, functions)
+        self.keys = keys
+        self.buckets = buckets
+
+    def process(self, stream: Stream, table: Arrow, time: float) -> None:
+        for side, rows in zip(self.feeds[stream].sides, self.computed(stream, table, as_table), strict=True):
+            if len(truncates := np.flatnonzero(rows[WEIGHT].to_numpy() == TRUNCATE)):
+                rows = rows[int(truncates[-1]) + 1 :]
+                for bucket in range(self.buckets):
+                    self.emit([bucket_key(bucket), ALL_ROWS, stream[0], rows[:0]], time=time)
+            hashes = hashes_of(rows, self.keys[side])
+            for bucket, piece in in_buckets(with_column(rows, HASH, hashes), buckets_of(hashes, self.buckets)):
+                self.emit([bucket, side, stream[0], piece], time=time)
+                self.context.count_rows(emitted=len(piece) - 1)
+
+
+class KeepOperator(RunOperator):
+    """What all steps share: their stores, whose `Records` this is, and their statements."""
+
+    def __init__(self, bolt: Keep) -> None:
+        super().__init__(bolt)
+        self.keyed = True
+        self.revision = bolt.revision
+        self.pieces: dict[int, Tuple] = {}  # one for each bucket of the call, by its key
+        self.statements: dict[str, Statement] = {}
+
+    def layout(self) -> dict[str, str]:
+        return {**self.revision.layout(), "query": self.bolt.digest, "number of buckets": str(self.bolt.buckets)}
+
+    def take(self, tups: Sequence[Tuple]) -> None:
+        self.pieces = {tup[0]: tup for tup in tups}
+        try:
+            self.take_pieces(tups)
+        finally:
+            self.pieces = {}
+
+    def take_pieces(self, tups: Sequence[Tuple]) -> None:
+        """The tuple of the start has no rows. It is there for results such as the count of none."""
+        pieces = [tup for tup in tups if tup.fields == PIECE]
+        self.bolt.context.count_rows(executed=sum([len(tup["arrow_rows"]) - 1 for tup in pieces]))
+        sides = [
+            combined([store.no_rows, *[tup["arrow_rows"] for tup in pieces if tup["side"] == side]])
+            for side, store in enumerate(self.kept)
+        ]
+        self.emit(self.revise(*sides), tups[-1].time)
+
+    def revise(self, *sides: Arrow) -> Arrow:
+        """Take in the changes of each side, and return those of the result."""
+        raise NotImplementedError
+
+    def emit(self, changes: Arrow, time: float) -> None:
+        if len(changes):
+            changes = changes.drop_columns([name for name in changes.column_names if name == HASH])
+            self.bolt.emit([bucket_key(self.bolt.context.task_index), changes], time=time)
+            self.bolt.context.count_rows(emitted=len(changes) - 1)
+
+    def run(self, sql: str, tables: dict[str, Arrow]) -> Arrow:
+        if sql not in self.statements:
+            self.statements[sql] = Statement(self.bolt.connection, sql)
+        return as_table(self.statements[sql].run(tables))
+
+    def give_up_rows(self, rows: Arrow, reasons: Sequence[str]) -> None:
+        shown = visible(rows)
+        for row, weight, why in zip(shown.to_pylist(), rows[WEIGHT].to_pylist(), reasons, strict=False):
+            if weight > 0:
+                self.bolt.context.dead_letter(tuple(row.values()), why, fields=tuple(row), state="kept")
+
+    @cached_property
+    def kept(self) -> list[Store]:
+        """The rows of each side."""
+        return [self.store(f"side {number}", side.columns) for number, side in enumerate(self.revision.sides)]
+
+    @cached_property
+    def summaries(self) -> Store:
+        return self.store("summary", self.revision.summary)
+
+    def store(self, name: str, columns: Columns) -> Store:
+        has_budget = self.bolt.context.config["topology.state.memory.mb"]
+        return Store(self, name, self.bolt.connection, columns, DISK_PAGE_BYTES if has_budget else PAGE_BYTES)
+
+    def buckets_in(self, hashes: Any) -> Iterator[slice]:
+        start = 0
+        for bucket, size in enumerate(np.bincount(buckets_of(hashes, self.bolt.buckets)).tolist()):
+            if size:
+                if self.pieces:  # or else it is a timer, which has the key of its one bucket
+                    self.scope.select(self.pieces[bucket_key(bucket)])
+                yield slice(start, start + size)
+            start += size
+
+    def read(self, record: object) -> bytes:
+        self.scope.enter(record)
+        data: bytes = self.bolt.data
+        self.scope.enter(None)
+        return data
+
+    def write(self, record: object, data: bytes) -> None:
+        self.scope.enter(record)
+        if data:
+            self.bolt.data = data
+        else:
+            del self.bolt.data
+        self.scope.enter(None)
+
+
+def distinct_hashes(*tables: Arrow) -> Any:
+    hashes = np.sort(np.concatenate([table[HASH].to_numpy() for table in tables]))
+    return hashes[np.concatenate([[True], hashes[1:] != hashes[:-1]])] if len(hashes) else hashes
+
+
+def among(table: Arrow, hashes: Any, *, invert: bool = False) -> Arrow:
+    """The rows that have one of these hashes, or with `invert` the others."""
+    return filtered(table, np.isin(table[HASH].to_numpy(), hashes, invert=invert))
+
+
+class SummaryOperator(KeepOperator):
+    """Keeps a summary for each key, and the rows too if it may have to be made anew."""
+
+    def revise(self, *sides: Arrow) -> Arrow:
+        (rows,), revision = sides, self.revision
+        hashes = np.zeros(1, np.uint64) if revision.answers_empty else distinct_hashes(rows)
+        old, numbered = self.summaries.get(hashes), self._numbered(rows, hashes)
+        changed, output = self._apart(self._changes, old, numbered, hashes)
+        if revision.whole:
+            self.kept[0].add(rows)
+        self.summaries.add(changed)
+        return output
+
+    def _numbered(self, rows: Arrow, hashes: Any) -> Arrow:
+        """The numbers grow from batch to batch within each bucket, however the buckets are dealt to tasks."""
+        if not self.revision.is_numbered:
+            return rows
+        first = max([self.bolt.count for _ in self.buckets_in(hashes)], default=0)
+        for _ in self.buckets_in(hashes):
+            self.bolt.count = first + len(rows)
+        return with_column(rows, SEQUENCE, np.arange(first, first + len(rows)))
+
+    def _changes(self, old: Arrow, rows: Arrow, hashes: Any) -> tuple[Arrow, Arrow]:
+        """Those of the summary, and those of the result."""
+        revision, tables = self.revision, {SUMMARY: old, side_name(0): rows}
+        changed = self.run(revision.fold, tables) if revision.fold else self.summaries.no_rows
+        stale = distinct_hashes(changed.filter(changed[WEIGHT].is_null())) if revision.fold else hashes
+        if len(stale):
+            everything = combined([self.kept[0].get(stale), among(rows, stale)])
+            anew = self.run(revision.whole, {SUMMARY: among(old, stale), side_name(0): everything})
+            changed = combined([among(changed, stale, invert=True), anew])
+        return changed, self.run(revision.output, {**tables, CHANGED: changed}) if revision.output else changed
+
+    def _apart(
+        self, changes: Callable[[Arrow, Arrow, Any], tuple[Arrow, Arrow]], old: Arrow, rows: Arrow, hashes: Any
+    ) -> tuple[Arrow, Arrow]:
+        """The same if it fails for some keys. Their new rows are dead letters, and what is made anew has no result."""
+
+        def of(chosen: Any) -> tuple[Arrow, Arrow]:
+            return changes(among(old, chosen), among(rows, chosen), chosen)
+
+        try:
+            return changes(old, rows, hashes)
+        except ROW_ERRORS as error:
+            places = range(len(hashes))
+            bad = by_halving(lambda some: of(hashes[list(some)]), places) or dict.fromkeys(places, reason(error))
+        for place, why in bad.items():
+            failed = among(rows, hashes[place : place + 1])
+            self.give_up_rows(failed, [why] * len(failed))
+        good = np.delete(hashes, list(bad))
+        changed, output = of(good) if len(good) else (old[:0], old[:0])
+        if self.revision.whole:
+            gone = self.summaries.net(among(old, good, invert=True))
+            changed = output = combined([changed, with_column(gone, WEIGHT, -gone[WEIGHT].to_numpy())])
+        return changed, output
+
+
+class JoinOperator(KeepOperator):
+    """The changes of each side meet the kept rows of the other."""
+
+    def revise(self, *sides: Arrow) -> Arrow:
+        tables = {side_name(number): rows for number, rows in enumerate(sides)}
+        for number, store in enumerate(self.kept):
+            asking = sides if self.revision.rereads[number] else [sides[1 - number]]
+            tables[kept_name(number)] = store.get(distinct_hashes(*asking))
+        output = self.run(self.revision.output, tables)
+        for store, rows in zip(self.kept, sides, strict=True):
+            store.add(rows)
+        return output
+
+
+class ComputedOperator(KeepOperator):
+    """Keeps what was computed for each row, because a Python function or a static table may answer otherwise later."""
+
+    @cached_property
+    def step(self) -> Step:
+        return Step(self.bolt.connection, [self.revision.output], self.bolt.watches)
+
+    def revise(self, *sides: Arrow) -> Arrow:
+        (rows,) = sides
+        hashes = distinct_hashes(rows)
+        live = self.kept[0].net(combined([self.kept[0].get(hashes), rows]))
+        (results,), bad = self.step.compute(live, as_table)
+        if bad:
+            for watch in self.bolt.watches:
+                watch.check(len(bad))
+            self.give_up_rows(live.take(list(bad)), list(bad.values()))
+        results = with_column(results, HASH, live[HASH].take(results[NUMBER]))
+        changed = self.run(self.revision.fold, {SUMMARY: self.summaries.get(hashes), CHANGED: results})
+        self.kept[0].add(rows)
+        self.summaries.add(changed)
+        return changed
+
+
+class Keep(Run, operator=SummaryOperator):
+    """`digest` stands for all that its query computes from rows that can be taken back."""
+
+    outputs = CHANGES
+    max_retries = ENDLESS_RETRIES
+    data = State(b"")
+    count = State(0)
+
+    def __init__(
+        self, revision: Revision, statics: Sequence[Static], functions: Sequence[Function], buckets: int, digest: str
+    ) -> None:
+        super().__init__({}, statics, functions)
+        self.revision = revision
+        self.buckets = buckets
+        self.digest = digest
+
+    def rows_of_letter(self, values: Sequence[object], state: Any) -> list[Sequence[object]]:
+        raise ValueError("this row is part of a result that changes: correct it in its source")
+
+
+class KeepJoined(Keep, operator=JoinOperator):
+    pass
+
+
+class KeepComputed(Keep, operator=ComputedOperator):
+    pass

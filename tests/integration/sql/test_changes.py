@@ -1,0 +1,239 @@
+"""Once its input is processed, a result that changes is what DuckDB gives for the tables' current rows."""
+
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from kit.changes import DELETE_IF, KEYED, Tables, logged
+from kit.queries import (
+    append,
+    bag,
+    cluster_to_kill_in,
+    in_duckdb,
+    moment,
+    outcome,
+    random_rows,
+    run,
+    table,
+    topology_of,
+    written,
+)
+from rainband import RainbandError
+
+QUERIES = Path(__file__).with_name("changing.sql").read_text().partition("\n")[2].split(";")[:-1]
+
+
+@pytest.fixture
+def cluster():
+    with cluster_to_kill_in() as cluster:
+        yield cluster
+
+
+def keyed(folder, rows=(), columns=KEYED, **options):
+    return table(
+        folder, "a", rows, **{"columns": columns, "delete_if": DELETE_IF, "delay_s": None, "follow": True, **options}
+    )
+
+
+def into_sqlite(folder, columns):
+    return (
+        f"CREATE TABLE out ({columns}) WITH (connector = 'sqlite', url = 'sqlite:///{folder}/out.db'); INSERT INTO out "
+    )
+
+
+def stored(folder):
+    with closing(sqlite3.connect(folder / "out.db")) as database:
+        exists = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'out'").fetchall()
+        return database.execute("SELECT * FROM out").fetchall() if exists else []
+
+
+@pytest.mark.parametrize("query", QUERIES, ids=range(len(QUERIES)))
+def test_the_log_adds_up_to_the_result(tmp_path, cluster, query):
+    tables = Tables(tmp_path, Random(1))
+    running = cluster.submit(topology_of(tables.script + query))
+    for count in (0, 12, 2, 12):
+        tables.change(count)
+        cluster.advance(3)
+        assert (logged(), running.errors()) == (tables.expected(query), ())
+
+
+def random_step(dice, names):
+    """A query with the columns k and v, over others that have them."""
+    one, other = names[-1], dice.choice(names)
+    aggregate = dice.choice(["count(*)", "sum(v)", "min(v)", "max(v)", "median(v) * 2", "count(DISTINCT v)"])
+    kind = dice.choice(["INNER", "LEFT", "RIGHT", "FULL", "SEMI", "ANTI"])
+    pair = "x.k, x.v" if kind in ("SEMI", "ANTI") else "coalesce(x.k, y.k) AS k, coalesce(x.v - y.v, x.v) AS v"
+    operation = dice.choice(["UNION ALL", "UNION", "EXCEPT ALL", "INTERSECT"])
+    rank = f"{dice.choice(['row_number', 'rank', 'dense_rank'])}() OVER (PARTITION BY k ORDER BY v DESC)"
+    return dice.choice([
+        f"SELECT k, v + 1 AS v FROM {one} WHERE v IS DISTINCT FROM 3",
+        f"SELECT k, v FROM {one} {operation} SELECT k, v FROM {other}",
+        f"SELECT k, ({aggregate})::BIGINT AS v FROM {one} GROUP BY k",
+        f"SELECT max(k) AS k, v FROM {one} GROUP BY v HAVING {aggregate} > 1",
+        f"SELECT k, v FROM {one} QUALIFY {rank} <= 2",
+        f"SELECT k, v FROM {one} ORDER BY v, k LIMIT 4",
+        f"SELECT k, count(v) OVER (PARTITION BY k ORDER BY v) AS v FROM {one}",
+        f"SELECT {pair} FROM {one} x {kind} JOIN {other} y ON x.k = y.k AND x.v <= y.v",
+        f"SELECT {pair} FROM {one} x {kind} JOIN {other} y ON x.v = y.v",
+    ])  # fmt: skip
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_generated_queries_with_any_batches_and_tasks_a_kill_and_a_deploy(tmp_path, seed):
+    dice, names, steps = Random(seed), ["s", "b", "a"], []
+    for number in range(dice.randint(1, 3)):
+        steps.append(f"s{number} AS ({random_step(dice, names)})")
+        names.append(f"s{number}")
+    query = f"WITH {', '.join(steps)} SELECT concat(k, '/', v), count(*) FROM {names[-1]} GROUP BY ALL"
+    tables = Tables(tmp_path, dice, batch_rows=dice.choice([3, 100]))
+
+    def version():
+        script = tables.script + into_sqlite(tmp_path, "row TEXT PRIMARY KEY, n BIGINT") + query
+        topology = topology_of(script, parallelism=dice.choice([1, 2]), workers=dice.choice([1, 2]))
+        return topology.with_config(dice.choice([{}, {"topology.state.memory.mb": 1}]))
+
+    with cluster_to_kill_in(seed) as cluster:
+        cluster.submit(version())
+        for event in ("none", "kill", "deploy"):
+            tables.change(dice.choice([2, 12]))
+            cluster.advance(dice.choice([0.5, 1.1]))
+            if event == "kill":
+                cluster.kill_worker()
+            elif event == "deploy":
+                cluster.submit(version(), replace=True)
+            cluster.advance(6)
+            assert bag(stored(tmp_path)) == tables.expected(query), (event, query)
+
+
+def test_the_top_is_read_again_when_its_reserve_is_used_up(tmp_path, cluster):
+    cluster.submit(
+        topology_of(keyed(tmp_path, [{"id": n} for n in range(100)]) + "SELECT id FROM a ORDER BY id LIMIT 2")
+    )
+    for gone, added, top in [(range(10), [], [10, 11]), (range(10, 70), [200], [70, 71]), (range(70, 100), [], [200])]:
+        cluster.advance(2)
+        append(tmp_path / "a.jsonl", [*[{"id": n, **DELETE_IF} for n in gone], *[{"id": n} for n in added]])
+        cluster.advance(3)
+        assert logged() == bag([[n] for n in top])
+
+
+@pytest.mark.parametrize("large", [1e20, "NaN", "Infinity"])
+def test_a_sum_of_floats_forgets_a_deleted_value(tmp_path, cluster, large):
+    source = keyed(tmp_path, [{"id": 1, "x": 0.5}, {"id": 2, "x": large}], "id INT PRIMARY KEY, x DOUBLE")
+    cluster.submit(topology_of(source + "SELECT sum(x) FROM a"))
+    cluster.advance(3)
+    append(tmp_path / "a.jsonl", [{"id": 2, **DELETE_IF}])
+    cluster.advance(3)
+    assert logged() == bag([[0.5]])
+
+
+def test_a_bad_row_has_one_letter_and_a_function_is_taken_back_as_it_answered(tmp_path, cluster):
+    def noise(number: int) -> float:
+        return Random().random() / number
+
+    rows = [{"id": 1, "k": "x", "v": 1}, {"id": 2, "k": "2", "v": 0}, {"id": 3, "k": "3", "v": 1}, {"k": "no key"}]
+    script = keyed(tmp_path, rows) + "SELECT noise(v) FROM a WHERE k::INT > 0"
+    running = cluster.submit(topology_of(script, functions=[noise]))
+    cluster.advance(3)
+    assert len(logged()) == 1
+    append(tmp_path / "a.jsonl", [{"id": n, **DELETE_IF} for n in (1, 2, 3)])
+    cluster.advance(3)
+    assert (len(logged()), len(outcome(running).dead)) == (0, 3)
+
+
+def test_of_rows_with_one_key_in_a_sink_the_newest_stands(tmp_path, cluster):
+    cluster.submit(
+        topology_of(keyed(tmp_path) + into_sqlite(tmp_path, "k TEXT PRIMARY KEY, id INT") + "SELECT k, id FROM a")
+    )
+    for row, standing in [
+        ({"id": 2}, [2]),
+        ({"id": 1}, [1]),
+        ({"id": 1, **DELETE_IF}, [2]),
+        ({"id": 2, **DELETE_IF}, []),
+    ]:
+        append(tmp_path / "a.jsonl", [{"k": "x", **row}])
+        cluster.advance(3)
+        assert [number for _, number in stored(tmp_path)] == standing
+
+
+def test_a_deploy_cannot_change_what_is_computed_from_rows_that_may_be_deleted(tmp_path, cluster):
+    script = Tables(tmp_path, Random(1)).script + "SELECT k, median(v) FROM s WHERE v > 1 GROUP BY k HAVING k > 'a'"
+    cluster.submit(topology_of(script))
+    cluster.advance(1)
+    with pytest.raises(RainbandError, match="--drop-state"):
+        cluster.submit(topology_of(script.replace("'a'", "'b'")), replace=True)
+    cluster.submit(topology_of(script.replace("v > 1", "v > 2")), replace=True)
+
+
+@pytest.mark.parametrize("options", [{"columns": KEYED}, {}], ids=["with a key", "without"])
+def test_rows_are_deleted_after_their_time_to_live(tmp_path, cluster, options):
+    source = table(tmp_path, "a", [], delay_s=0, follow=True, ttl_s=10, **options)
+    cluster.submit(topology_of(source + "SELECT id FROM a"))
+    for times, live in [({1: 0, 2: 5}, [1, 2]), ({3: 10}, [2, 3]), ({1: 16, 4: 2}, [1, 3]), ({5: 60}, [5])]:
+        append(tmp_path / "a.jsonl", [{"id": key, "t": moment(second)} for key, second in times.items()])
+        cluster.advance(3)
+        assert logged() == bag([[key] for key in live])
+
+
+def test_finite_input_gives_only_the_final_result(tmp_path):
+    def event(op, key, day=None):
+        schema = {
+            "fields": [
+                {
+                    "field": "after",
+                    "fields": [
+                        {"field": "paid", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}}
+                    ],
+                }
+            ]
+        }
+        return {
+            "schema": schema,
+            "payload": {"op": op, "before": {"id": key}, "after": {"id": key, "day": day, "paid": "AQA="}},
+        }
+
+    events = [event("c", 9), {"op": "t"}, event("r", 1, 0), event("c", 2), event("u", 1, 1), event("d", 2), {"id": 3}]
+    columns = "id INT PRIMARY KEY, day DATE NOT NULL, paid DECIMAL(5, 2)"
+    events[0]["payload"]["after"]["day"] = events[3]["payload"]["after"]["day"] = 5
+    result = run(
+        table(tmp_path, "a", events, columns=columns, delay_s=None, format="debezium")
+        + "SELECT id, day::TEXT, paid::TEXT FROM a"
+    )
+    assert result.rows == [(1, "1970-01-02", "2.56")]
+    assert ["no change event" in letter.error for letter in result.dead] == [True]
+
+
+WAITING = [
+    """SELECT id, lag(v, 2) OVER w, sum(v) OVER w, avg(v) FILTER (v > 0) OVER w, min(v) OVER w, row_number() OVER w,
+    first_value(id) OVER w, sum(v) OVER (w ROWS 2 PRECEDING) FROM a WINDOW w AS (PARTITION BY k ORDER BY t, id)""",
+    """SELECT id, count(*) OVER (ORDER BY t RANGE INTERVAL 5 SECOND PRECEDING), dense_rank() OVER (ORDER BY t),
+    median(v) OVER (PARTITION BY k ORDER BY t) FROM a""",
+    "SELECT id FROM a QUALIFY row_number() OVER (PARTITION BY k, v ORDER BY t, id) = 1",
+    "SELECT a.id, b.t FROM a ASOF JOIN b ON a.k = b.k AND a.t >= b.t",
+    "SELECT a.id, b.t FROM a ASOF LEFT JOIN b ON b.v = a.v AND b.t < a.t",
+    "SELECT a.id, b.id FROM a JOIN b USING (k, v)",
+]
+
+
+@pytest.mark.parametrize("query", WAITING, ids=range(len(WAITING)))
+def test_results_that_only_append(tmp_path, cluster, query):
+    dice = Random(3)
+    rows = {name: random_rows(dice, 40) for name in "ab"}
+    script = "".join([table(tmp_path, name, [], follow=True, idle_s=10) for name in rows])
+    running = cluster.submit(topology_of(script + query, parallelism=2))
+    for start in range(0, 40, 10):
+        for name, own in rows.items():
+            append(tmp_path / f"{name}.jsonl", own[start : start + 10])
+        cluster.advance(1.5)
+    cluster.advance(16)
+    assert (bag(written()), outcome(running).late, running.errors()) == (bag(in_duckdb(tmp_path, query)), [], ())
+
+
+def test_an_asof_join_reads_a_table_with_a_key_as_its_versions(tmp_path):
+    versions = [{"id": 1, "v": v, "t": moment(second)} for v, second in [(1, 0), (2, 10), (3, 10)]]
+    script = keyed(tmp_path, [*versions, {"id": 2, "t": moment(20)}, {"id": 1, **DELETE_IF}], delay_s=0, follow=False)
+    script += table(tmp_path, "s", [{"id": 1, "t": moment(second)} for second in (-1, 5, 15, 25)])
+    result = run(script + "SELECT a.v FROM s ASOF LEFT JOIN a USING (id, t)")
+    assert (result.rows, result.dead) == ([(None,), (1,), (3,), (None,)], [])

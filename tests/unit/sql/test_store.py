@@ -1,0 +1,66 @@
+"""The state of results that change, and how a terminal shows them."""
+
+from collections import Counter
+
+import numpy as np
+import pyarrow as pa
+
+from rainband.cli.sql import LiveTable
+from rainband.sql.database import connect
+from rainband.sql.plan import HASH, WEIGHT
+from rainband.sql.running import store
+from rainband.sql.running.hashing import hashes_of
+
+
+class OneBucket(dict):
+    def buckets_in(self, hashes):
+        return [slice(0, len(hashes))] if len(hashes) else []
+
+    def read(self, record):
+        return self.get(record, b"")
+
+    def write(self, record, data):
+        self[record] = data
+
+
+def test_a_store_has_the_sum_of_its_changes_also_in_the_middle_of_a_merge(monkeypatch):
+    monkeypatch.setattr(store, "STEP_ROWS", 300)
+    monkeypatch.setattr(store, "MERGE_EFFORT", 3)
+    dice, truth, records = np.random.default_rng(1), Counter(), OneBucket()
+    kept, merging = store.Store(records, "rows", connect(), {"n": "BIGINT"}, page_bytes=1000), 0
+    for _ in range(60):
+        numbers = np.unique(dice.integers(3000, size=dice.choice([3, 200])))
+        weights = [-1 if truth[number] else 1 for number in numbers.tolist()]
+        truth.update(dict(zip(numbers.tolist(), weights, strict=True)))
+        kept.add(pa.table({"n": numbers, HASH: (numbers % 40).astype(np.uint64), WEIGHT: weights}))
+        merging += any(run.role for run in kept._runs())
+        found = Counter()
+        for row in kept.get(np.arange(0, 40, 7, dtype=np.uint64)).to_pylist():
+            found[row["n"]] += row[WEIGHT]
+        assert found == Counter({number: weight for number, weight in truth.items() if number % 40 % 7 == 0})
+    assert merging
+    assert len(kept.clear()) < 3 * truth.total()
+    assert not any(records.values())
+
+
+def test_equal_keys_have_one_hash_wherever_they_stand():
+    values = "n, n::TEXT, n::DECIMAL(9, 2), n > 1, to_timestamp(n), [n, NULL], {'a': [n]}, to_days(n), (n - m) * 0e0"
+    table = connect().sql(f"SELECT {values} FROM (VALUES (1, 0), (NULL, 0), (2, 0), (1, 5)) t(n, m)").to_arrow_table()
+    table = table.rename_columns(names := list("abcdefghi"))
+    first, *others, last = hashes_of(table, names).tolist()
+    assert first == last == hashes_of(table[3:], names)[0]
+    assert first not in others
+
+
+def test_hashes_stay_as_they_are_in_stored_state():
+    assert hashes_of(pa.table({"n": [7, None], "k": ["a", "é"]}), ["n", "k"]).tolist() == [
+        16499909927754528823,
+        12124214117649680727,
+    ]
+
+
+def test_a_terminal_shows_the_current_rows(capsys):
+    table = LiveTable({"n": "BIGINT", "op": "VARCHAR"})
+    table.show([(10, "insert"), (1, "insert")], "")
+    table.show([(1, "delete"), (9, "insert")], "")
+    assert capsys.readouterr().out == " n\n 1\n10\n\x1b[3F\x1b[J n\n 9\n10\n"
