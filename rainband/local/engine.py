@@ -301,7 +301,10 @@ class Engine:
             submitted.recorder.verify()
         self._collect()
 
-    def _make_worker(self, assignment: Assignment, slot: Slot, survivors: dict[int, LocalTask]) -> Worker:
+    def _make_worker(
+        self, assignment: Assignment, slot: Slot, survivors: dict[int, LocalTask], last: Worker | None
+    ) -> Worker:
+        """A worker that stands for a new process, or for the same one as the worker of the `last` generation."""
         submitted = self.submitted_topologies[assignment.topology_id]
         run_options = self.run_options
         one_by_one = self.row_by_row and submitted.topology.plan.has_state
@@ -317,8 +320,8 @@ class Engine:
             assignment,
             slot,
             Surroundings(
-                incarnation=self._draw(),
-                network=self.hub.network(assignment.address(slot)),
+                incarnation=self._draw() if last is None else last.incarnation,
+                network=self.hub.network(assignment.address(slot)) if last is None else last.network,
                 load=self._load_without_rows(submitted) if one_by_one else submitted.load,
                 custom=submitted.topology.custom_grouping,
                 seed=self._draw(),

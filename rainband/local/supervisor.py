@@ -6,11 +6,11 @@ It decides as the daemon does, with the same `SupervisorCore` and the same state
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from functools import partial
 
 import msgspec
 
-from rainband.host.messages import Assign, CheckpointDone, PeerDied, ToWorker
 from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import WorkerAnswer
@@ -18,6 +18,7 @@ from rainband.supervisor import core, slot
 from rainband.supervisor.core import ReportTimes, SupervisorAction, SupervisorCore
 from rainband.supervisor.disk import SupervisorMemory
 from rainband.supervisor.slot import SlotPhase, SlotState
+from rainband.worker.shell import WorkerShell, waiting_for_generation
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
 
@@ -26,7 +27,7 @@ BUSY_S = 0.01
 START_S = 0.5  # as long as a process takes to start again
 NEVER = float("inf")
 
-MakeWorker = Callable[[Assignment, Slot, dict[int, LocalTask]], Worker]
+MakeWorker = Callable[[Assignment, Slot, dict[int, LocalTask], Worker | None], Worker]  # ..., the last generation
 SendFrame = Callable[[str, str, bytes], bool]  # from, to, frame. False if nobody is there
 
 
@@ -39,10 +40,14 @@ class LocalSlot:
 
     slot: SlotState
     start_at: float = 0.0
-    worker: Worker | None = None
+    shell: WorkerShell | None = None
     incarnation: int = 0
     entered: tuple[str, int] = ("", -1)
-    survivors: dict[int, LocalTask] = field(default_factory=dict)
+
+    @property
+    def worker(self) -> Worker | None:
+        shell = self.shell
+        return None if shell is None else shell.worker
 
 
 class LocalSupervisor:
@@ -104,7 +109,7 @@ class LocalSupervisor:
                 restarts = local_slot.slot.restarts
                 workers.append(msgspec.structs.replace(local_slot.worker.heartbeat(now), restarts=restarts))
             elif (assignment := self._assignment(local_slot)) is not None and not may_enter(local_slot, assignment):
-                workers.append(waiting_for_generation(assignment, port))
+                workers.append(waiting_for_generation(assignment, Slot(self.name, port), 0, 0))
         beat = self.core.heartbeat(self.address, self.incarnation, tuple(workers))
         return msgspec.structs.replace(beat, answers=answers or {})
 
@@ -118,31 +123,10 @@ class LocalSupervisor:
                 case core.WantTopology(port=port, topology=topology):
                     self._feed(port, slot.TopologyWanted(topology), now)
                 case core.SendToWorker(port=port, message=message):
-                    self._tell(self.local_slots[port], message, now)
+                    if (shell := self.local_slots[port].shell) is not None:
+                        shell.obey(message, now)
                 case _:
                     pass  # the others are about files and logs, which a cluster in memory does not have
-
-    def _tell(self, local_slot: LocalSlot, message: ToWorker, now: float) -> None:
-        """Pass a message to the worker, if there is one."""
-        worker = local_slot.worker
-        if worker is None:
-            return
-        match message:
-            case Assign(assignment=assignment) if assignment.generation > worker.assignment.generation:
-                self._begin_generation(local_slot, worker, assignment, now)
-            case Assign(assignment=assignment):
-                worker.apply_assignment(assignment, now)
-            case CheckpointDone(number=number):
-                worker.confirm_checkpoint(number, now)
-            case PeerDied(slot=dead, incarnation=incarnation, age_s=age_s):
-                worker.peer_died(dead, incarnation, now, age_s)
-
-    def _begin_generation(self, local_slot: LocalSlot, worker: Worker, assignment: Assignment, now: float) -> None:
-        """Retire the worker. Another one will take its place and continue from the last checkpoint."""
-        local_slot.survivors = worker.retire(assignment, now)
-        self._final_heartbeats.append(worker.heartbeat(now))
-        self._remove(local_slot, worker)
-        local_slot.start_at = now
 
     # Slots
 
@@ -179,12 +163,25 @@ class LocalSupervisor:
                 continue
             assignment = self._assignment(local_slot)
             if assignment is not None and may_enter(local_slot, assignment):
-                worker = self._make_worker(assignment, Slot(self.name, port), local_slot.survivors)
-                local_slot.survivors = {}
-                local_slot.worker, local_slot.incarnation = worker, worker.incarnation
-                if worker.checkpoints is not None:
-                    local_slot.entered = (assignment.topology_id, assignment.generation)
+                shell = WorkerShell(partial(self._next_worker, port), partial(self._keep_heartbeat, port), BEAT_S)
+                shell.begin(assignment)
+                local_slot.shell = shell
                 self._do(self.core.worker_greeted(port, assignment.topology_id, now), now)
+
+    def _next_worker(self, port: int, assignment: Assignment, survivors: dict[int, LocalTask]) -> Worker:
+        local_slot = self.local_slots[port]
+        worker = self._make_worker(assignment, Slot(self.name, port), survivors, local_slot.worker)
+        local_slot.incarnation = worker.incarnation
+        if worker.checkpoints is not None:
+            local_slot.entered = (assignment.topology_id, assignment.generation)
+        return worker
+
+    def _keep_heartbeat(self, port: int, now: float) -> None:
+        """Keep the last heartbeat and error of a worker that ends. Running workers are asked when Nimbus is."""
+        worker = self.local_slots[port].worker
+        assert worker is not None
+        self._final_heartbeats.append(worker.heartbeat(now))
+        self._take_raised(worker)
 
     def step(self, now: float) -> float:
         """Give each worker one pass. Returns when the next pass is due."""
@@ -205,7 +202,7 @@ class LocalSupervisor:
             if worker.has_news:
                 self.core.heartbeat_at = now
             if worker.state is WorkerState.CRASHED:
-                self._final_heartbeats.append(worker.heartbeat(now))
+                self._keep_heartbeat(port, now)
                 self._end(port, now, "exit code 1", from_outside=False)
                 wanted_at = now
             elif worker.state is not before:
@@ -247,14 +244,13 @@ class LocalSupervisor:
 
     def _stop_worker(self, port: int, now: float) -> None:
         local_slot = self.local_slots[port]
-        worker = local_slot.worker
-        if worker is not None:
+        shell = local_slot.shell
+        if shell is not None:
             try:
-                worker.stop(now)
-                self._final_heartbeats.append(worker.heartbeat(now))
+                shell.stop(now)
             finally:
                 # Not earlier: if a component's `close` hangs, diagnostics must still find the worker here.
-                self._remove(local_slot, worker)
+                self._remove(local_slot, shell.worker)
         self._feed(port, slot.WorkerExited(local_slot.slot.pid, "exit code 0"), now)
 
     def _remove(self, local_slot: LocalSlot, worker: Worker) -> None:
@@ -262,7 +258,7 @@ class LocalSupervisor:
         self._take_raised(worker)
         worker.network.close()
         worker.close_disk()
-        local_slot.worker = None
+        local_slot.shell = None
 
     def _send_death_notices(self, now: float) -> None:
         """Notify the workers on other hosts of deaths here."""
@@ -292,16 +288,3 @@ def may_enter(local_slot: LocalSlot, assignment: Assignment) -> bool:
     """Whether no worker of this slot was in the generation of tasks yet. Otherwise Nimbus has to begin another one."""
     topology_id, generation = local_slot.entered
     return topology_id != assignment.topology_id or generation < assignment.generation
-
-
-def waiting_for_generation(assignment: Assignment, port: int) -> WorkerHeartbeat:
-    """Reports a slot whose worker has died, and where the next one may start only with a new generation of tasks."""
-    return WorkerHeartbeat(
-        assignment.topology_id,
-        port,
-        0,
-        0,
-        assignment.version,
-        WorkerState.STARTING,
-        ended_generation=assignment.generation,
-    )

@@ -1,7 +1,7 @@
 """The process table: worker processes that can be killed, stopped and slowed, each a Worker in a shell of its own.
 
-The shell does what rainband.worker.process.worker_process does: beats, obeying the supervisor, draining when told to
-stop, asking before going on after a gap longer than the lease.
+The shell is the product's. This file stands for the rest of the process: its start, its loop, the line to the
+supervisor, and asking before going on after a gap longer than the lease.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from rainband.host.exit_codes import NEVER_RAN_CODE
-from rainband.host.messages import Assign, CheckpointDone, HeartbeatMessage, Hello, PeerDied, Stop, ToWorker
-from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
+from rainband.host.messages import Assign, HeartbeatMessage, Hello, Stop, ToWorker
+from rainband.records.heartbeats import WorkerState
 from rainband.records.placement import Assignment, Slot
 from rainband.supervisor.processes import ProcessExit, ProcessIdentity
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
-from rainband.worker.reporting.answers import answer_to
+from rainband.worker.shell import WorkerShell, waiting_for_generation
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
@@ -30,9 +30,6 @@ if TYPE_CHECKING:
     from simulation.world import World
 
 BEAT_S = 1.0
-IDLE_BEAT_S = 0.2
-FAST_IDLE_BEATS = 3
-DRAIN_S = 1.0
 LEASE_S = 30.0
 ANSWER_S = 2.0
 CONTROL_S = 0.0005
@@ -99,13 +96,8 @@ class WorkerProcess:
         self.sent: list[ToWorker] = []  # by the supervisor, and on the way
         self.said: list[ToWorker] = []
         self.greeted = 0
-        self.beat_at = self.last_beat_at = 0.0
-        self.has_worked = False
-        self.idle_beats = 0
-        self.stop_wanted = False
-        self.stop_at = NEVER
+        self.shell = WorkerShell(self._make_worker, self._send_heartbeat, BEAT_S)
         self.asking_until = 0.0
-        self.answered = False
         self.exit = ProcessExit(None, "", False)
         self.is_closed = False
 
@@ -164,32 +156,29 @@ class WorkerProcess:
         self.network.box.wake_process = self.wake
         if not isinstance(submitted.oracle, StateOracle):
             self.observer = Observer(submitted.oracle, self)
-        self._begin(assignment, {})
+        self.shell.begin(assignment)
         assert self.worker is not None
         self.world.laws.owns(self.worker)
         self.booted_at = self.placed_at = self.world.time
         self.last_pass_at = self.host.clock.now()
-        self.beat(self.last_pass_at)
+        self.shell.beat(self.last_pass_at)
         self.run()
 
     def _waits_for_generation(self, assignment: Assignment) -> bool:
         """Whether another process was in this generation: then Nimbus has to make the next one."""
-        if self.stop_wanted or any(isinstance(message, Stop) for message in self.said):
+        if self.shell.stop_wanted or any(isinstance(message, Stop) for message in self.said):
             self.end(0, "told to stop")
             return True
         if self.host.entered.get((self.topology_id, self.port), -1) < assignment.generation:
             return False
-        beat = WorkerHeartbeat(
-            self.topology_id, self.port, self.pid, self.incarnation, assignment.version, WorkerState.STARTING,
-            epoch=assignment.epoch, ended_generation=assignment.generation,
-        )  # fmt: skip
+        beat = waiting_for_generation(assignment, self.slot, self.pid, self.incarnation)
         self.greet()
         if self.host.supervisor is not None:
             self.host.supervisor.told(self.port, HeartbeatMessage(beat))
         self.world.after(GENERATION_S, self.boot)
         return True
 
-    def _begin(self, assignment: Assignment, survivors: dict[int, LocalTask]) -> None:
+    def _make_worker(self, assignment: Assignment, survivors: dict[int, LocalTask]) -> Worker:
         """Make the worker; with state, in a generation in which no other process was on this slot."""
         submitted = self.world.submitted_topologies[self.topology_id]
         oracle, load = submitted.oracle, submitted.load.topology
@@ -234,6 +223,7 @@ class WorkerProcess:
             self.observer.worker = self.worker
         if self.world.options.id_bits < 62:
             self.worker.run_queue.edge_ids = NarrowIds(self.worker.run_queue.edge_ids.state)
+        return self.worker
 
     # The loop
 
@@ -252,22 +242,20 @@ class WorkerProcess:
             return
         self.last_pass_at = now
         before = worker.state
-        deadline = worker.step(now)
+        deadline = self.shell.step(now)
         self.passes += 1
         self.world.steps += 1
         if worker.state is WorkerState.CRASHED:
-            self.beat(now)
+            self.shell.beat(now)
             self.end(NEVER_RAN_CODE if self.passes == 1 else 1, "exit code")
             return
-        if deadline <= now:
-            self.has_worked = True
         self.serve(now, deadline > now or worker.state is not before)
-        if worker.state is not before and not self.answered:
+        if worker.state is not before and not self.shell.is_answered:
             self.asking_until = now + ANSWER_S
-        if self.stop_at != NEVER and self.alive and self.finished(now):
+        if self.alive and self.shell.is_finished(now):
             self.end(0, "exit code 0")
         if self.alive:
-            until = min(deadline, self.beat_at, self.stop_at, now + BEAT_S)
+            until = min(deadline, self.shell.beat_at, self.shell.stop_at, now + BEAT_S)
             self.wake(until - self.host.clock.offset)
             self.world.bounds.passed(self)
 
@@ -275,50 +263,22 @@ class WorkerProcess:
         said, self.said = self.said, []
         for message in said:
             self.obey(message, now)
-        due = now >= self.beat_at
-        if due:
+        if now >= self.shell.beat_at:
             self.greet()
-            if not self.still_wanted():
-                self.stop_wanted = True
-        if self.stop_wanted and self.stop_at == NEVER:
-            assert self.worker is not None
-            self.worker.lifecycle.set_active(False)
-            self.stop_at = now + DRAIN_S
-        assert self.worker is not None
-        if due or (idle and self.has_worked and now >= self.last_beat_at + IDLE_BEAT_S) or self.worker.has_news:
-            self.beat(now)
+            self.shell.stop_wanted |= not self.still_wanted()
+        self.shell.serve(now, idle=idle)
 
     def obey(self, message: ToWorker, now: float) -> None:
-        assert self.worker is not None
-        self.answered |= isinstance(message, Assign | Stop)
+        before = self.shell.worker.assignment
         if isinstance(message, Assign):
             self.world.note(f"apply {self.slot.supervisor}:{self.port} {message.assignment.version}")
-            before = self.worker.assignment
-            if message.assignment.generation > before.generation and message.assignment.on(self.slot):
-                survivors = self.worker.retire(message.assignment, now)
-                self.beat(now)
-                self._begin(message.assignment, survivors)
-            else:
-                self.worker.apply_assignment(message.assignment, now)
-            after = self.worker.assignment
-            if after is not before:
-                self.placed_at = self.world.time
-                self.world.laws.owns(self.worker)
-            if (after.epoch, after.version) < (before.epoch, before.version):
-                self.world.wrong("A1", f"{self.address} goes back from version {before.version} to {after.version}")
-            if not message.assignment.on(self.slot):
-                self.stop_wanted = True
-            self.beat_at = now
-        elif isinstance(message, PeerDied):
-            self.worker.peer_died(message.slot, message.incarnation, now, message.age_s)
-        elif isinstance(message, CheckpointDone):
-            self.worker.confirm_checkpoint(message.number, now)
-        elif isinstance(message, Stop):
-            self.stop_wanted = True
-            if not message.drain:
-                self.stop_at = now
-        else:
-            answer_to(message, self.worker, now)
+        self.shell.obey(message, now)
+        after = self.shell.worker.assignment
+        if after is not before:
+            self.placed_at = self.world.time
+            self.world.laws.owns(self.shell.worker)
+        if (after.epoch, after.version) < (before.epoch, before.version):
+            self.world.wrong("A1", f"{self.address} goes back from version {before.version} to {after.version}")
         if self.observer is not None:
             self.observer.placed()
 
@@ -326,23 +286,13 @@ class WorkerProcess:
         assignment: Assignment | None = self.host.homes.get(self.topology_id)
         return assignment is not None and bool(assignment.on(self.slot))
 
-    def finished(self, now: float) -> bool:
-        if self.stop_at == NEVER:
-            return False
-        if now >= self.stop_at:
-            return True
-        assert self.worker is not None
-        beat = self.worker.heartbeat(now)
-        self.world.hear_errors(beat)
-        return beat.pending == 0 and beat.in_flight == 0
-
     def _ask(self, now: float) -> None:
         """It stood still for longer than its lease: its work may be somebody else's by now."""
         self.asking_until = now + ANSWER_S
         if not self.still_wanted():
-            self.stop_wanted = True
+            self.shell.stop_wanted = True
         self.greeted = 0
-        self.answered = False
+        self.shell.is_answered = False
         self.greet()
         self.wake(self.world.time + 0.02)
 
@@ -350,7 +300,7 @@ class WorkerProcess:
         said, self.said = self.said, []
         for message in said:
             self.obey(message, now)
-        if self.answered or self.stop_wanted or now >= self.asking_until:
+        if self.shell.is_answered or self.shell.stop_wanted or now >= self.asking_until:
             self.asking_until = 0.0
             self.last_pass_at = now
         self.wake(self.world.time + 0.02)
@@ -364,12 +314,8 @@ class WorkerProcess:
             self.greeted = supervisor.incarnation
             supervisor.told(self.port, Hello(self.port, self.pid, self.incarnation, self.topology_id))
 
-    def beat(self, now: float) -> None:
+    def _send_heartbeat(self, now: float) -> None:
         assert self.worker is not None
-        self.last_beat_at = now
-        self.idle_beats = 0 if self.has_worked else self.idle_beats + 1
-        self.beat_at = now + (IDLE_BEAT_S if self.idle_beats < FAST_IDLE_BEATS else BEAT_S)
-        self.has_worked = False
         beat = self.worker.heartbeat(now)
         self.world.hear_errors(beat)
         self.greet()
@@ -394,9 +340,7 @@ class WorkerProcess:
     def end(self, code: int, cause: str) -> None:
         """It ends by itself."""
         if code == 0 and self.worker is not None:
-            now = self.host.clock.now()
-            self.worker.stop(now)
-            self.beat(now)
+            self.shell.stop(self.host.clock.now())
             self.is_closed = True
         self._gone(ProcessExit(code, cause, False))
 
@@ -437,7 +381,7 @@ class Handle:
             return
         self.signalled = number
         if number == signal.SIGTERM:
-            self.process.stop_wanted = True
+            self.process.shell.stop_wanted = True
             self.process.wake()
 
     def kill(self) -> None:

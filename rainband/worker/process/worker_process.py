@@ -48,15 +48,7 @@ from rainband.host.directories import (
 from rainband.host.exit_codes import NEVER_RAN_CODE
 from rainband.host.heartbeat_budget import first_errors
 from rainband.host.loop_progress import LoopProgress
-from rainband.host.messages import (
-    Assign,
-    CheckpointDone,
-    HeartbeatMessage,
-    Hello,
-    PeerDied,
-    StillRestoring,
-    Stop,
-)
+from rainband.host.messages import Assign, HeartbeatMessage, Hello, StillRestoring, Stop
 from rainband.host.signals import handle_signals
 from rainband.messaging.keys import Keys
 from rainband.messaging.network import ZmqNetwork
@@ -80,19 +72,16 @@ from rainband.worker.process.positions import TolerantPositions
 from rainband.worker.process.profiler import Profiler
 from rainband.worker.process.supervisor_link import SupervisorLink
 from rainband.worker.process.thread_guard import ThreadGuard
-from rainband.worker.reporting.answers import answer_to
 from rainband.worker.reporting.diagnostics import WorkerDiagnostics
 from rainband.worker.reporting.stacks import python_stacks
+from rainband.worker.shell import WorkerShell, waiting_for_generation
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
 
 logger = logging.getLogger("rainband.worker")
 CHECK_S = 1.0  # how often to look at files and other things that seldom change
-BUSY_SHARE = 0.2  # of the usual time between heartbeats, while there is work
-FAST_IDLE_BEATS = 3  # fast heartbeats after the last work, because Nimbus needs several to be sure that it was the last
 SERVE_S = 0.01  # how often a busy loop reads what the supervisor has sent. An idle one does so in each pass
-DRAIN_S = 1.0
 GENERATION_S = 0.02
 FETCH_S = 20.0
 ANSWER_S = 2.0
@@ -115,8 +104,7 @@ class WorkerProcess:
         self.secrets = Secrets(directory=arguments.secrets, env=os.environ)
         self.start_number = arguments.start
         self.lease_s = arguments.lease_s
-        self.beat_s = arguments.beat_s
-        self.busy_beat_s = arguments.beat_s * BUSY_SHARE
+        self.shell = WorkerShell(self._make_worker, self._send_heartbeat, arguments.beat_s)
         self.log = log
         self.own_log = OwnLog()
         self.clock = SystemClock()
@@ -124,22 +112,18 @@ class WorkerProcess:
         self.profiler = Profiler(self.clock)
         self.incarnation = _random_id()
         self.loading = SYSTEM
-        self.generation = 0
-        self.stop_wanted = False
-        self.stop_at = float("inf")
         # This clock also runs while the machine is suspended.
         self.last_pass_at = self.clock.since_boot()
-        self.beat_at = 0.0
         self.check_at = 0.0
-        self.last_beat_at = 0.0
         self.serve_at = 0.0
-        self.has_worked = False  # since the last heartbeat
         self.has_run = False  # then tuples may be lost with this process, which its exit code tells the supervisor
-        self.is_answered = False  # the supervisor has answered our hello
         self.is_heard = False  # the supervisor got the last heartbeat
-        self.idle_beats = 0  # heartbeats in a row without work
         self.errors: tuple[ErrorRecord, ...] = ()
         self.executing: ExecutingRows | None = None
+
+    @property
+    def worker(self) -> Worker:
+        return self.shell.worker
 
     def run(self) -> int:
         """Work until told to stop, or until it is not needed any more. Raises RainbandError if it cannot start."""
@@ -163,17 +147,17 @@ class WorkerProcess:
             self.plan = plan
             if plan.has_state:
                 assignment = self._await_generation(assignment)
-                if self.stop_wanted:
+                if self.shell.stop_wanted:
                     return 0  # it has not started, because another process has run here in this generation
                 # If a row has killed the last process here, this finds out which one, so that it is not tried forever.
                 self.executing = ExecutingRows.after_crash(self.home, self.port, self.clock.now)
-            self._begin(assignment, {})
+            self.shell.begin(assignment)
             # Report STARTING first, because open and prepare may take long.
-            self._beat(self.clock.now())
+            self.shell.beat(self.clock.now())
             self.worker.step(self.clock.now())
             if self.worker.state is WorkerState.CRASHED:
                 return self._end(NEVER_RAN_CODE)
-            self._beat(self.clock.now())
+            self.shell.beat(self.clock.now())
             # Only now may it send tuples, because the supervisor knows which peers are dead.
             self._await_answer()
             self.has_run = True
@@ -185,46 +169,21 @@ class WorkerProcess:
             self.supervisor_link.close()
 
     def _await_generation(self, assignment: Assignment) -> Assignment:
-        """The assignment to start with. If another process has run here in its generation, wait for the next one.
-
-        A new process starts from the last checkpoint, but in the old generation the other workers have continued since
-        then.
-        """
-        while last_generation(self.home, self.port) >= assignment.generation and not self.stop_wanted:
+        """The assignment to start with. If another process has run here in its generation, wait for the next one."""
+        while last_generation(self.home, self.port) >= assignment.generation and not self.shell.stop_wanted:
             # Ask Nimbus again and again, because this heartbeat or the answer may be lost.
-            beat = WorkerHeartbeat(
-                assignment.topology_id,
-                self.port,
-                os.getpid(),
-                self.incarnation,
-                assignment.version,
-                WorkerState.STARTING,
-                epoch=assignment.epoch,
-                ended_generation=assignment.generation,
-            )
+            beat = waiting_for_generation(assignment, self.slot, os.getpid(), self.incarnation)
             self.supervisor_link.send(HeartbeatMessage(beat))
             self.network.wait(GENERATION_S)
             self.supervisor_link.renew()
-            self.stop_wanted |= not self._still_wanted()
+            self.shell.stop_wanted |= not self._still_wanted()
             for message in self.supervisor_link.receive():
                 if isinstance(message, Assign):
                     assignment = message.assignment
-                self.stop_wanted |= isinstance(message, Stop)
+                self.shell.stop_wanted |= isinstance(message, Stop)
             assignment = max(assignment, read_assignment(self.home) or assignment, key=lambda one: one.generation)
         self.supervisor_link.greet()  # the answer to the first hello may have been read above
         return assignment
-
-    def _begin(self, assignment: Assignment, survivors: dict[int, LocalTask]) -> None:
-        """Create the worker for a generation in which no other process has run on this slot."""
-        if self.plan.has_state:
-            # Store this before the worker exists. If this process dies later, the next one must wait for a new
-            # generation.
-            begin_generation(self.home, self.port, assignment.generation)
-        self.generation = assignment.generation
-        self.worker = self._make_worker(self.plan, assignment, survivors)
-        self.worker.run_queue.current_task = self.progress.current_task
-        self.diagnostics = WorkerDiagnostics(self.worker.timeout_s)
-        self.loading = SYSTEM
 
     def _read_home(self) -> tuple[Plan, Assignment]:
         plan, assignment = read_plan(self.home), read_assignment(self.home)
@@ -234,7 +193,15 @@ class WorkerProcess:
             raise Refused(f"no task of {assignment.topology_id} is assigned to {self.slot.supervisor}:{self.port}")
         return plan, assignment
 
-    def _make_worker(self, plan: Plan, assignment: Assignment, survivors: dict[int, LocalTask]) -> Worker:
+    def _make_worker(self, assignment: Assignment, survivors: dict[int, LocalTask]) -> Worker:
+        plan = self.plan
+        if plan.has_state:
+            if self.has_run:
+                logger.info("starting generation %d from the last checkpoint", assignment.generation)
+            # Store this before the worker exists. If this process dies later, the next one must wait for a new
+            # generation.
+            begin_generation(self.home, self.port, assignment.generation)
+
         def load(component: str) -> object:
             # If the import kills the process, the error names this component.
             self.loading = component
@@ -245,7 +212,7 @@ class WorkerProcess:
             assert isinstance(grouping, CustomGrouping)
             return grouping
 
-        return Worker(
+        worker = Worker(
             plan,
             assignment,
             self.slot,
@@ -268,6 +235,10 @@ class WorkerProcess:
             ),
             survivors,
         )
+        worker.run_queue.current_task = self.progress.current_task
+        self.diagnostics = WorkerDiagnostics(worker.timeout_s)
+        self.loading = SYSTEM
+        return worker
 
     def _read_blob(self, digest: str) -> bytes:
         """A file of the savepoint from which this generation starts. Waits while the supervisor is fetching it."""
@@ -299,24 +270,21 @@ class WorkerProcess:
             if awake - self.last_pass_at > self.lease_s:
                 self._ask_before_going_on(awake)
             # The answer may have been to stop.
-            if self.stop_at <= now:
+            if self.shell.stop_at <= now:
                 return self._end(0)
             self.last_pass_at = awake
             worker = self.worker
-            deadline = worker.step(now)
+            deadline = self.shell.step(now)
             # The supervisor reads this from shared memory, even while a call of user code blocks this loop.
             progress.write(worker.passes, int(now * 1e9))
             if worker.state is WorkerState.CRASHED:
                 return self._end(1)
-            # As long as the next pass is due at once, there is work. Nimbus gets a heartbeat soon after it has ended.
-            if deadline <= now:
-                self.has_worked = True
             if now >= self.serve_at or deadline > now:
                 self._serve(now, idle=deadline > now)
-                if self._finished(now):
+                if self.shell.is_finished(now):
                     return self._end(0)
             if deadline > now:
-                network.wait(min(deadline, self.beat_at, self.check_at, self.stop_at) - clock.now())
+                network.wait(min(deadline, self.shell.beat_at, self.check_at, self.shell.stop_at) - clock.now())
             now = clock.now()
 
     def _serve(self, now: float, *, idle: bool) -> None:
@@ -335,40 +303,30 @@ class WorkerProcess:
             self.supervisor_link.renew()
             self.network.close_unused(self.worker.links.by_address.keys())
             if not self._still_wanted():
-                self.stop_wanted = True
+                self.shell.stop_wanted = True
             self.orphan_check.check(now, self.is_heard, self.worker.assignment)
-        if self.orphan_check.unwanted and self.stop_at > now:
+        if self.orphan_check.unwanted and self.shell.stop_at > now:
             logger.info("%s while the supervisor was down: stopping", self.orphan_check.unwanted)
-            self.stop_wanted = True
-            self.stop_at = now
-        if self.stop_wanted and self.stop_at == float("inf"):
-            # Pause the spouts, so that the tuples in this worker can be finished before it ends.
-            self.worker.lifecycle.set_active(False)
-            self.stop_at = now + DRAIN_S
-        ended = idle and self.has_worked and now >= self.last_beat_at + self.busy_beat_s
-        if now >= self.beat_at or ended or self.worker.has_news:
-            self._beat(now)
+            self.shell.stop_at_once(now)
+        self.shell.serve(now, idle=idle)
 
     def _await_answer(self) -> None:
         """Wait until the supervisor has answered our hello. It names the dead peers, so no tuple may be sent before."""
         until = self.clock.now() + ANSWER_S
-        while self.supervisor_link.found and not self.stop_wanted and self.clock.now() < until:
+        while self.supervisor_link.found and not self.shell.stop_wanted and self.clock.now() < until:
             for message in self.supervisor_link.receive():
                 self._obey(message, self.clock.now())
-            if self.is_answered:
+            if self.shell.is_answered:
                 return
             self.network.wait(0.02)
-        if self.supervisor_link.found and not self.stop_wanted:
+        if self.supervisor_link.found and not self.shell.stop_wanted:
             logger.warning("the supervisor has not answered for %.0f s: working without its answer", ANSWER_S)
 
     def _obey(self, message: object, now: float) -> None:
-        self.is_answered |= isinstance(message, Assign | Stop)
-        if isinstance(message, Assign):
-            self._take_assignment(message.assignment, now)
-        elif isinstance(message, PeerDied):
-            self.worker.peer_died(message.slot, message.incarnation, now, message.age_s)
-        elif isinstance(message, CheckpointDone):
-            self.worker.confirm_checkpoint(message.number, now)
+        if isinstance(message, Assign) and (host := self._new_address(message.assignment)):
+            if self.shell.stop_at > now:
+                logger.warning("this host's address is now %s, but the worker listens on %s: stopping", host, self.host)
+            self.shell.stop_at_once(now)
         elif isinstance(message, AskStacks):
             text = "\n".join((python_stacks(), *self._coroutine_stacks()))
             self.supervisor_link.send(StacksText(text, message.token))
@@ -377,69 +335,38 @@ class WorkerProcess:
         elif isinstance(message, AskProfile):
             tasks = self.worker.wiring.tasks.values()
             self.profiler.begin(message, {id(local_task.instance): local_task.component for local_task in tasks})
-        elif isinstance(message, Stop):
-            self.stop_wanted = True
-            if not message.drain:
-                self.stop_at = now
-        elif (answer := answer_to(message, self.worker, now)) is not None:
+        elif (answer := self.shell.obey(message, now)) is not None:
             self.supervisor_link.send(answer)
 
-    def _take_assignment(self, assignment: Assignment, now: float) -> None:
-        """Apply an assignment. If it gives this host a new address, stop, because a worker cannot move its socket."""
-        self.beat_at = now  # Nimbus waits until every worker has reported that it knows the assignment
-        host = assignment.hosts.get(self.slot.supervisor, "") or self.host
-        if host != self.host and assignment.on(self.slot):
-            if self.stop_at > now:
-                logger.warning("this host's address is now %s, but the worker listens on %s: stopping", host, self.host)
-            self.stop_wanted = True
-            self.stop_at = now
-            return
-        if assignment.generation > self.generation and assignment.on(self.slot):
-            logger.info("starting generation %d from the last checkpoint", assignment.generation)
-            survivors = self.worker.retire(assignment, now)
-            # The next generation counts from zero, so report the last counts of this one.
-            self._beat(now)
-            self.worker.close_disk()
-            self._begin(assignment, survivors)
-        else:
-            self.worker.apply_assignment(assignment, now)
-        if not assignment.on(self.slot):
-            self.stop_wanted = True
+    def _new_address(self, assignment: Assignment) -> str:
+        """The address of this host if it has changed, or ''. A worker cannot move its socket."""
+        host = assignment.hosts.get(self.slot.supervisor, "")
+        return host if host != self.host and assignment.on(self.slot) else ""
 
     def _still_wanted(self) -> bool:
         """Returns False if a supervisor has removed the topology from this host, even if it is not running now."""
         return is_placed(self.home, self.slot)
-
-    def _finished(self, now: float) -> bool:
-        if self.stop_at == float("inf"):
-            return False
-        if now >= self.stop_at:
-            return True
-        # This heartbeat is not sent, so keep its errors for the next one that is. Each is returned only once.
-        beat = self.worker.heartbeat(now)
-        self.errors += beat.errors
-        return beat.pending == 0 and beat.in_flight == 0
 
     def _ask_before_going_on(self, awake: float) -> None:
         """Ask the supervisor whether to continue, because this process was stopped for longer than its lease."""
         logger.warning("the process was stopped for %.0f s; asking whether to continue", awake - self.last_pass_at)
         # The topology may have been moved or killed while this process was stopped.
         if not self._still_wanted():
-            self.stop_wanted = True
+            self.shell.stop_wanted = True
         self.supervisor_link.renew()
         self.supervisor_link.greet()
-        self.is_answered = False
+        self.shell.is_answered = False
         self._await_answer()
 
     def _end(self, code: int) -> int:
         now = self.clock.now()
         # After a crash the components may be in any state, so do not call their close and cleanup.
         if code == 0:
-            # This closes the components and stores the last positions of the spouts.
-            self.worker.stop(now)
-        self._beat(now)
-        if code != 0 and not self.is_heard and self._await_supervisor():
-            self._beat(self.clock.now())
+            self.shell.stop(now)
+        else:
+            self.shell.beat(now)
+            if not self.is_heard and self._await_supervisor():
+                self.shell.beat(self.clock.now())
         self.network.close()
         forget_executing(self.home, self.port)
         if self.worker.disk is not None and not self._still_wanted():  # other slots may keep the home
@@ -447,7 +374,7 @@ class WorkerProcess:
         return code
 
     def _on_signal(self, number: int, frame: FrameType | None) -> None:
-        self.stop_wanted = True
+        self.shell.stop_wanted = True
         self.network.wake()
 
     def _coroutine_stacks(self) -> list[str]:
@@ -462,12 +389,8 @@ class WorkerProcess:
 
     # Reports
 
-    def _beat(self, now: float) -> None:
+    def _send_heartbeat(self, now: float) -> None:
         self.own_log.repair()
-        self.last_beat_at = now
-        self.idle_beats = 0 if self.has_worked else self.idle_beats + 1
-        self.beat_at = now + (self.busy_beat_s if self.idle_beats < FAST_IDLE_BEATS else self.beat_s)
-        self.has_worked = False
         for task, undelivered in self.diagnostics.undelivered(
             self.worker.wiring.tasks.values(), self.worker.links, now
         ):
@@ -534,7 +457,7 @@ class WorkerProcess:
         """Whether a supervisor is connected soon. It may be busy or restarting, and only we can explain our crash."""
         until = self.clock.now() + CRASH_REPORT_S
         while not self.supervisor_link.is_connected:
-            if self.stop_wanted or self.clock.now() >= until:
+            if self.shell.stop_wanted or self.clock.now() >= until:
                 return False
             threading.Event().wait(0.02)
             self.supervisor_link.renew()

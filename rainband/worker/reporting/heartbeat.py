@@ -28,8 +28,7 @@ def make_heartbeat(worker: Worker, now: float) -> WorkerHeartbeat:
     """The heartbeat of `worker`. Each error is in only one heartbeat."""
     worker.lifecycle.save_positions(list(worker.wiring.tasks.values()))
     tasks = tuple([task_count(worker, local_task, now) for _, local_task in sorted(worker.wiring.tasks.items())])
-    in_flight = sum(task.queued for task in tasks) + worker.offloop.in_flight
-    in_flight += sum(len(target.overflow) for target in worker.run_queue.overflowing.values())
+    in_flight = tuples_in_flight(worker)
     idle = in_flight == 0 and not has_unsent(worker) and not has_undelivered_verdicts(worker)
     drained = (
         idle
@@ -82,6 +81,12 @@ def held_errors(worker: Worker) -> tuple[HeldErrors, ...]:
     """The errors whose records are throttled. With their numbers, the counts in Nimbus are exact at once."""
     waiting = [known.waiting for known in worker.errors.recurring.values() if known.waiting is not None]
     return tuple([HeldErrors(one.component, one.cause, one.count, one.at) for one in waiting])
+
+
+def tuples_in_flight(worker: Worker) -> int:
+    """How many tuples are queued in this worker, in a call, or wait for credit."""
+    overflow = sum(len(target.overflow) for target in worker.run_queue.overflowing.values())
+    return sum(bolt.queued for bolt in worker.wiring.bolts()) + worker.offloop.in_flight + overflow
 
 
 def has_unsent(worker: Worker) -> bool:

@@ -136,9 +136,11 @@ def test_a_worker_whose_host_has_another_address_ends(
     process = WorkerProcess(WorkerArguments(tmp_path, Slot("one", 6700), tmp_path / "log"), LogFile(tmp_path / "log"))
     process.host = "127.0.0.1"
     taken: list[Assignment] = []
-    process.worker = cast(Worker, SimpleNamespace(apply_assignment=lambda assignment, now: taken.append(assignment)))
+    worker = SimpleNamespace(slot=process.slot, assignment=Assignment("t-1", 1, TopologyStatus.ACTIVE, (), hosts))
+    worker.apply_assignment = lambda assignment, now: taken.append(assignment)
+    process.shell.worker = cast(Worker, worker)
     process._obey(Assign(Assignment("t-1", 2, TopologyStatus.ACTIVE, placements, hosts)), 5.0)
-    assert (bool(taken), process.stop_wanted, process.stop_at) == (applied, not applied, stop_at)
+    assert (bool(taken), process.shell.stop_wanted, process.shell.stop_at) == (applied, not applied, stop_at)
 
 
 def test_an_exposed_address_needs_keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,138 @@
+"""What a worker does for its supervisor: it obeys its messages, sends heartbeats, and drains before it stops.
+
+A process, a LocalCluster and the simulator all put this shell around their workers. They differ only in how they make a
+`Worker`, where its heartbeats go, and how they wait.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from rainband.host.messages import Assign, CheckpointDone, PeerDied, Stop
+from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
+from rainband.records.placement import Assignment, Slot
+from rainband.records.questions import Answer
+from rainband.worker.reporting.answers import answer_to
+from rainband.worker.reporting.heartbeat import tuples_in_flight
+from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.worker import NEVER, Worker
+
+BUSY_SHARE = 0.2  # of the usual time between heartbeats, while there is work
+FAST_IDLE_BEATS = 3  # fast heartbeats after the last work, because Nimbus needs several to be sure that it was the last
+DRAIN_S = 1.0
+
+MakeWorker = Callable[[Assignment, dict[int, LocalTask]], Worker]
+"""Makes the worker of a generation, with the spouts that continue from the last one."""
+
+
+class WorkerShell:
+    """`worker` exists after `begin`, and each generation replaces it.
+
+    `send_heartbeat(now)` sends that of the current worker. It is called at least every `beat_s` seconds.
+    """
+
+    worker: Worker
+
+    def __init__(self, make_worker: MakeWorker, send_heartbeat: Callable[[float], None], beat_s: float) -> None:
+        self.make_worker = make_worker
+        self.send_heartbeat = send_heartbeat
+        self.beat_s = beat_s
+        self.beat_at = self.last_beat_at = 0.0
+        self.has_worked = False  # since the last heartbeat
+        self.idle_beats = 0  # heartbeats in a row without work
+        self.is_answered = False  # the supervisor has answered our hello
+        self.stop_wanted = False
+        self.stop_at = NEVER
+
+    def begin(self, assignment: Assignment) -> None:
+        """Make the first worker. With state, no other process may have run on this slot in its generation."""
+        self.worker = self.make_worker(assignment, {})
+
+    def step(self, now: float) -> float:
+        """Do one pass of the worker. Returns when the next one is due."""
+        deadline = self.worker.step(now)
+        # As long as the next pass is due at once, there is work. Nimbus gets a heartbeat soon after it has ended.
+        if deadline <= now:
+            self.has_worked = True
+        return deadline
+
+    def obey(self, message: object, now: float) -> Answer | None:
+        """Carry out a message of the supervisor. Returns the answer, if it is a question that the worker can answer."""
+        self.is_answered |= isinstance(message, Assign | Stop)
+        if isinstance(message, Assign):
+            self._take_assignment(message.assignment, now)
+        elif isinstance(message, PeerDied):
+            self.worker.peer_died(message.slot, message.incarnation, now, message.age_s)
+        elif isinstance(message, CheckpointDone):
+            self.worker.confirm_checkpoint(message.number, now)
+        elif isinstance(message, Stop):
+            self.stop_wanted = True
+            if not message.drain:
+                self.stop_at = now
+        else:
+            return answer_to(message, self.worker, now)
+        return None
+
+    def _take_assignment(self, assignment: Assignment, now: float) -> None:
+        self.beat_at = now  # Nimbus waits until every worker has reported that it knows the assignment
+        worker = self.worker
+        has_tasks = bool(assignment.on(worker.slot))
+        if has_tasks and assignment.generation > worker.assignment.generation:
+            survivors = worker.retire(assignment, now)
+            # The next generation counts from zero, so report the last counts of this one.
+            self.beat(now)
+            worker.close_disk()
+            self.worker = self.make_worker(assignment, survivors)
+        else:
+            worker.apply_assignment(assignment, now)
+        self.stop_wanted |= not has_tasks
+
+    def serve(self, now: float, *, idle: bool) -> None:
+        """Begin to drain if a stop is wanted. Send a heartbeat if one is due, or if work has just ended."""
+        if self.stop_wanted and self.stop_at == NEVER:
+            # Pause the spouts, so that the tuples in this worker can be finished before it ends.
+            self.worker.lifecycle.set_active(False)
+            self.stop_at = now + DRAIN_S
+        has_ended = idle and self.has_worked and now >= self.last_beat_at + BUSY_SHARE * self.beat_s
+        if now >= self.beat_at or has_ended or self.worker.has_news:
+            self.beat(now)
+
+    def beat(self, now: float) -> None:
+        """Send a heartbeat, and decide when the next one is due."""
+        self.last_beat_at = now
+        self.idle_beats = 0 if self.has_worked else self.idle_beats + 1
+        self.beat_at = now + self.beat_s * (BUSY_SHARE if self.idle_beats < FAST_IDLE_BEATS else 1.0)
+        self.has_worked = False
+        self.send_heartbeat(now)
+
+    def stop_at_once(self, now: float) -> None:
+        """Stop without draining."""
+        self.stop_wanted, self.stop_at = True, now
+
+    def is_finished(self, now: float) -> bool:
+        """Whether it should stop, and has drained or has no more time for that."""
+        if self.stop_at == NEVER:
+            return False
+        return now >= self.stop_at or not (self.worker.tracker.pending_count or tuples_in_flight(self.worker))
+
+    def stop(self, now: float) -> None:
+        """Close the components, store the last positions of the spouts, and report that."""
+        self.worker.stop(now)
+        self.beat(now)
+
+
+def waiting_for_generation(assignment: Assignment, slot: Slot, pid: int, incarnation: int) -> WorkerHeartbeat:
+    """Asks Nimbus for a new generation, because another process has run on this slot in the current one.
+
+    A new process starts from the last checkpoint, but in that generation the other workers have continued since then.
+    """
+    return WorkerHeartbeat(
+        assignment.topology_id,
+        slot.port,
+        pid,
+        incarnation,
+        assignment.version,
+        WorkerState.STARTING,
+        epoch=assignment.epoch,
+        ended_generation=assignment.generation,
+    )
