@@ -75,7 +75,7 @@ class KafkaSink(Sink):
         else:
             self.__header_fields = self.required_input_fields = field_names(headers)
         self.__format = checked_format("KafkaSink", format, MESSAGE_FORMATS)
-        if delete_if and not (self.key and isinstance(delete_if, Mapping) and delete_if.keys().isdisjoint(self.key)):
+        if delete_if and not (self.key and hasattr(delete_if, "keys") and delete_if.keys().isdisjoint(self.key)):
             problem = "KafkaSink: delete_if needs a key, and values of fields that are not part of it"
             raise UsageError(problem, 'Write key=["id"], delete_if={"op": "delete"}')
         if delete_if:

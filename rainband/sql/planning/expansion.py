@@ -112,7 +112,7 @@ class Expansion:
         join, moment = node.parent, node.args["version"].expression
         table = self.find(node.name, node) if isinstance(join, exp.Join) and moment else None
         if not isinstance(join, exp.Join) or not isinstance(table, Table) or table.is_database:
-            return "Leave it out. A table of a database is read once, or with cache_s asked for the keys of each batch"
+            return "Leave it out to read the table once; to follow it, give it a PRIMARY KEY and 'postgres-changes'"
         time = f"{node.alias_or_name}.{table.times[0] if table.times else 'time'}"
         on = " AND ".join([*map(text, filter(None, [join.args.get("on")])), f"{text(moment)} >= {time}"])
         return f"Write {' '.join(filter(None, ['ASOF', join.side, 'JOIN', node.name, node.alias]))} ON {on}"

@@ -63,6 +63,7 @@ KEEPS_UNMATCHED = {
     "ANTI": (True, False),
 }
 ONLY_LEFT = ("SEMI", "ANTI")
+COMPARISONS = (exp.EQ, exp.NEQ, exp.NullSafeEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.Between)
 VOLATILE = ("random", "uuid", "error")
 TICK = SECOND // 10  # pairs become due in steps, since a call of DuckDB for every move of the clock would cost too much
 CONSTANT = ""
@@ -121,7 +122,7 @@ def _without_bound(
     kind, keeps = item.kind, KEEPS_UNMATCHED[item.kind]
     deletes = any(keeps) or kind == "SEMI" or any(rows.changes for rows in sides)
     check_repeatable(conditions if deletes else ())
-    for pair in [[part.left.name, part.right.name] for part in conditions if _is_key(part, keys)]:
+    for pair in [[part.this.name, part.expression.name] for part in conditions if _is_key(part, keys)]:
         for number in [number for number in (0, 1) if not keeps[number]]:  # NULL is no key, and would be a hot one
             sides[number] = sides[number].where([column(pair[number]).is_(exp.null()).not_()])
     risky = [part for part in conditions if not _is_plain(part) and _takes_try(part)]
@@ -165,9 +166,8 @@ def _is_key(condition: Node, keys: list[list[str]]) -> bool:
 
 def _is_plain(condition: Node) -> bool:
     """Whether it only compares columns."""
-    return isinstance(condition, exp.Predicate) and all(
-        type(part) is exp.Column for part in condition.iter_expressions()
-    )
+    parts = list(condition.iter_expressions())
+    return isinstance(condition, COMPARISONS) and all(isinstance(part, exp.Column) for part in parts)
 
 
 def _takes_try(condition: Node) -> bool:

@@ -50,7 +50,8 @@ def looks_back(call: Node, rows: Relation) -> bool:
 
 
 def _function(call: Node) -> Node:
-    return next(iter(call.this.find_all(exp.Anonymous)), call.this)
+    function: Node = call.this.find(exp.Anonymous) or call.this
+    return function
 
 
 def _followed(rows: Relation, value: Node) -> Time | None:
@@ -82,7 +83,7 @@ class Tail:
     def value(self, call: Node) -> str:
         """SQL for the call, over the tail and the new rows."""
         function, spec = _function(call), call.args.get("spec") or exp.WindowSpec(start="UNBOUNDED")
-        name, start, exact = function_name(function), spec.args.get("start"), without_ties(call, self.rows.columns)
+        name, start, exact = function_name(function), spec.args["start"], without_ties(call, self.rows.columns)
         is_unbounded = isinstance(start, str) and start.upper() == "UNBOUNDED"
         is_running = is_unbounded and not spec.args.get("end_side") and not spec.args.get("exclude")
         if name in RANKS:
@@ -214,7 +215,7 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
 
 def _as_of_conditions(left: Relation, right: Relation, item: Item) -> tuple[list[list[Node]], list[Node], str]:
     """The equal keys and the times, each with the left one first, and how the times are compared."""
-    pairs, moments, comparison = [], [], ""
+    pairs, moments, comparison = [], list[Node](), ""
     for condition in item.on:
         operands = [condition.left, condition.right] if isinstance(condition, exp.Binary) else []
         is_turned = bool(operands) and columns_in(operands[0]) <= right.columns.keys()

@@ -88,7 +88,7 @@ class Changes:
         part = "before" if op == "d" else "after"
         if op not in ("c", "r", "u", "d") or not isinstance(event.get(part), dict):
             raise ValueError(f"it is no change event of Debezium, which has op and {part}")
-        own = next((each for each in schema.get("fields", ()) if each.get("field") == part), {})
+        own: Any = next((each for each in schema.get("fields", ()) if each.get("field") == part), {})
         values = self._converted(event[part], own)
         if op == "d":
             return self._deletion(values)
@@ -106,7 +106,7 @@ class Changes:
 
     def _converted(self, values: dict[str, Any], schema: Mapping[str, Any]) -> dict[str, Any]:
         """Debezium writes times as numbers and decimals as bytes. Without a schema, only days are beyond doubt."""
-        kinds = {name: {"name": "Date"} for name, kind in self.table.stored.items() if kind == "DATE"}
+        kinds: dict[str, Any] = {name: {"name": "Date"} for name, kind in self.table.stored.items() if kind == "DATE"}
         for name, kind in (kinds | {each.get("field"): each for each in schema.get("fields", ())}).items():
             value, logical = values.get(name), str(kind.get("name")).rpartition(".")[2]
             if type(value) is int and logical in NUMBERED:
