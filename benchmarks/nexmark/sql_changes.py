@@ -56,7 +56,7 @@ def followed(folder: str, name: str, columns: str, options: str = "") -> str:
 def cpu_until_quiet(cluster: LocalCluster, running: Running) -> float:
     """The CPU seconds until a virtual second, with its checkpoint, has passed without a row."""
     began, before = time.process_time(), -1
-    while (now := sum([one.executed for one in running.statistics().components.values()])) != before:
+    while (now := sum([one.emitted for one in running.statistics().components.values()])) != before:
         before = now
         cluster.advance(1.5)
     return time.process_time() - began
@@ -101,7 +101,7 @@ def batch_ms(stored: int) -> float:
 def nexmark_us(query: int) -> float:
     """CPU microseconds per event: a long run less a short one. The tests compare its results with DuckDB's."""
     seconds = []
-    for count in EVENTS:
+    for count in (EVENTS[0], *EVENTS):  # the first run imports what the others need
         with tempfile.TemporaryDirectory() as folder, LocalCluster(virtual_clock=True, check_values=False) as cluster:
             time_columns = "date_time DOUBLE, moment AS to_timestamp(date_time)"
             script = "".join([followed(folder, name, f"{own}, {time_columns}") for name, own in NEXMARK.items()])
@@ -112,7 +112,7 @@ def nexmark_us(query: int) -> float:
             del made
             running = cluster.submit(Query(script + QUERIES[query]).topology(show=Discard()))
             seconds.append(cpu_until_quiet(cluster, running))
-    return 1e6 * (seconds[1] - seconds[0]) / (EVENTS[1] - EVENTS[0])
+    return 1e6 * (seconds[2] - seconds[1]) / (EVENTS[1] - EVENTS[0])
 
 
 def delay_s(commits: int = 1000) -> float:

@@ -161,6 +161,9 @@ class Planner:
             raise NeedsAllRows(at(collated, "COLLATE needs finite input here"), "Use lower() or strip_accents()")
         clauses = Clauses(select, self.binder)
         rows = self._grouped(clauses)
+        if select.args.get("distinct") and not (clauses.is_distinct or rows.ends or select.args.get("limit")):
+            clauses.order = []  # it has chosen the row for DISTINCT ON, and an endless result has no order
+            select.set("order", None)
         is_plain = not any(_repeats_or_ranks(value) for value in clauses.values)
         if rows.running and (clauses.having or clauses.qualify or clauses.is_distinct or not is_plain):
             raise NeedsChanges
