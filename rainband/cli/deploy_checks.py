@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from rainband.cli.failures import describe_error
 from rainband.cli.output import one_line, print_json, print_text
 from rainband.errors import RainbandError, Refused
 
 if TYPE_CHECKING:
     from rainband.client.running import Running
     from rainband.records.deploys import Outcome
+    from rainband.records.statistics import Statistics
     from rainband.topology.plan import Plan
 
 
@@ -35,8 +37,11 @@ def roll_back(
     from rainband.client.verification import undo
 
     name = running.name
-    document: dict[str, object] = {"verified": False, "failing": why, "rollback_to": None}
+    document: dict[str, object] = {"verified": False, "failing": why, "last_error": None, "rollback_to": None}
     what = f"the new version of {name} is failing: {why.rstrip('.')}"
+    if error_text := last_error(running):  # the rollback ends the version that has it
+        document["last_error"] = error_text
+        what += f". Its last error: {error_text}" * (error_text not in why)
     if before is None:
         return RainbandError(what, f"There is no earlier version. To end it: rainband kill {name}"), {**document}
     try:
@@ -44,14 +49,33 @@ def roll_back(
     except RainbandError as error:
         return RainbandError(f"{what}. The rollback has failed too: {error.message}", error.fix), {**document}
     state = "its earlier state, so sinks repeat their results since then" if with_state else "the current state"
-    fix = f"It was rolled back to version {version.number}, with {state}. See: rainband dead-letters {name}"
+    fix = f"It was rolled back to version {version.number}, with {state}"
+    if not with_state:
+        fix += f". To process the rows that it has given up: rainband dead-letters {name} --replay"
     return RainbandError(what, fix), {**document, "rollback_to": version.number, "with_state": with_state}
+
+
+def report_passed(now: Statistics, seconds: float, report: Callable[[str], None]) -> dict[str, object]:
+    """Say how much it proves that a version has not failed. Returns the fields for --json."""
+    from rainband.client.verification import idle_bolts
+
+    idle, ran = idle_bolts(now), f"it has run for {seconds:g} s without failing"
+    if not idle:
+        report(f"verified: {ran}")
+    elif len(idle) < sum([one.kind == "bolt" for one in now.components.values()]):
+        report(f"verified in part: {ran}, but no row has reached {', '.join(idle)}")
+    else:
+        report(f"not verified: {ran}, but no row has reached its bolts. It keeps running")
+        return {"verified": False, "idle_bolts": idle}
+    return {"verified": True, "idle_bolts": idle}
 
 
 def point_to_rollback(running: Running, note: Callable[[str], None]) -> None:
     """Say how to undo a deploy whose code has raised errors already."""
-    from rainband.cli.failures import describe_error
+    if error := last_error(running):
+        note(f"the new version has errors: {error}. To undo the deploy: rainband rollback {running.name}")
 
-    if errors := [error for error in running.errors() if error.count]:
-        undo = f"To undo the deploy: rainband rollback {running.name}"
-        note(f"the new version has errors: {describe_error(errors[-1])}. {undo}")
+
+def last_error(running: Running) -> str:
+    errors = [error for error in running.errors() if error.count]
+    return describe_error(errors[-1]) if errors else ""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from rainband.cli import options
-from rainband.cli.deploy_checks import point_to_rollback, print_dry_run, roll_back
+from rainband.cli.deploy_checks import point_to_rollback, print_dry_run, report_passed, roll_back
 from rainband.cli.failures import FirstErrors, describe_error
 from rainband.cli.from_storm import StormTarget, storm_options
 from rainband.cli.output import one_line, print_error, print_json, print_note, print_text
@@ -239,8 +239,7 @@ def submit_command(
         failure, fields = roll_back(running, why, old_plan, renamed, bool(drop_state))
         code, document = print_error(failure, as_json), document | fields
     elif verify_s is not None:
-        document["verified"] = True
-        report(f"verified: it has run for {verify_s:g} s without failing")
+        document |= report_passed(running.statistics(), verify_s, report)
     elif old is not None and not code:
         point_to_rollback(running, print_note)
     if not code:
@@ -263,6 +262,8 @@ def follow_start(
     note: Callable[[str], None],
 ) -> dict[str, object]:
     """Wait until all workers run, then for the first ack. Returns how long both took, for --json. Raises NotReached."""
+    from rainband.client.verification import only_failures
+
     try:
         statistics = wait_for_workers(running, timeout_s, note)
     except KeyboardInterrupt:
@@ -272,7 +273,9 @@ def follow_start(
     report(f"{statistics.workers_running} of {statistics.workers_wanted} workers run after {elapsed_s():.1f} s")
     if any(component.guarantee not in ("", "untracked") for component in plan.components.values()):
         times["first_ack_s"] = seconds = first_ack(running, elapsed_s)
-        report(f"first tuple acked after {seconds} s" if seconds else "no ack yet")
+        # In a topology with state, a tuple is also acked while it waits for a retry.
+        failures = only_failures(running.statistics())
+        report(failures or (f"first tuple acked after {seconds} s" if seconds else "no ack yet"))
     return times
 
 
@@ -474,7 +477,7 @@ def print_nothing(text: str) -> None:
 def first_ack(running: Running, elapsed_s: Callable[[], float]) -> float | None:
     """Wait for the first ack. Returns the time since the start of the command, or None if there is none soon."""
     try:
-        running.wait_until(lambda s: s.acked > 0, FIRST_ACK_S)
+        found = running.wait_until(lambda s: s.acked > 0 or s.status == "INACTIVE", FIRST_ACK_S)
     except NotReached:
         return None
-    return round(elapsed_s(), 3)
+    return round(elapsed_s(), 3) if found.acked else None

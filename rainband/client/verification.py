@@ -18,8 +18,18 @@ def why_failing(now: Statistics) -> str:
     """The reason, or "". Health gives a bolt some time, but new code that has only failed so far has not passed."""
     if now.health.verdict is Verdict.FAILING:
         return now.health.findings[0].text
+    return only_failures(now)
+
+
+def only_failures(now: Statistics) -> str:
+    """A sentence about a component that has raised errors and finished nothing, or ""."""
     broken = [name for name, one in now.components.items() if one.errors and not (one.acked or one.emitted)]
     return f"Each call of `{broken[0]}` has failed." if broken else ""
+
+
+def idle_bolts(now: Statistics) -> list[str]:
+    """The bolts that no row has reached, so that nothing is known about their code."""
+    return sorted([name for name, one in now.components.items() if one.kind == "bolt" and not one.executed])
 
 
 def watch(running: Running, seconds: float) -> str:

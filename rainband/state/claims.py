@@ -149,10 +149,10 @@ class Claims:
         for attribute in component.states:
             place = self.state(name, attribute)
             if place == NOWHERE and (name, attribute) not in self.dropped:
-                yield f"no bolt has the state '{name}.{attribute}' now", how_to_fix(f"{name}.{attribute}")
+                yield f"no bolt has the state '{name}.{attribute}' now", how_to_fix(name, attribute)
             elif place != NOWHERE and key_width(self.old, name) != key_width(self.new, place[0]):
                 widths = f"{key_width(self.old, name)} field(s), but now has {key_width(self.new, place[0])}"
-                yield f"the key of '{name}.{attribute}' had {widths}", how_to_fix(f"{name}.{attribute}")
+                yield f"the key of '{name}.{attribute}' had {widths}", how_to_fix(name, attribute)
             elif place in claimed:
                 both = f"'{claimed[place]}' and '{name}.{attribute}' would both become '{'.'.join(place)}'"
                 yield both, f"Leave one of them out, for example with --drop-state {name}.{attribute}"
@@ -161,7 +161,7 @@ class Claims:
                 new = self.new.components[place[0]]
                 if not fits(component, attribute, new, place[1]):
                     kinds = f"was a {described(component, attribute)}, but is now a {described(new, place[1])}"
-                    yield f"'{name}.{attribute}' {kinds}", how_to_fix(f"{name}.{attribute}")
+                    yield f"'{name}.{attribute}' {kinds}", how_to_fix(name, attribute)
 
     def _other_keys(self, old: ComponentPlan, new: ComponentPlan) -> Iterator[tuple[Sequence[str], Sequence[str]]]:
         """The old and the new fields of a bolt's key, where they are known to differ."""
@@ -198,9 +198,8 @@ def keeps_nothing(component: ComponentPlan) -> bool:
     return component.has_records and not component.states and not has_keys
 
 
-def how_to_fix(place: str) -> str:
-    """`place` is COMPONENT or COMPONENT.NAME."""
-    new = "COMPONENT.NAME" if "." in place else "NEW"
+def how_to_fix(component: str, attribute: str = "") -> str:
+    place, new = (f"{component}.{attribute}", "COMPONENT.NAME") if attribute else (component, "NEW")
     return f"Use --drop-state {place} or --rename-state {place}={new}"
 
 

@@ -106,6 +106,47 @@ def test_bad_deploys_are_refused_or_undone(project):
         assert project.query() == [(1, 1), (2, 2), (3, 102)]
 
 
+def test_deploys_are_previewed_paused_verified_and_undone(project):
+    broken = JOB.replace('tup["n"]', 'tup["m"]')
+    with LocalCluster(processes=True, supervisors=1, slots=1) as cluster:
+        project.options = ["--nimbus", cluster._processes.cluster.address]
+        assert "verified: it has run for 1 s without failing" in project.start("submit --verify 1", 2)
+        running = cluster.topology("job")
+        running.wait_drained(60)
+
+        said = project.start("submit --replace --dry-run", 3)
+        assert "add: continues: with the state add.sum" in said
+        renamed = JOB.replace('"add"', '"plus"')
+        found = json.loads(project.start("submit --replace --dry-run --json", 3, source=renamed, code=3))
+        assert {one["component"]: one["result"] for one in found["components"]}["add"] == "refused"
+        assert len(running.versions()) == 1
+
+        found = json.loads(project.start("submit --replace --verify 1 --json", 2, source=broken))
+        assert (found["verified"], found["idle_bolts"]) == (False, ["add", "out"])
+        said = project.start("submit --replace", 3, source=broken)
+        assert "To undo the deploy: rainband rollback job" in said
+        assert "first tuple acked" not in said
+
+        assert "rainband activate job" in project.run("rollback", "job", "--to", 1, "--with-state", "--inactive")
+        assert running.summary().status == "INACTIVE"
+        said = project.start("submit --replace --verify 1", 4, source=broken, code=1)
+        assert "is active again now" in said
+        assert "Its last error: add: " in said
+        assert "rolled back to version 4, with the current state" in said
+        assert "rainband dead-letters job --replay" in said
+        running.wait_drained(60)
+
+        said = project.start("submit --replace --inactive", 5)
+        assert "rainband activate job" in said
+        assert "has errors" not in said
+        assert (running.summary().status, running.statistics().emitted) == ("INACTIVE", 0)
+        running.activate()
+        running.wait_drained(60)
+        assert "replayed" in project.run("dead-letters", "job", "--replay")
+        running.wait_drained(60)
+        assert [sorted(column) for column in zip(*project.query(), strict=True)] == [[1, 2, 3, 4, 5]] * 2
+
+
 def test_a_local_run_continues_after_a_crash_and_after_ctrl_c(project):
     command = "local --state ../state"
     assert "from the beginning" in project.start(command, 2000, int(signal.SIGKILL), code=-signal.SIGKILL)

@@ -7,7 +7,18 @@ from rainband.client import deploys, verification
 from rainband.client.previews import expected_savepoint, outcomes
 from rainband.client.savepoints import Adjustments
 from rainband.errors import SavepointOutdated
-from rainband.sources import FileSpout, IterableSpout, KafkaSpout, RedisStreamSpout, SqlSpout
+from rainband.sources import (
+    FileSpout,
+    IterableSpout,
+    KafkaSpout,
+    MqttSpout,
+    PostgresChanges,
+    RabbitSpout,
+    RedisStreamSpout,
+    SqlSpout,
+    WebhookSpout,
+)
+from rainband.state.identity import difference
 from rainband.streams import StreamBuilder
 
 ORDER = {"user": "ann", "shop": "a", "cents": 100}
@@ -71,6 +82,38 @@ def test_sources_say_what_they_read_without_passwords():
     assert redis == {"system": "Redis", "host": "cache", "port": "6380", "database": "1", "stream": ["s"]}
     assert (sql.reads_from()["table"], "rosebud" in str(sql.reads_from())) == (["t"], False)
     assert KafkaSpout("t", servers="a:1, b:2", outputs=["a"]).reads_from()["server"] == ["a:1", "b:2"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "first", "same", "other", "changed"),
+    [
+        (PostgresChanges, "orders", ["public.orders", "refunds"], "old.orders", "table"),
+        (MqttSpout, "shop/#", ["shop/#", "depot/#"], "depot/#", "topic"),
+        (RabbitSpout, "orders", "orders", "refunds", "queue"),
+    ],
+)
+def test_a_server_is_compared_by_host_and_content_but_not_by_login(kind, first, same, other, changed):
+    scheme = {PostgresChanges: "postgresql", MqttSpout: "mqtt", RabbitSpout: "amqp"}[kind]
+
+    def planned(what, place="ann:rosebud@one"):
+        return shop(kind(what, url=f"{scheme}://{place}", outputs=list(ORDER))).plan.components["source"]
+
+    old = planned(first)
+    assert "rosebud" not in str(old.reads)
+    assert difference(old, planned(same, "ben:other@ONE:4000")) == ""
+    assert difference(old, planned(other)).startswith(f"its {changed} was")
+    assert difference(old, planned(first, "two")) == "its host was one, but is now two"
+
+
+def test_a_webhook_is_compared_by_port_and_route():
+    def planned(port, path):
+        return shop(WebhookSpout(port, path=path, outputs=list(ORDER))).plan.components["source"]
+
+    assert [difference(planned(8001, "/a"), planned(*now)) for now in [(8001, "a/"), (8002, "/a"), (8001, "/")]] == [
+        "",
+        "its port was 8001, but is now 8002",
+        "its route was /a, but is now /",
+    ]
 
 
 def test_a_dry_run_names_each_component(cluster):

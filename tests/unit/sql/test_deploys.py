@@ -1,0 +1,42 @@
+"""A changed query continues only with positions and state that still mean the same."""
+
+import pytest
+
+from rainband import LocalCluster, Refused
+from rainband.sql import Query
+
+COUNT = "SELECT {} AS k, count(*) AS n FROM {} GROUP BY k"
+
+
+@pytest.fixture
+def deploy(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "new").mkdir()
+    for path, who in [("a.csv", "ann"), ("b.csv", "ben"), ("new/a.csv", "cem")]:
+        (tmp_path / path).write_text(f"who,shop\n{who},north\n")
+    with LocalCluster(virtual_clock=True, record=True) as cluster:
+
+        def deploy(text, **options):
+            running = cluster.submit(Query(text).topology("job"), replace=True, **options)
+            running.wait_drained(60)
+            return running.emitted("result-rows")
+
+        yield deploy
+
+
+def test_another_file_or_key_is_refused_with_advice_that_works(deploy):
+    assert deploy(COUNT.format("who", "'a.csv'")) == [("ann", 1)]
+    for key, source, problem in [
+        ("who", "'new/a.csv'", "its path was a.csv, but is now new/a.csv"),
+        ("who", "'b.csv'", "--rename-state a.csv=NEW"),
+        ("shop", "'a.csv'", "the key of 'result-group' was who, but is now shop"),
+    ]:
+        with pytest.raises(Refused, match=problem):
+            deploy(COUNT.format(key, source))
+    assert deploy(COUNT.format("who", "'./a.csv'")) == []
+    assert deploy(COUNT.format("shop", "'new/a.csv'"), drop_state=["a.csv", "result-group"]) == [("north", 1)]
+
+
+def test_a_table_with_a_name_may_read_another_file(deploy):
+    table = "CREATE TABLE t (who TEXT, shop TEXT) WITH (connector = 'file', path = '{}');" + COUNT.format("who", "t")
+    assert [deploy(table.format(path)) for path in ("a.csv", "b.csv")] == [[("ann", 1)], [("ben", 1)]]
