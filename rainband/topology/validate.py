@@ -103,9 +103,11 @@ def warnings_of(declaration: Declaration, plan: Plan) -> list[str]:
     for declared in declaration.components:
         component = plan.components[declared.id]
         if declared.turns and component.executors > plan.workers:
+            may_wait = not component.stateful or component.sink_key is not None  # a StatefulBolt must not
             warnings.append(
                 f"'{declared.id}' has {component.executors} executors on {plan.workers} worker(s), which take turns: "
-                "for more cores set topology.workers, for calls that wait use async def or blocking = True"
+                "for more cores set topology.workers"
+                + (", for calls that wait use async def or blocking = True" if may_wait else "")
             )
     reached = {target for name, c in plan.components.items() if c.kind == "spout" for target in plan.downstream(name)}
     for declared in declaration.components:

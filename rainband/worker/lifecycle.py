@@ -15,10 +15,12 @@ from rainband.host.heartbeat_budget import PositionTurns
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.records.letters import letters_key
 from rainband.state.files import LETTERS
+from rainband.state.misspelling import Misspellings
 from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.offloop.spouts import OffLoopSpoutTask
 from rainband.worker.savepoints import decode_position
 from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.stateful import StatefulTask
 from rainband.worker.tasks.turns import OnError
 
 
@@ -87,6 +89,8 @@ class ComponentLifecycle:
             self.report(local_task.task, error, None)
             return False
         local_task.opened = True
+        if isinstance(bolt := local_task.bolt, StatefulTask) and bolt.tables:
+            bolt.on_cut = Misspellings(local_task.instance, bolt.tables, local_task.context.report_notice).check
         if self.positions is None and local_task.reliable is not None and local_task.reliable.position is not None:
             # The position is in the checkpoints. Nimbus only has to know that no row is lost with this worker.
             self.reached_positions[local_task.task] = b""

@@ -90,6 +90,7 @@ class StatefulTask(TransactionTask):
         self.broadcasts = broadcasts
         self.dated = any(table.ttl_s != END for table in tables.values())
         self.on_timer: Callable[[float, Any], object] | None = None
+        self.on_cut: Callable[[], None] | None = None
         self.operator: Operator | None = None
         self.ends_with_timers = False
         # Found once per source and not per tuple, because most tuples have the same one as the last: see `look_at`.
@@ -193,6 +194,8 @@ class StatefulTask(TransactionTask):
 
     def cut(self, cut: Cut) -> None:
         self.last_cut = cut.number
+        if self.on_cut is not None:
+            self.on_cut()
         # The clock has passed ordered tuples that are being retried, so as new input they would be late.
         due = self.retried_tuples() if self.in_order else []
         cut.save_unexecuted(self.task, BoltTask.unexecuted(self) if self.in_order else self.unexecuted())

@@ -1,0 +1,51 @@
+"""What the author of a bolt with state is told about likely mistakes."""
+
+from rainband import Bolt, LocalCluster, Sink, State, StatefulBolt, TopologyBuilder
+from rainband.sources import IterableSpout
+
+
+class Adding(StatefulBolt):
+    total = State(0)
+    total2 = 0
+
+    def prepare(self, context):
+        self.totals = []
+
+    def execute(self, tup):
+        self.totl = self.total + 1
+        self.totals, self.total2, self.last_row = [], 1, tup
+
+
+class Plain(Bolt):
+    def execute(self, tup):
+        pass
+
+
+class Quiet(Sink):
+    def write(self, tups, batch):
+        pass
+
+
+def job(parallelism, **bolts):
+    builder = TopologyBuilder("job")
+    builder.set_spout("rows", IterableSpout(["a", "b", "a"], outputs=["key"]))
+    for name, bolt in bolts.items():
+        builder.set_bolt(name, bolt, parallelism).fields_grouping("rows", ["key"])
+    return builder.create_topology()
+
+
+def test_only_a_new_attribute_that_resembles_a_state_is_noticed_and_only_once():
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(job(1, add=Adding()))
+        running.wait_drained(60)
+        cluster.advance(5)
+        (notice,) = running.errors()
+        assert (notice.component, notice.count, running.statistics().errors) == ("add", 0, 0)
+        assert "self.totl was set" in notice.error
+        assert "Did you mean self.total?" in notice.error
+
+
+def test_only_those_that_may_block_are_advised_to():
+    warnings = job(2, add=Adding(), plain=Plain(), sink=Quiet()).warnings
+    advised = {text.split("'")[1]: "blocking = True" in text for text in warnings if "take turns" in text}
+    assert advised == {"add": False, "plain": True, "sink": True}
