@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import PurePath
 from typing import Any, is_typeddict
 
 from rainband import Bolt, InvalidTopology, Tuple
@@ -182,7 +183,12 @@ class Assembly:
 
 
 def title_of(step: Step) -> str:
+    """What people see of a step. It may say more than the bolt's name, by which stored rows and letters are found."""
     name = name_of(step.function)
+    if field := field_read_by(step.function):
+        name = field
+    elif getattr(step.function, "__name__", "") == "<lambda>":
+        name = "lambda in " + PurePath(step.site).name.replace(":", ", line ")
     return f"{step.method}({name})" if name else step.method
 
 

@@ -1,6 +1,7 @@
 """Streams as users write them."""
 
 import asyncio
+import inspect
 import operator
 import sqlite3
 from contextlib import closing
@@ -47,11 +48,13 @@ def is_long(word):
 
 
 def test_steps_between_two_shuffles_are_one_bolt_with_the_names_of_the_functions(builder):
+    line = inspect.currentframe().f_lineno + 1
     counts = builder.source(["to be a", "to"]).flat_map(words).filter(is_long).key_by(lambda word: word).count()
     texts = counts.map(lambda pair: f"{pair[0]}={pair[1]}")
     components = builder.create_topology().plan.components
     assert set(components) == {"source", "words.is_long", "count"}
-    assert components["words.is_long"].type_name == "flat_map(words) → filter(is_long) → key_by"
+    title = f"flat_map(words) → filter(is_long) → key_by(lambda in test_steps.py, line {line})"
+    assert components["words.is_long"].type_name == title
     assert run_stream(texts) == ["to=1", "be=1", "to=2"]
 
 
