@@ -62,7 +62,8 @@ class LetterClient:
         name, pages = self.plan.name, self._pages(False, "", 0)
         if len(pages) < workers_of(self.statistics()):
             raise NotReached(f"{name}: not all workers have answered", "Wait until all of them run")
-        sinks = keyed_sinks_below(self.plan, self._kept(pages))
+        kept, began_in = self._kept(pages), self.generation()
+        sinks = keyed_sinks_below(self.plan, kept)
         if sinks and not force:
             problem = f"replayed rows may replace newer rows of the same key in {', '.join(map(repr, sinks))}"
             raise NeedsConsent(problem, "To replay them anyway, pass --yes, or force=True")
@@ -82,7 +83,10 @@ class LetterClient:
             if is_settled and is_done and len(found) >= workers_of(at_last):
                 done = [progress.done for progress in found.values()]
                 reasons = tuple(dict.fromkeys([reason for one in done for reason in one.reasons]))
-                return Replayed(sum(saved.values()), sum([one.left for one in done]), reasons)
+                replayed, left = sum(saved.values()), sum([one.left for one in done])
+                if at_first != began_in:  # workers that have ended could not say what their last checkpoint saved
+                    replayed = max(replayed, kept.total() - left)
+                return Replayed(replayed, left, reasons)
             if before < 0 or waiting < before or not is_settled:
                 until = now() + STUCK_S + float(str(self.plan.config.get("topology.checkpoint.interval.secs", 0)))
             elif now() > until:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from pathlib import Path
 from typing import Any
 
@@ -84,3 +85,28 @@ def test_state_goes_on_from_there(url: str, tmp_path: Path) -> None:
     assert sorted((row["key"], row["count"], row["total"]) for row in lines) == [
         (f"k{key}", ROWS // KEYS, sum(range(key, ROWS, KEYS))) for key in range(KEYS)
     ]
+
+
+def test_the_files_of_an_ended_version_are_deleted(tmp_path: Path) -> None:
+    state = tmp_path / "state"
+    (state / "of-another-cluster").mkdir(parents=True)
+    builder = TopologyBuilder("totals", config={"topology.state.url": state.as_uri()})
+    builder.set_spout("numbers", Numbers())
+    builder.set_bolt("total", Total()).fields_grouping("numbers", ["key"])
+    with LocalCluster(processes=True, supervisors=1, slots=1) as cluster:
+
+        def wait_for_folders(*wanted: str) -> None:
+            until = time.monotonic() + 60
+            while (found := {path.name for path in state.iterdir()}) != {"of-another-cluster", *wanted}:
+                assert time.monotonic() < until, found
+                cluster.pause(0.1)
+
+        for _ in range(2):
+            running = cluster.submit(builder.create_topology(), replace=True)
+            running.wait_drained(90)
+            wait_for_folders(running.summary().topology_id)
+        running.rollback(with_state=True)  # its savepoint must not depend on the deleted files
+        running.wait_drained(90)
+        assert running.state("total", "k0")["count"] == ROWS // KEYS
+        running.kill()
+        wait_for_folders()

@@ -9,7 +9,9 @@ from rainband import LocalCluster, Refused, TopologyBuilder, UsageError
 from rainband.cli.dead_letters import advice_for_all, lines
 from rainband.cli.stopped_line import StoppedLine
 from rainband.client import letters
+from rainband.records.requests import Rebalance
 from rainband.sources import IterableSpout
+from rainband.worker import letter_replay
 
 LIMIT = "topology.dead.letters.max.bytes"
 
@@ -114,6 +116,27 @@ def test_a_replay_into_a_keyed_sink_asks_first(cluster):
     with pytest.raises(UsageError, match="Did you mean 'work'"):
         running.replay_dead_letters("wrok")
     assert running.replay_dead_letters(force=True).replayed == 1
+
+
+@pytest.mark.parametrize("questions_before", [1, 2, 3])
+def test_a_replay_goes_on_while_workers_become_fewer(cluster, monkeypatch, questions_before):
+    monkeypatch.setattr(letter_replay, "AT_ONCE", 2)
+    options = {"tasks": 3, "config": {"topology.workers": 3}}
+    run(cluster, job(careless.Sorting(range(30)), numbered(30), **options))
+    running = run(cluster, job(Plain(), numbered(30), **options), replace=True)
+    asked, ask = [], running._ask_workers
+
+    def shrink_meanwhile(question, *rest):
+        asked.append(question)
+        if len(asked) == questions_before + 1:
+            cluster.call(Rebalance("job", 0.0, 1, {}))
+        return ask(question, *rest)
+
+    monkeypatch.setattr(running, "_ask_workers", shrink_meanwhile)
+    done = running.replay_dead_letters()
+    after = running.wait_drained(60)
+    assert (done.replayed, done.left, after.workers_running) == (30, 0, 1)
+    assert (Feed.results(), running.dead_letters().kept) == (list(range(30)), 0)
 
 
 def test_the_oldest_letters_are_evicted_and_counted(cluster):

@@ -14,6 +14,7 @@ from rainband import Bolt, LocalCluster, Spout, Tuple
 from rainband.clock import VirtualClock
 from rainband.config.settings import Config
 from rainband.errors import NotAllowed, Refused
+from rainband.sources import IterableSpout
 from rainband.topology.builder import TopologyBuilder
 from rainband.ui.access import Role
 from rainband.ui.audit import STRANGERS_MAX, AuditLog
@@ -187,6 +188,33 @@ def test_other_machines_are_served_only_where_there_are_tokens(tmp_path: Path) -
             assert ask(server, "/api/me", authorization=f"Bearer {token}")[1]["role"] == "read"
             path = "/api/topologies/x/kill"
             assert order(server, path, "{}", authorization=f"Bearer {token}")[0] == 403
+
+
+def test_a_reader_sees_versions_and_only_an_operator_rolls_back(tmp_path: Path) -> None:
+    builder = TopologyBuilder("words")
+    builder.set_spout("words", IterableSpout(["rain"], outputs=["word"]))
+    builder.set_bolt("count", Count()).shuffle_grouping("words")
+    tokens, named = TokenFile(tmp_path / "tokens.json"), "/api/topologies/words"
+    reader, operator = [
+        {"host": "board.example", "authorization": f"Bearer {tokens.create(name, role)}"}
+        for name, role in [("board", Role.READ), ("anna", Role.OPERATE)]
+    ]
+    config = Config({"ui.port": 0, "ui.tokens.file": str(tmp_path / "tokens.json")})
+    with LocalCluster() as cluster, PageServer(cluster, config, tmp_path) as server:
+        for _ in range(2):
+            running = cluster.submit(builder.create_topology(), replace=True)
+            running.wait_drained(60)
+        assert ask(server, f"{named}/versions", host="board.example")[0] == 401
+        assert order(server, f"{named}/rollback", "{}", **reader)[0] == 403
+        assert order(server, f"{named}/rollback", '{"to": 9}', **operator)[0] == 409
+        assert order(server, f"{named}/rollback", '{"active": false}', **operator)[1]["number"] == 1
+        assert running.summary().status == "INACTIVE"
+        versions = ask(server, f"{named}/versions", **reader)[1]["versions"]
+        assert [(one["number"], one["rollback_to"]) for one in versions] == [(1, 0), (2, 0), (3, 1)]
+        lines = [json.loads(line) for line in server.audit.path.read_text().splitlines()]
+    assert [(line["path"], line["caller"], line["answer"]) for line in lines] == [
+        (f"{named}/rollback", caller, answer) for caller, answer in [("board", 403), ("anna", 409), ("anna", 200)]
+    ]
 
 
 def test_what_is_not_there_or_asked_wrongly_is_refused_in_json_too(page: PageServer) -> None:
