@@ -6,8 +6,10 @@ calls between them are inlined. The default, 1, compiles them side by side, seve
 """
 
 import contextlib
+import gc
 import os
 import runpy
+import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -22,12 +24,17 @@ WISH = os.environ.get("RAINBAND_COMPILE", "")
 LEVEL = os.environ.get("RAINBAND_OPT") or "1"
 PARTS = 12
 # mypy sees the user's packages even in an isolated build. Checking pandas and the like would take a minute.
+# Without preserve_asts mypy skips the bodies of functions, which mypyc needs only in the hot files.
 MYPY = """[mypy]
+cache_dir = /dev/null
 python_version = 3.11
 ignore_missing_imports = true
 follow_imports = skip
 [mypy-rainband.*,msgspec.*]
 follow_imports = silent
+preserve_asts = false
+[mypy-{hot}]
+preserve_asts = true
 [mypy-numpy.*,pyarrow.*,pandas.*,duckdb.*,confluent_kafka.*]
 follow_imports_for_stubs = true
 """
@@ -66,6 +73,7 @@ class ParallelBuild(build_ext):
                     progress(f"compiled {len(objects)} of {len(largest_first)} parts")
             return objects
 
+        self.precompile_python_header()
         compiler.compile = compile_side_by_side
         self.parallel = os.cpu_count()
         with ThreadPoolExecutor(self.parallel) as pool:
@@ -73,6 +81,24 @@ class ParallelBuild(build_ext):
         package = Path(self.build_lib, "rainband")
         package.mkdir(parents=True, exist_ok=True)
         (package / BUILD["LEVEL_FILE"]).write_text(LEVEL)
+
+    def precompile_python_header(self) -> None:
+        """Each hot file gets a small extension that loads the large one, and Python.h is most of its compile time.
+
+        GCC takes Python.h.gch in place of the header. If the file is missing or does not fit, the header is read.
+        """
+        compiler: Any = self.compiler
+        loaders = [extension for extension in self.extensions if extension.name.startswith("rainband.")]
+        folder = Path(self.build_temp, "precompiled")
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / "source.h").write_text("#include <Python.h>\n")
+        (folder / "Python.h.gch").unlink(missing_ok=True)
+        command = [*compiler.compiler_so, *(f"-I{path}" for path in compiler.include_dirs)]
+        command += [*loaders[0].extra_compile_args, "-c", folder / "source.h", "-o", folder / "Python.h.gch"]
+        with contextlib.suppress(OSError, subprocess.CalledProcessError):
+            subprocess.run(command, capture_output=True, check=True)
+            for loader in loaders:
+                loader.include_dirs = [str(folder)]
 
 
 def extensions() -> list[Any]:
@@ -82,11 +108,13 @@ def extensions() -> list[Any]:
         return []
     os.chdir(ROOT)
     sys.path.insert(0, str(ROOT))
+    from mypy.options import PER_MODULE_OPTIONS
     from mypyc.build import mypycify
 
+    PER_MODULE_OPTIONS.add("preserve_asts")
     config = ROOT / "build" / "mypy.ini"
     config.parent.mkdir(exist_ok=True)
-    config.write_text(MYPY)
+    config.write_text(MYPY.format(hot=",".join(name.removesuffix(".py").replace("/", ".") for name in hot)))
     arguments = [f"--config-file={config}", *hot]
     progress(f"translating {len(hot)} files to C")
     try:
@@ -98,6 +126,7 @@ def extensions() -> list[Any]:
             raise
         print("rainband: the hot files could not be compiled; it works without, and runs slower", file=sys.stderr)
         return []
+    gc.freeze()  # or Python spends seconds at its exit on collecting the syntax trees
     for extension in built:
         extension.optional = WISH != "1"  # without a C compiler the build goes on
         # Calls between our C files and into Python then need no detour through the dynamic linker's table.

@@ -5,12 +5,14 @@ set -eu
 dist=$PWD/dist
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+# Each is started, because pyenv has a command also for a version that is not selected.
 for python; do
-    command -v "$python" > /dev/null || { echo "error: there is no $python; install it, or name others in PYTHONS" >&2; exit 2; }
+    "$python" -c '' 2> /dev/null || { echo "error: $python does not run; install it, or name others in PYTHONS" >&2; exit 2; }
 done
 rm -rf "$dist"
-.venv/bin/python -m build --quiet --sdist --outdir "$dist"
+.venv/bin/python -m build --quiet --quiet --sdist --outdir "$dist"
 for python; do
+    echo "building and trying the wheel for $python"
     rm -rf "${work:?}"/*
     "$python" -m venv "$work/venv"
     (
