@@ -81,6 +81,8 @@ def _totals(rows: Relation, keys: Sequence[str], calls: Mapping[str, Simple]) ->
     arguments = Arguments(rows.columns)
     for key in keys:
         arguments.add(column(key))
+    if any(own.value == exp.true() for own in calls.values()):  # as in count(*)
+        arguments.values[arguments.name("rows")] = exp.true()
     values = {name: arguments.add(own.value) for name, own in calls.items()}
     totals = Totals(rows.select(arguments.values), keys)
     finished = {name: totals.finished(own.function, values[name]) for name, own in calls.items()}

@@ -8,6 +8,7 @@ from sqlglot import exp
 
 from rainband.sql.plan import HASH, WEIGHT, Revision, Side, side_name
 from rainband.sql.planning.aggregates import recomputed
+from rainband.sql.planning.expansion import window_of
 from rainband.sql.planning.relations import Relation, revised
 from rainband.sql.syntax import Node, column, conjuncts, function_name, label, listed, quote, text, unwrapped
 from rainband.sql.weights import netted, repeated, replacing, scan, summary, together
@@ -45,9 +46,10 @@ def limit_ranks(select: exp.Select) -> None:
     for value in inner.expressions:
         if isinstance(call := value.unalias(), exp.Window) and function_name(call.this) in RANKS and value.alias:
             uses = [use for use in where.find_all(exp.Column) if use.name.lower() == value.alias.lower()]
+            if call.args.get("partition_by") and any(map(window_of, inner.find_all(exp.Select))):
+                continue  # it may rank within windows, and their state has all rows
             if uses and (top := highest(uses[0], conjuncts(where.this))) is not None:
-                # With the number first, it changes nothing for the top n of a window, whose state must still fit.
-                inner.qualify(exp.GTE(this=exp.Literal.number(top), expression=call.copy()), copy=False)
+                inner.qualify(exp.LTE(this=call.copy(), expression=exp.Literal.number(top)), copy=False)
 
 
 def without_ties(call: Node, names: Iterable[str]) -> Node:

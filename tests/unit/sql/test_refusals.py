@@ -89,3 +89,10 @@ def test_the_key_of_a_running_total_may_have_another_type(kind):
     sink = f"CREATE TABLE sums (v {kind} PRIMARY KEY, n INT, seen DATE) WITH (connector = 'print');"
     query = Query(TABLES + sink + "INSERT INTO sums SELECT v, count(*), max(now()) FROM a GROUP BY v")
     assert "sums-totals" in query.explain()
+
+
+def test_explain_says_what_grows_and_a_rank_in_a_subquery_is_a_top_n():
+    ranked = "FROM (SELECT k, rank() OVER (PARTITION BY {} ORDER BY v) AS n FROM {}) WHERE n <= 3"
+    assert "  grows with every distinct k" in Query(TABLES + ranked.format("k", "a")).explain()["result-top"]
+    per_window = Query(TABLES + ranked.format("window_end", "TUMBLE(a, t, '1 hour')")).explain()
+    assert "  window: TUMBLE(t, 3600 s)" in per_window["result-over"]
