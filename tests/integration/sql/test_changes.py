@@ -175,6 +175,7 @@ def test_rows_are_deleted_after_their_time_to_live(tmp_path, cluster, options):
         append(tmp_path / "a.jsonl", [{"id": key, "t": moment(second)} for key, second in times.items()])
         cluster.advance(3)
         assert logged() == bag([[key] for key in live])
+        cluster.kill_worker()
 
 
 def test_finite_input_gives_only_the_final_result(tmp_path):
@@ -227,8 +228,10 @@ def test_results_that_only_append(tmp_path, cluster, query):
         for name, own in rows.items():
             append(tmp_path / f"{name}.jsonl", own[start : start + 10])
         cluster.advance(1.5)
+        if start == 10:
+            cluster.kill_worker()
     cluster.advance(16)
-    assert (bag(written()), outcome(running).late, running.errors()) == (bag(in_duckdb(tmp_path, query)), [], ())
+    assert (bag(written()), outcome(running).late, outcome(running).dead) == (bag(in_duckdb(tmp_path, query)), [], [])
 
 
 def test_an_asof_join_reads_a_table_with_a_key_as_its_versions(tmp_path):
