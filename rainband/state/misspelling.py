@@ -16,7 +16,8 @@ class Misspellings:
     def __init__(self, bolt: object, states: Collection[str], tell: Callable[[str], None]) -> None:
         self.attributes = vars(bolt)
         self.known = {*self.attributes, *dir(type(bolt))}
-        self.states = sorted(states)
+        ours = [kind for kind in type(bolt).__mro__ if kind.__module__.startswith("rainband.")]
+        self.states = sorted(set(states).difference(*map(vars, ours)))  # windows have states that users never set
         self.tell = tell
 
     def check(self) -> None:

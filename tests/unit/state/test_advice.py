@@ -1,6 +1,6 @@
 """What the author of a bolt with state is told about likely mistakes."""
 
-from rainband import Bolt, LocalCluster, Sink, State, StatefulBolt, TopologyBuilder
+from rainband import Bolt, LocalCluster, Sink, State, StatefulBolt, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.sources import IterableSpout
 
 
@@ -14,6 +14,14 @@ class Adding(StatefulBolt):
     def execute(self, tup):
         self.totl = self.total + 1
         self.totals, self.total2, self.last_row = [], 1, tup
+
+
+class Minutes(WindowedBolt):
+    window = Tumbling(60)
+    lateness_s = 0
+
+    def execute_window(self, window):
+        self.since = window.start
 
 
 class Plain(Bolt):
@@ -36,7 +44,7 @@ def job(parallelism, **bolts):
 
 def test_only_a_new_attribute_that_resembles_a_state_is_noticed_and_only_once():
     with LocalCluster(virtual_clock=True) as cluster:
-        running = cluster.submit(job(1, add=Adding()))
+        running = cluster.submit(job(1, add=Adding(), minutes=Minutes()))
         running.wait_drained(60)
         cluster.advance(5)
         (notice,) = running.errors()
