@@ -110,6 +110,8 @@ PURE = (
     "nimbus/quiescence.py",
     "nimbus/scheduler.py",
     "nimbus/sizing.py",
+    "nimbus/topologies.py",
+    "nimbus/waits.py",
     "supervisor/assignment_changes.py",
     "supervisor/core.py",
     "supervisor/worker_liveness.py",

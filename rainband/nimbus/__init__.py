@@ -4,7 +4,8 @@
 per topology, its plan, its assignment), and keeps the reports of supervisors in memory. Each decision is one write: the
 core computes the new rows, writes them, and only then acts on them. If the write fails, the decision has no effect.
 
-Its parts: `lifecycle` is the table of states. `scheduler` places executors with as few moves as possible, and
+Its parts: `topologies` has one object per topology, and makes the writes. `lifecycle` is the table of phases, and
+`waits` takes a topology through them. `scheduler` places executors with as few moves as possible, and
 `assignments` turns that into assignments. `liveness` knows which supervisors have been silent for too long, and
 `registry` what each of them offers. `admission` checks what may run at all. `entries` defines what is stored, and
 `bundle_store` stores the bundles. `statistics` adds up the reports of workers, `views` answers questions, and

@@ -1,7 +1,8 @@
 """Stores bundles in more than one place: a thread copies uploaded bundles, and fetches missing ones.
 
 It uses the remote store, if there is one, and the other Nimbuses. `take` passes its results to the main thread of the
-daemon, which is the only one that writes to the bundle store.
+daemon, which is the only one that writes to the bundle store. `HeldSubmits` belongs to the main thread, and
+keeps submits waiting until their bundles have been copied.
 """
 
 from __future__ import annotations
@@ -12,18 +13,18 @@ import logging
 import queue
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from rainband.clock import Clock
 from rainband.cluster.blobs import BLOB_BYTES_MAX, Blobs
 from rainband.cluster.remote_bundles import RemoteBundles
 from rainband.cluster.store import Store
-from rainband.errors import RainbandError, StoreError
+from rainband.errors import NotCopied, RainbandError, StoreError
 from rainband.messaging.keys import Keys
 from rainband.messaging.rpc import RpcClient
 from rainband.nimbus.bundle_store import UnreferencedBundles
 from rainband.nimbus.entries import read_entries
-from rainband.records.requests import Download, Piece, Upload
+from rainband.records.requests import Download, Piece, Submit, Upload
 
 log = logging.getLogger("rainband.nimbus")
 
@@ -31,6 +32,8 @@ PIECE_BYTES = 1 << 20
 PEER_S = 2.0
 UPKEEP_S = 15.0
 REASON_MAX = 500
+COPY_S = 3.0
+COPY_AGAIN_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +61,74 @@ class BundlesInUse:
 
 
 ReplicationEvent = BundleCopied | BundleFetched | BundlesInUse
+
+
+@dataclass(frozen=True, slots=True)
+class HeldSubmit:
+    """A submit that waits until its bundle is on a second Nimbus, or until monotonic time `until`.
+
+    The blobs in `rest` follow one by one, each with its own time limit.
+    """
+
+    peer: bytes
+    request_id: int
+    request: Submit
+    digest: str
+    until: float
+    rest: tuple[str, ...] = ()
+
+
+class HeldSubmits:
+    """The submits that wait for copies. `push` starts to copy a blob, and its result is given to `copied`."""
+
+    def __init__(self, push: Callable[[str], None]) -> None:
+        self._push = push
+        self._held: list[HeldSubmit] = []
+        self._retry_at: dict[str, float] = {}
+        self._refusals: dict[str, str] = {}
+
+    def add(self, submit: HeldSubmit) -> None:
+        if not any(held.digest == submit.digest for held in self._held):
+            self._push(submit.digest)
+        self._held.append(submit)
+
+    def copied(self, result: BundleCopied, now: float) -> list[HeldSubmit]:
+        """Returns the submits that have all their copies now."""
+        if not result.address:
+            self._retry_at[result.digest] = now + COPY_AGAIN_S
+            self._refusals[result.digest] = result.reason
+            return []
+        ready = self._take(lambda held: held.digest == result.digest)
+        for held in ready:
+            if held.rest:
+                self.add(replace(held, digest=held.rest[0], rest=held.rest[1:], until=now + COPY_S))
+        return [held for held in ready if not held.rest]
+
+    def take_all(self) -> list[HeldSubmit]:
+        self._retry_at.clear()
+        return self._take(lambda held: True)
+
+    def take_overdue(self, places: Sequence[str], now: float) -> list[tuple[HeldSubmit, NotCopied]]:
+        """The submits that have waited too long for a copy in one of `places`, each with its error."""
+        late = self._take(lambda held: now >= held.until)
+        return [(held, not_copied(held.digest, self._refusals.get(held.digest) or ", ".join(places))) for held in late]
+
+    def retry(self, now: float) -> None:
+        """Repeat the copies that failed, and forget those for which no submit waits any more."""
+        waiting = {held.digest for held in self._held}
+        self._refusals = {digest: why for digest, why in self._refusals.items() if digest in waiting}
+        for digest in [digest for digest, at in self._retry_at.items() if now >= at or digest not in waiting]:
+            del self._retry_at[digest]
+            if digest in waiting:
+                self._push(digest)
+
+    def deadline(self) -> float:
+        return min([*(held.until for held in self._held), *self._retry_at.values()], default=float("inf"))
+
+    def _take(self, is_wanted: Callable[[HeldSubmit], bool]) -> list[HeldSubmit]:
+        taken = [held for held in self._held if is_wanted(held)]
+        self._held = [held for held in self._held if not is_wanted(held)]
+        return taken
 
 
 class BundleReplication:
@@ -200,6 +271,14 @@ class BundleReplication:
             yield client
         finally:
             client.close()
+
+
+def not_copied(digest: str, why: str) -> NotCopied:
+    """The error for a topology whose code would be lost with a single machine."""
+    return NotCopied(
+        f"the bundle {digest[:12]} is only on this Nimbus, and no other place accepts a copy ({why})",
+        "Fix that, or try again soon: a dead Nimbus is forgotten after nimbus.zookeeper.session.secs",
+    )
 
 
 def upload_bundle(peer: RpcClient, digest: str, blobs: Blobs) -> None:

@@ -7,13 +7,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
+from typing import Any
 
 import msgspec
 
 from rainband.cluster.store import Change, Delete, Put
 from rainband.errors import InvalidTopology
+from rainband.nimbus.lifecycle import Phase, TopologyAction, TopologyEvent, step
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import KeptVersion
 from rainband.records.placement import Assignment, Executor, Slot, TopologyStatus
@@ -126,14 +128,32 @@ class TopologyEntry:
         return self.assignment.positions if self.assignment is not None else self.row.positions
 
     @property
+    def phase(self) -> Phase:
+        row = self.row
+        if row.status is TopologyStatus.KILLED:
+            return Phase.KILLING if row.successor is None else Phase.REPLACING
+        if row.status is TopologyStatus.REBALANCING:
+            if row.moving:
+                return Phase.MOVING
+            return Phase.REBALANCING if row.successor is None else Phase.RESCALING
+        return Phase.SAVING if row.status is TopologyStatus.SAVING else Phase.RUNNING
+
+    def step(self, event: TopologyEvent) -> tuple[TopologyStatus, TopologyAction]:
+        """Its status after `event`, and the action. Raises Refused if `event` is not possible in its phase."""
+        return step(self.name, self.phase, self.row.resume, event)
+
+    def with_row(self, **changes: Any) -> TopologyEntry:
+        return replace(self, row=msgspec.structs.replace(self.row, **changes))
+
+    @property
     def is_rescaling(self) -> bool:
         """Whether it is about to hand over to a successor with other numbers of tasks."""
-        return self.row.status is TopologyStatus.REBALANCING and self.row.successor is not None
+        return self.phase is Phase.RESCALING
 
     @property
     def awaits_savepoint(self) -> bool:
         """Whether it is being rebalanced, and its state has yet to be copied for that."""
-        if self.row.status is not TopologyStatus.REBALANCING or self.row.moving or self.assignment is None:
+        if self.phase not in (Phase.REBALANCING, Phase.RESCALING) or self.assignment is None:
             return False
         following = self.row.successor
         return self.plan.moves_state if following is None else self.plan.has_state and following.row.start is None
@@ -141,10 +161,9 @@ class TopologyEntry:
     @property
     def shown_status(self) -> TopologyStatus:
         """The status for people: WAITING for a topology without any slot, REPLACING for one that has a successor."""
-        if self.row.successor is not None and not self.is_rescaling:
+        if self.phase is Phase.REPLACING:
             return TopologyStatus.REPLACING
-        running = self.row.status in (TopologyStatus.ACTIVE, TopologyStatus.INACTIVE)
-        return TopologyStatus.WAITING if running and self.assignment is None else self.row.status
+        return TopologyStatus.WAITING if self.phase is Phase.RUNNING and self.assignment is None else self.row.status
 
 
 def changes(old: TopologyEntry | None, new: TopologyEntry | None) -> list[Change]:

@@ -1,16 +1,15 @@
-"""The states of a topology as one table. Every change of its status is in this file.
+"""The phases of a topology, and all transitions between them as one table.
 
-    ACTIVE + REBALANCE -> REBALANCING, and start a wait
-    REBALANCING + ELAPSED -> REBALANCING, and place it again
-    REBALANCING + MOVED -> ACTIVE, as before
+    RUNNING + REBALANCE -> REBALANCING, and start a wait
+    REBALANCING + ELAPSED -> MOVING, and place it again
+    MOVING + ELAPSED -> RUNNING, with the status that it had before
 
-A topology is ACTIVE or INACTIVE. REBALANCING, SAVING and KILLED begin with a wait. It ends with ELAPSED, when nothing
-is pending any more or the time is over. After SAVING the spouts continue at once. REBALANCING lasts until MOVED, that
-is, until all workers are running and know the new placements, or have had enough time. Only then do the spouts
-continue, so that no worker refuses tuples from a place that it does not know yet.
+Every phase but RUNNING is a wait with paused spouts. It ends with ELAPSED, when everything that it waits for has
+happened or the time is over. `waits.py` knows when that is, and performs the actions.
 
-WAITING is not a status. It is shown for ACTIVE and INACTIVE topologies without slots. Events that are not in the table
-are refused, and change nothing.
+The phase is not stored: `TopologyEntry.phase` derives it from the status and other fields of the row. WAITING is no
+phase, but is shown for a running topology without slots. Events that are not in the table are refused, and change
+nothing.
 """
 
 from __future__ import annotations
@@ -22,17 +21,28 @@ from rainband.errors import Refused
 from rainband.records.placement import TopologyStatus
 
 
+class Phase(StrEnum):
+    """What is being done with a topology. A drain has no phase of its own, because it moves by a rebalance."""
+
+    RUNNING = "running"  # ACTIVE or INACTIVE
+    SAVING = "saving"  # a client takes a savepoint
+    REBALANCING = "rebalancing"  # tuples finish or state is copied, before the same tasks are placed again
+    MOVING = "moving"  # workers learn the new placements, so that none refuses tuples from an unknown place
+    RESCALING = "rescaling"  # it prepares to hand over to a successor with other numbers of tasks
+    REPLACING = "replacing"  # tuples finish before a new version takes over
+    KILLING = "killing"  # tuples finish before it is removed
+
+
 class TopologyEvent(StrEnum):
-    """Commands of users, and the ends of waits: ELAPSED for the first wait, MOVED for a rebalance with new placements.
-    """
+    """Commands of users, the end of a wait (ELAPSED), and the discovery that a rescaling is impossible (CANCEL)."""
 
     ACTIVATE = "activate"
     DEACTIVATE = "deactivate"
     REBALANCE = "rebalance"
     KILL = "kill"
-    ELAPSED = "elapsed"
-    MOVED = "moved"
     SAVE = "save"
+    ELAPSED = "elapsed"
+    CANCEL = "cancel"
 
 
 class TopologyAction(StrEnum):
@@ -41,57 +51,54 @@ class TopologyAction(StrEnum):
     NOTHING = "nothing"
     START_WAIT = "start_wait"
     PLACE_AGAIN = "place_again"
+    RESCALE = "rescale"
+    HAND_OVER = "hand_over"
     REMOVE = "remove"
 
 
 @dataclass(frozen=True, slots=True)
 class StatusChange:
-    """Change to `status` (None: the one before REBALANCING), and do `action`."""
+    """Change to `status` (None: the one before the wait), and do `action`."""
 
     status: TopologyStatus | None
     action: TopologyAction = TopologyAction.NOTHING
 
 
-TABLE: dict[tuple[TopologyStatus, TopologyEvent], StatusChange] = {
-    (TopologyStatus.ACTIVE, TopologyEvent.ACTIVATE): StatusChange(TopologyStatus.ACTIVE),
-    (TopologyStatus.ACTIVE, TopologyEvent.DEACTIVATE): StatusChange(TopologyStatus.INACTIVE),
-    (TopologyStatus.ACTIVE, TopologyEvent.REBALANCE): StatusChange(
-        TopologyStatus.REBALANCING, TopologyAction.START_WAIT
-    ),
-    (TopologyStatus.ACTIVE, TopologyEvent.KILL): StatusChange(TopologyStatus.KILLED, TopologyAction.START_WAIT),
-    (TopologyStatus.INACTIVE, TopologyEvent.ACTIVATE): StatusChange(TopologyStatus.ACTIVE),
-    (TopologyStatus.INACTIVE, TopologyEvent.DEACTIVATE): StatusChange(TopologyStatus.INACTIVE),
-    (TopologyStatus.INACTIVE, TopologyEvent.REBALANCE): StatusChange(
-        TopologyStatus.REBALANCING, TopologyAction.START_WAIT
-    ),
-    (TopologyStatus.INACTIVE, TopologyEvent.KILL): StatusChange(TopologyStatus.KILLED, TopologyAction.START_WAIT),
-    (TopologyStatus.REBALANCING, TopologyEvent.KILL): StatusChange(TopologyStatus.KILLED, TopologyAction.START_WAIT),
-    (TopologyStatus.REBALANCING, TopologyEvent.ELAPSED): StatusChange(
-        TopologyStatus.REBALANCING, TopologyAction.PLACE_AGAIN
-    ),
-    (TopologyStatus.REBALANCING, TopologyEvent.MOVED): StatusChange(None),
-    (TopologyStatus.ACTIVE, TopologyEvent.SAVE): StatusChange(TopologyStatus.SAVING, TopologyAction.START_WAIT),
-    (TopologyStatus.INACTIVE, TopologyEvent.SAVE): StatusChange(TopologyStatus.SAVING, TopologyAction.START_WAIT),
-    (TopologyStatus.SAVING, TopologyEvent.KILL): StatusChange(TopologyStatus.KILLED, TopologyAction.START_WAIT),
-    (TopologyStatus.SAVING, TopologyEvent.ELAPSED): StatusChange(None),
-    (TopologyStatus.KILLED, TopologyEvent.KILL): StatusChange(TopologyStatus.KILLED, TopologyAction.START_WAIT),
-    (TopologyStatus.KILLED, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.KILLED, TopologyAction.REMOVE),
+# A rebalance with a successor enters RESCALING, and a kill with a successor enters REPLACING.
+TABLE: dict[tuple[Phase, TopologyEvent], StatusChange] = {
+    (Phase.RUNNING, TopologyEvent.ACTIVATE): StatusChange(TopologyStatus.ACTIVE),
+    (Phase.RUNNING, TopologyEvent.DEACTIVATE): StatusChange(TopologyStatus.INACTIVE),
+    (Phase.RUNNING, TopologyEvent.SAVE): StatusChange(TopologyStatus.SAVING, TopologyAction.START_WAIT),
+    (Phase.RUNNING, TopologyEvent.REBALANCE): StatusChange(TopologyStatus.REBALANCING, TopologyAction.START_WAIT),
+    **{(phase, TopologyEvent.KILL): StatusChange(TopologyStatus.KILLED, TopologyAction.START_WAIT) for phase in Phase},
+    (Phase.SAVING, TopologyEvent.ELAPSED): StatusChange(None),
+    (Phase.REBALANCING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.REBALANCING, TopologyAction.PLACE_AGAIN),
+    (Phase.MOVING, TopologyEvent.ELAPSED): StatusChange(None),
+    (Phase.RESCALING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.REBALANCING, TopologyAction.RESCALE),
+    (Phase.RESCALING, TopologyEvent.CANCEL): StatusChange(None),
+    (Phase.REPLACING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.KILLED, TopologyAction.HAND_OVER),
+    (Phase.KILLING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.KILLED, TopologyAction.REMOVE),
 }
+BEING_REBALANCED = "is being rebalanced; wait until that is done, or kill it"
 WHY_NOT = {
-    TopologyStatus.REBALANCING: "is being rebalanced; wait until that is done, or kill it",
-    TopologyStatus.KILLED: "is being killed",
-    TopologyStatus.SAVING: "is being saved; wait until that is done, or kill it",
+    Phase.RUNNING: "is running",
+    Phase.SAVING: "is being saved; wait until that is done, or kill it",
+    Phase.REBALANCING: BEING_REBALANCED,
+    Phase.MOVING: BEING_REBALANCED,
+    Phase.RESCALING: BEING_REBALANCED,
+    Phase.REPLACING: "is being killed",
+    Phase.KILLING: "is being killed",
 }
 
 
 def step(
-    name: str, status: TopologyStatus, resume: TopologyStatus, event: TopologyEvent
+    name: str, phase: Phase, resume: TopologyStatus, event: TopologyEvent
 ) -> tuple[TopologyStatus, TopologyAction]:
-    """The status after `event`, and the action. `resume` is the status to return to after REBALANCING.
+    """The status after `event`, and the action. `resume` is the status to return to after a wait.
 
-    Raises Refused if `event` is not possible in `status`.
+    Raises Refused if `event` is not possible in `phase`.
     """
-    found = TABLE.get((status, event))
+    found = TABLE.get((phase, event))
     if found is None:
-        raise Refused(f"cannot {event} {name}: it {WHY_NOT.get(status, f'is {status}')}")
+        raise Refused(f"cannot {event} {name}: it {WHY_NOT[phase]}")
     return found.status or resume, found.action

@@ -89,11 +89,6 @@ def with_savepoint(entry: TopologyEntry, savepoint: Checkpoint, epoch: int) -> T
     return replace(entry, row=row, assignment=assignments.newer(entry.assignment, epoch))
 
 
-def cancelled(entry: TopologyEntry, epoch: int) -> TopologyEntry:
-    row = structs.replace(entry.row, status=entry.row.resume, successor=None, remaining_s=None)
-    return assignments.with_new_status(replace(entry, row=row), epoch)
-
-
 def renumbered(counts: Iterable[TaskCount], old: Plan, new: Plan) -> tuple[TaskCount, ...]:
     """The sums of the old tasks as those of the new ones. Rows that were given up pass on as tallies instead."""
     found: dict[int, TaskCount] = {}

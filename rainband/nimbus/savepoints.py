@@ -24,6 +24,7 @@ import msgspec
 from rainband.errors import Refused, SavepointOutdated
 from rainband.nimbus import admission
 from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.lifecycle import Phase
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.heartbeats import WorkerHeartbeat
 from rainband.records.placement import Assignment, TopologyStatus
@@ -245,11 +246,7 @@ def fetching_s(assignment: Assignment | None) -> float:
 
 def is_paused_to_copy(entry: TopologyEntry) -> bool:
     """Whether its spouts are paused so that its state can be copied."""
-    return entry.row.status in (TopologyStatus.SAVING, TopologyStatus.REBALANCING) and not entry.row.moving
-
-
-def ends_with_savepoint(entry: TopologyEntry) -> bool:
-    return entry.row.status is TopologyStatus.KILLED and bool(entry.row.saving)
+    return entry.phase in (Phase.SAVING, Phase.REBALANCING, Phase.RESCALING)
 
 
 def check_last(entry: TopologyEntry, token: str, number: int, last: Checkpoint | None, wait_s: float) -> float:
@@ -265,6 +262,6 @@ def check_last(entry: TopologyEntry, token: str, number: int, last: Checkpoint |
 
 def check_pause(entry: TopologyEntry, token: str) -> None:
     """Raises SavepointOutdated unless the spouts have been paused ever since the savepoint with this token."""
-    if entry.row.saving != token or entry.row.status is not TopologyStatus.SAVING:
+    if entry.row.saving != token or entry.phase is not Phase.SAVING:
         what = f"the spouts of {entry.name} have continued since that savepoint"
         raise SavepointOutdated(what, "Take a new savepoint")

@@ -7,7 +7,6 @@ import signal
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
 from functools import partial
 
 from rainband.clock import Clock, SystemClock
@@ -18,7 +17,6 @@ from rainband.config.sources import expand_home
 from rainband.errors import (
     ClusterUnavailable,
     InvalidTopology,
-    NotCopied,
     RainbandError,
     StoreError,
     SupervisorReplaced,
@@ -26,7 +24,16 @@ from rainband.errors import (
 from rainband.messaging.keys import cluster_keys
 from rainband.messaging.rpc import RpcServer, error_of, failure_of
 from rainband.nimbus import event_log
-from rainband.nimbus.bundle_replication import PIECE_BYTES, BundleCopied, BundleFetched, BundleReplication, BundlesInUse
+from rainband.nimbus.bundle_replication import (
+    COPY_S,
+    PIECE_BYTES,
+    BundleCopied,
+    BundleFetched,
+    BundleReplication,
+    BundlesInUse,
+    HeldSubmit,
+    HeldSubmits,
+)
 from rainband.nimbus.bundle_store import BundleStore
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.history import HistoryRecorder
@@ -55,23 +62,6 @@ log = logging.getLogger("rainband.nimbus")
 
 STILL_S = 5.0
 SLOW_S = 1.0
-COPY_S = 3.0
-COPY_AGAIN_S = 0.5
-
-
-@dataclass(frozen=True, slots=True)
-class HeldSubmit:
-    """A submit that waits until its bundle is on a second Nimbus, or until monotonic time `until`.
-
-    The blobs in `rest` follow one by one, each with its own time limit.
-    """
-
-    peer: bytes
-    request_id: int
-    request: Submit
-    digest: str
-    until: float
-    rest: tuple[str, ...] = ()
 
 
 def run(config: Config) -> None:
@@ -139,9 +129,7 @@ class NimbusService:
         self._bundles = BundleStore(opened.blobs, config["nimbus.upload.expiry.secs"], clock.now())
         self._peers: dict[str, bytes] = {}
         self._logs = LogRequests()
-        self._held: list[HeldSubmit] = []
-        self._copy_at: dict[str, float] = {}
-        self._not_taken: dict[str, str] = {}
+        self._held = HeldSubmits(self._copy)
         self._stopping = threading.Event()
         self._troubles: dict[str, str] = {}
         self._copies: BundleReplication | None = None
@@ -195,8 +183,7 @@ class NimbusService:
         wait_s: float = self.config["nimbus.monitor.freq.secs"]
         if self._nimbus is not None and not self._nimbus.troubles:  # after a failed write, do not retry at once
             wait_s = min(wait_s, self._nimbus.next_deadline() - now)
-        due = [*(held.until for held in self._held), *self._copy_at.values()]
-        return max(0.0, min([wait_s, *(at - now for at in due)]))
+        return max(0.0, min(wait_s, self._held.deadline() - now))
 
     def stop(self) -> None:
         """End `serve`. May be called from any thread or signal handler."""
@@ -252,9 +239,7 @@ class NimbusService:
         log.warning("stale leader: epoch %d is over: %s", self.nimbus.epoch, reason)
         self._nimbus = None
         self._peers.clear()
-        self._copy_at.clear()
-        held, self._held = self._held, []
-        for one in held:
+        for one in self._held.take_all():
             self._server.reply(one.peer, one.request_id, self._not_leader())
 
     def _make_way(self, beat: SupervisorHeartbeat, now: float) -> None:
@@ -355,28 +340,19 @@ class NimbusService:
         state = tuple(sorted(request.start_from.blobs)) if request.start_from is not None else ()
         if not all(map(self._bundles.has, (digest, *state))):
             return False
-        self._hold(HeldSubmit(peer, request_id, request, digest, self.clock.now() + COPY_S, state))
+        self._held.add(HeldSubmit(peer, request_id, request, digest, self.clock.now() + COPY_S, state))
         return True
 
-    def _hold(self, submit: HeldSubmit) -> None:
-        if self._copies is not None and not any(held.digest == submit.digest for held in self._held):
-            self._copies.push(submit.digest)
-        self._held.append(submit)
+    def _copy(self, digest: str) -> None:
+        if self._copies is not None:
+            self._copies.push(digest)
 
     def _take_copies(self) -> None:
         now = self.clock.now()
         for news in self._copies.take() if self._copies is not None else ():
             match news:
-                case BundleCopied(digest=digest, address="", reason=reason):
-                    self._copy_at[digest] = now + COPY_AGAIN_S
-                    self._not_taken[digest] = reason
-                case BundleCopied(digest=digest):
-                    ready = [held for held in self._held if held.digest == digest]
-                    self._held = [held for held in self._held if held.digest != digest]
-                    for held in ready:
-                        if held.rest:
-                            self._hold(replace(held, digest=held.rest[0], rest=held.rest[1:], until=now + COPY_S))
-                    self._release([held for held in ready if not held.rest])
+                case BundleCopied():
+                    self._release(self._held.copied(news, now))
                 case BundleFetched(digest=digest, data=data):
                     self._store_fetched(digest, data, now)
                 case BundlesInUse(digests=digests) if self._nimbus is None:
@@ -393,20 +369,12 @@ class NimbusService:
         """Retry copies that failed, and answer submits that have waited too long or need not wait any more."""
         places = self._elsewhere()
         if not places:
-            self._release(list(self._held))
-        for late in [held for held in self._held if now >= held.until]:
-            self._held.remove(late)
-            why = self._not_taken.get(late.digest) or ", ".join(places)
-            self._server.reply(late.peer, late.request_id, failure_of(not_copied(late.digest, why)))
-        waiting = {held.digest for held in self._held}
-        self._not_taken = {digest: why for digest, why in self._not_taken.items() if digest in waiting}
-        for digest in [digest for digest, at in self._copy_at.items() if now >= at or digest not in waiting]:
-            del self._copy_at[digest]
-            if digest in waiting and self._copies is not None:
-                self._copies.push(digest)
+            self._release(self._held.take_all())
+        for late, error in self._held.take_overdue(places, now):
+            self._server.reply(late.peer, late.request_id, failure_of(error))
+        self._held.retry(now)
 
     def _release(self, ready: list[HeldSubmit]) -> None:
-        self._held = [held for held in self._held if held not in ready]
         for held in ready:
             self._server.reply(held.peer, held.request_id, self._answer(held.request, held.peer))
 
@@ -451,14 +419,6 @@ class NimbusService:
         peer = self._peers.get(supervisor)
         if peer is not None and not self._server.push(peer, request):
             del self._peers[supervisor]
-
-
-def not_copied(digest: str, why: str) -> NotCopied:
-    """The error for a topology whose code would be lost with a single machine."""
-    return NotCopied(
-        f"the bundle {digest[:12]} is only on this Nimbus, and no other place accepts a copy ({why})",
-        "Fix that, or try again soon: a dead Nimbus is forgotten after nimbus.zookeeper.session.secs",
-    )
 
 
 @contextmanager

@@ -21,8 +21,9 @@ from rainband.messaging.links import Links
 from rainband.nimbus import assignments, core, lifecycle, scheduler
 from rainband.nimbus.capacity import Capacity
 from rainband.nimbus.core import NimbusCore
-from rainband.nimbus.lifecycle import TopologyEvent
+from rainband.nimbus.lifecycle import Phase, TopologyEvent
 from rainband.nimbus.liveness import Liveness
+from rainband.nimbus.waits import Waits
 from rainband.records.placement import Assignment, TopologyStatus
 from rainband.supervisor import assignment_changes, slot
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
@@ -508,12 +509,12 @@ def slots_are_given_twice() -> None:
 
 @bug(faulty("kill_topology", "pause", every_s=0.5))
 def killed_topologies_come_back() -> None:
-    lifecycle.TABLE[TopologyStatus.KILLED, TopologyEvent.ACTIVATE] = lifecycle.StatusChange(TopologyStatus.ACTIVE)
+    lifecycle.TABLE[Phase.KILLING, TopologyEvent.ACTIVATE] = lifecycle.StatusChange(TopologyStatus.ACTIVE)
 
 
 @bug(faulty("kill_topology"), bolts=5)
 def kills_do_not_wait() -> None:
-    put(NimbusCore, "_wait_is_over", lambda self, entry, now: True)
+    put(Waits, "_is_over", lambda self, known, now: True)
 
 
 @bug(faulty("kill_topology", "rebalance"), bolts=5)
@@ -527,7 +528,8 @@ def waits_are_forgotten_by_the_next_leader() -> None:
 
     def init(self: NimbusCore, *given: Any, **named: Any) -> None:
         real(self, *given, **named)
-        self._due = {}
+        for known in self._topologies.by_id.values():
+            known.due = None
 
     put(NimbusCore, "__init__", init)
 

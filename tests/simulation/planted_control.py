@@ -17,6 +17,7 @@ from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.entries import TopologyEntry, read_entries
 from rainband.nimbus.questions import Questions
 from rainband.nimbus.service import NimbusService
+from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.requests import ListTopologies, Response, Submit
 from rainband.supervisor import slot
 from rainband.worker.trees.tracker import TreeTracker
@@ -132,8 +133,8 @@ def the_next_leader_does_it_again() -> None:
         for topology_id, entry in sorted(self._entries.items()):
             if entry.row.moving:
                 row = msgspec.structs.replace(entry.row, moving=False, remaining_s=0.0)
-                self._write(entry, replace(entry, row=row))
-                self._due[topology_id] = 0.0
+                self._topologies.write(entry, replace(entry, row=row))
+                self._topologies.by_id[topology_id].due = 0.0
 
     put(NimbusCore, "__init__", init)
 
@@ -155,17 +156,17 @@ def lists_are_old() -> None:
 
 @bug(THREE, faults=("disk_full", "kill_topology", "pause"), nimbuses=1)
 def what_failed_is_believed() -> None:
-    real = NimbusCore._write
+    real = KnownTopologies.write
 
-    def write(self: NimbusCore, old: TopologyEntry | None, new: TopologyEntry | None, *also: Any) -> None:
+    def write(self: KnownTopologies, old: TopologyEntry, new: TopologyEntry | None, *also: Any) -> None:
         try:
             real(self, old, new, *also)
         except RainbandError:
-            if new is not None and new.topology_id in self._entries:
-                self._entries[new.topology_id] = new
+            if new is not None:
+                self.by_id[new.topology_id].entry = new
             raise
 
-    put(NimbusCore, "_write", write)
+    put(KnownTopologies, "write", write)
 
 
 @bug(THREE, faults=("control_down",), lease_s=7.0, per_fault_s=3.0)

@@ -336,7 +336,7 @@ def test_a_topology_whose_stored_config_is_no_longer_allowed_can_be_killed() -> 
     nimbus = make(store)
     entry = nimbus._entries[submit(nimbus)]
     config = {**entry.plan.config, "topology.workers": 10_001, "topology.gone": 1, "topology.message.timeout.secs": 7}
-    nimbus._write(entry, replace(entry, plan=msgspec.structs.replace(entry.plan, config=config)))
+    nimbus._topologies.write(entry, replace(entry, plan=msgspec.structs.replace(entry.plan, config=config)))
     nimbus = make(store)
     assert isinstance(ask(nimbus, Kill("wc")), Done)
     assert names(nimbus) == []

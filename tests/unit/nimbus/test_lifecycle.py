@@ -1,4 +1,4 @@
-"""The table of states: what it holds, and that everything else is refused."""
+"""The table of phases: what it holds, that everything else is refused, and which phase a stored row is in."""
 
 from __future__ import annotations
 
@@ -7,90 +7,87 @@ import itertools
 import pytest
 
 from rainband.errors import Refused
-from rainband.nimbus.lifecycle import TABLE, TopologyAction, TopologyEvent, step
+from rainband.nimbus.entries import Successor, TopologyEntry, TopologyRow
+from rainband.nimbus.lifecycle import Phase, TopologyAction, TopologyEvent, step
 from rainband.records.placement import TopologyStatus
 
-STORED = [status for status in TopologyStatus if status not in (TopologyStatus.WAITING, TopologyStatus.REPLACING)]
-
-# status, event -> status (None: refused), action; INACTIVE is what it was before a rebalance.
+# phase, event -> status, action; INACTIVE is what it was before the wait. All other pairs are refused.
 EXPECTED = """
-ACTIVE      activate   ACTIVE      nothing
-ACTIVE      deactivate INACTIVE    nothing
-ACTIVE      rebalance  REBALANCING start_wait
-ACTIVE      kill       KILLED      start_wait
-ACTIVE      elapsed    -
-ACTIVE      moved      -
-ACTIVE      save       SAVING      start_wait
-INACTIVE    activate   ACTIVE      nothing
-INACTIVE    deactivate INACTIVE    nothing
-INACTIVE    rebalance  REBALANCING start_wait
-INACTIVE    kill       KILLED      start_wait
-INACTIVE    elapsed    -
-INACTIVE    moved      -
-INACTIVE    save       SAVING      start_wait
-REBALANCING activate   -
-REBALANCING deactivate -
-REBALANCING rebalance  -
-REBALANCING kill       KILLED      start_wait
-REBALANCING elapsed    REBALANCING place_again
-REBALANCING moved      INACTIVE    nothing
-REBALANCING save       -
-KILLED      activate   -
-KILLED      deactivate -
-KILLED      rebalance  -
-KILLED      kill       KILLED      start_wait
-KILLED      elapsed    KILLED      remove
-KILLED      moved      -
-KILLED      save       -
-SAVING      activate   -
-SAVING      deactivate -
-SAVING      rebalance  -
-SAVING      kill       KILLED      start_wait
-SAVING      elapsed    INACTIVE    nothing
-SAVING      moved      -
-SAVING      save       -
+running     activate   ACTIVE      nothing
+running     deactivate INACTIVE    nothing
+running     rebalance  REBALANCING start_wait
+running     save       SAVING      start_wait
+running     kill       KILLED      start_wait
+saving      kill       KILLED      start_wait
+saving      elapsed    INACTIVE    nothing
+rebalancing kill       KILLED      start_wait
+rebalancing elapsed    REBALANCING place_again
+moving      kill       KILLED      start_wait
+moving      elapsed    INACTIVE    nothing
+rescaling   kill       KILLED      start_wait
+rescaling   elapsed    REBALANCING rescale
+rescaling   cancel     INACTIVE    nothing
+replacing   kill       KILLED      start_wait
+replacing   elapsed    KILLED      hand_over
+killing     kill       KILLED      start_wait
+killing     elapsed    KILLED      remove
 """
+ROW = TopologyRow("wc", "wc-1-0", 1, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, 0.0)
+RUNNING = TopologyEntry(ROW, None)
+NEXT = Successor(ROW, b"", "")
 
 
 def test_the_table_is_what_is_written_here() -> None:
-    lines = [line.split() for line in EXPECTED.strip().splitlines()]
-    assert len(lines) == len(STORED) * len(TopologyEvent)
-    for status, event, *after in lines:
-        if after == ["-"]:
-            with pytest.raises(Refused, match=f"cannot {event} wc"):
-                step("wc", TopologyStatus(status), TopologyStatus.INACTIVE, TopologyEvent(event))
+    expected = {(phase, event): after for phase, event, *after in map(str.split, EXPECTED.strip().splitlines())}
+    for phase, event in itertools.product(Phase, TopologyEvent):
+        if (phase, event) in expected:
+            status, action = expected[phase, event]
+            assert step("wc", phase, TopologyStatus.INACTIVE, event) == (TopologyStatus(status), TopologyAction(action))
         else:
-            assert step("wc", TopologyStatus(status), TopologyStatus.INACTIVE, TopologyEvent(event)) == (
-                TopologyStatus(after[0]),
-                TopologyAction(after[1]),
-            )
+            with pytest.raises(Refused, match=f"cannot {event} wc"):
+                step("wc", phase, TopologyStatus.INACTIVE, event)
+
+
+@pytest.mark.parametrize(
+    ("status", "fields", "phase"),
+    [
+        ("ACTIVE", {}, Phase.RUNNING),
+        ("INACTIVE", {"saving": "an earlier savepoint"}, Phase.RUNNING),
+        ("SAVING", {"saving": "token"}, Phase.SAVING),
+        ("REBALANCING", {}, Phase.REBALANCING),
+        ("REBALANCING", {"moving": True}, Phase.MOVING),
+        ("REBALANCING", {"successor": NEXT}, Phase.RESCALING),
+        ("KILLED", {"successor": NEXT}, Phase.REPLACING),
+        ("KILLED", {"saving": "token"}, Phase.KILLING),
+    ],
+)
+def test_the_phase_follows_from_the_stored_row(status, fields, phase) -> None:
+    assert RUNNING.with_row(status=TopologyStatus(status), **fields).phase is phase
 
 
 def test_refusals_say_why() -> None:
     with pytest.raises(Refused, match="it is being killed"):
-        step("wc", TopologyStatus.KILLED, TopologyStatus.ACTIVE, TopologyEvent.ACTIVATE)
+        step("wc", Phase.KILLING, TopologyStatus.ACTIVE, TopologyEvent.ACTIVATE)
     with pytest.raises(Refused, match="is being rebalanced; wait until that is done, or kill it"):
-        step("wc", TopologyStatus.REBALANCING, TopologyStatus.ACTIVE, TopologyEvent.DEACTIVATE)
+        step("wc", Phase.REBALANCING, TopologyStatus.ACTIVE, TopologyEvent.DEACTIVATE)
 
 
-def test_every_history_ends_where_people_expect() -> None:
-    """All event sequences of length 5: killed never comes back, and a rebalance returns to what was before it."""
+@pytest.mark.parametrize("successor", [None, NEXT])
+def test_every_history_ends_where_people_expect(successor) -> None:
+    """All event sequences of length 5: killed never comes back, and a wait returns to what was before it."""
     for events in itertools.product(TopologyEvent, repeat=5):
-        status, resume, killed = TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, False
+        entry, killed = RUNNING.with_row(successor=successor), False
         for event in events:
             try:
-                status, action = step("wc", status, resume, event)
+                status, action = entry.step(event)
             except Refused:
-                assert (status, event) not in TABLE
-                continue
-            if event in (TopologyEvent.ACTIVATE, TopologyEvent.DEACTIVATE):
-                resume = status
-            if action is TopologyAction.REMOVE:
+                break  # nothing has changed, so another sequence covers the rest
+            if action in (TopologyAction.REMOVE, TopologyAction.HAND_OVER):
+                assert killed
                 break
-            if action is TopologyAction.PLACE_AGAIN:
-                assert status is TopologyStatus.REBALANCING
-            if event is TopologyEvent.MOVED:
-                assert status == resume
+            if event in (TopologyEvent.ACTIVATE, TopologyEvent.DEACTIVATE):
+                entry = entry.with_row(resume=status)
+            entry = entry.with_row(status=status, moving=action is TopologyAction.PLACE_AGAIN)
+            assert (entry.phase is Phase.RUNNING) == (action is TopologyAction.NOTHING) == (status is entry.row.resume)
             killed = killed or event is TopologyEvent.KILL
             assert (status is TopologyStatus.KILLED) == killed
-            assert status is not TopologyStatus.WAITING

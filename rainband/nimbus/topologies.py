@@ -1,0 +1,189 @@
+"""Holds what the leader knows about each topology, and keeps that in step with the store. Pure.
+
+A decision is stored first, and only then changes the memory. If the write fails, the decision has no effect.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+
+from rainband.cluster.store import Change, Store
+from rainband.errors import RainbandError
+from rainband.nimbus import assignments, views
+from rainband.nimbus.autoscaler import Autoscaler
+from rainband.nimbus.capacity import Capacity
+from rainband.nimbus.checkpoints import TopologyCheckpoints
+from rainband.nimbus.entries import TopologyEntry, changes
+from rainband.nimbus.event_log import EventLog
+from rainband.nimbus.registry import SupervisorRegistry
+from rainband.nimbus.savepoints import Savepoints
+from rainband.nimbus.scheduler import Schedule
+from rainband.nimbus.statistics import TopologyStatistics
+from rainband.records.checkpoints import Checkpoint
+
+
+@dataclass
+class KnownTopology:
+    """One topology: its `entry` as it is stored, and what only this leader knows."""
+
+    entry: TopologyEntry
+    statistics: TopologyStatistics
+    checkpoints: TopologyCheckpoints = field(default_factory=TopologyCheckpoints)
+    autoscaler: Autoscaler = field(default_factory=Autoscaler)
+    reported_positions: dict[int, bytes] = field(default_factory=dict)  # of spouts, newer than those in the store
+    missing: int = 0  # how many slots it lacks
+    due: float | None = None  # when its wait ends at the latest, even with pending tuples
+    # Since when each supervisor has reported during the wait: see `TopologyStatistics.paused_and_empty`.
+    heard_since: dict[str, float] = field(default_factory=dict)
+
+    @property
+    def positions(self) -> dict[int, bytes]:
+        """The last known positions of its spouts."""
+        return {**self.entry.positions, **self.reported_positions}
+
+
+class Entries(Mapping[str, TopologyEntry]):
+    """A view of the current entries, by topology id."""
+
+    def __init__(self, known: Mapping[str, KnownTopology]) -> None:
+        self._known = known
+
+    def __getitem__(self, topology_id: str) -> TopologyEntry:
+        return self._known[topology_id].entry
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._known)
+
+    def __len__(self) -> int:
+        return len(self._known)
+
+
+class KnownTopologies:
+    """All topologies. Methods that take an entry also accept one that is only proposed, and not stored yet.
+
+    `damaged` says why rows cannot be read, by key. `troubles` says why the last attempts have failed.
+    """
+
+    def __init__(
+        self,
+        by_id: dict[str, KnownTopology],
+        damaged: Mapping[str, str],
+        store: Store,
+        epoch: int,
+        registry: SupervisorRegistry,
+        drained: Collection[str],
+        each_error: bool,
+    ) -> None:
+        self.by_id = by_id
+        self.entries = Entries(by_id)
+        self.epoch = epoch
+        self.registry = registry
+        self.capacity = Capacity(self.entries, damaged, registry, drained)
+        self.savepoints = Savepoints()
+        self.news = EventLog()
+        self.to_notify: set[str] = set()  # the supervisors for which there is news
+        self.troubles: dict[str, str] = {}
+        self._damaged = damaged
+        self._store = store
+        self._each_error = each_error
+
+    def find(self, name: str) -> KnownTopology:
+        """The topology with this name or id. Raises TopologyNotFound or TopologyUnreadable."""
+        return self.by_id[views.find(self.entries, self._damaged, name).topology_id]
+
+    def last_checkpoint(self, entry: TopologyEntry) -> Checkpoint | None:
+        """The newest checkpoint of a topology, or the savepoint from which it has started since."""
+        known = self.by_id.get(entry.topology_id)
+        last, start = known.checkpoints.last if known is not None else None, entry.row.start
+        return start if last is None or (start is not None and start.number >= last.number) else last
+
+    def is_pinned(self, entry: TopologyEntry) -> bool:
+        return assignments.is_pinned(entry, self.last_checkpoint(entry))
+
+    def hosts_awaited(self, entry: TopologyEntry) -> list[str]:
+        """The supervisors that are down, and have the only copy of some of its state."""
+        down = [name for name in sorted(entry.supervisors) if not self.registry.liveness.alive(name)]
+        return down if self.is_pinned(entry) else []
+
+    def tell_scaling(self, entry: TopologyEntry, text: str) -> None:
+        self.by_id[entry.topology_id].statistics.scaling = text
+        self.news.scaling(entry, text)
+
+    # Scheduling.
+
+    def schedule(self, entry: TopologyEntry, *, rebalance: bool) -> Schedule:
+        if not rebalance and self.is_pinned(entry):
+            return assignments.place_pinned(entry, self.capacity.usable(entry))
+        return self.capacity.schedule(entry, rebalance=rebalance)
+
+    def scheduled(self, entry: TopologyEntry, schedule: Schedule) -> TopologyEntry:
+        known = self.by_id.get(entry.topology_id)
+        reached = known.reported_positions if known is not None else {}
+        last = self.last_checkpoint(entry)
+        return assignments.with_schedule(entry, schedule, self.registry, reached, self.epoch, last)
+
+    def reschedule(self, known: KnownTopology) -> None:
+        """Place executors that have no slot. Running ones are not touched."""
+        entry = known.entry
+        schedule = self.schedule(entry, rebalance=False)
+        new = self.scheduled(entry, schedule)
+        if new is not entry:
+            self.write(entry, new)
+        known.missing, known.statistics.shortage = schedule.missing, schedule.shortage
+
+    # Writing.
+
+    def attempt(self, name: str, act: Callable[[], None]) -> bool:
+        """Whether `act` has succeeded. If not, `troubles` has the reason under this name."""
+        try:
+            act()
+        except RainbandError as error:
+            self.troubles[name] = str(error)
+            return False
+        return True
+
+    def add(self, entry: TopologyEntry, *also: Change, instead_of: TopologyEntry | None = None) -> KnownTopology:
+        """Place and store a new topology. The same write removes the one that it follows. Raises StoreError."""
+        schedule = self.schedule(entry, rebalance=False)
+        entry = self.scheduled(entry, schedule)
+        removal = changes(instead_of, None) if instead_of is not None else []
+        self._store.write(self.epoch, [*removal, *changes(None, entry), *also])
+        if instead_of is not None:
+            self._update_memory(instead_of, None)
+        # If there are too few slots, it is placed as soon as there are more.
+        known = KnownTopology(entry, TopologyStatistics(self._each_error), missing=schedule.missing)
+        self.by_id[entry.topology_id] = known
+        self._update_memory(None, entry)
+        return known
+
+    def write(self, old: TopologyEntry, new: TopologyEntry | None, *also: Change) -> None:
+        """Store a change or a removal, then act on it. Raises StoreError."""
+        # This raises if another Nimbus leads by now, so only one of them can decide.
+        self._store.write(self.epoch, [*changes(old, new), *also])
+        self._update_memory(old, new)
+
+    def try_write(self, old: TopologyEntry, new: TopologyEntry) -> bool:
+        return self.attempt(old.topology_id, lambda: self.write(old, new))
+
+    def _update_memory(self, old: TopologyEntry | None, new: TopologyEntry | None) -> None:
+        """Update the memory to match what was written."""
+        self.news.moved(old, new)
+        # Notify the supervisors that have lost tasks, and those that got some.
+        for before, after in ((old, new), (new, old)):
+            if before is not None and (after is None or before.assignment != after.assignment):
+                self.to_notify |= before.supervisors
+        if new is None:
+            assert old is not None
+            del self.by_id[old.topology_id]
+            self.savepoints.forget(old.topology_id)
+            self.registry.changed = True
+            return
+        known = self.by_id[new.topology_id]
+        known.entry = new
+        known.statistics.keep_only(new.slots)
+        if new.row.remaining_s is None:
+            known.due = None
+        # Other topologies may be waiting for the slots or resources that are free now.
+        if old is not None and (old.slots - new.slots or (old.plan.resources and old.where != new.where)):
+            self.registry.changed = True
