@@ -356,6 +356,9 @@ class NimbusCore:
             self._capacity.check(new, 0)
         if statistics.scaling.startswith(NOT_REBALANCED):
             statistics.scaling = ""  # or the client would take it for the result of this one
+        # Without this, the spouts would pause for nothing until all state has been copied to Nimbus.
+        if entry.plan.has_state and self._topologies.stays_in_place(entry, new.plan):
+            return Done(entry.topology_id, "no task has to move")
         if rescales:
             number = self._counter + 1
             entry = rescaling.with_successor(entry, new.plan, number, wall)

@@ -91,6 +91,8 @@ def command_line(request: Request, response: Response, after: Response) -> str:
             return f"{what} killed: {response.note}"
         case Kill():
             return f"{what} killed: ends when nothing is pending{limit}"
+        case Rebalance() if response.note:
+            return f"{what} rebalanced: {response.note}"
         case Rebalance(workers=workers, parallelism=parallelism):
             wanted = [count_of(workers, "worker")] if workers is not None else []
             wanted += [f"{component}={count}" for component, count in sorted(parallelism.items())]

@@ -21,6 +21,7 @@ from rainband.nimbus.savepoints import Savepoints
 from rainband.nimbus.scheduler import Schedule
 from rainband.nimbus.statistics import TopologyStatistics
 from rainband.records.checkpoints import Checkpoint
+from rainband.topology.plan import Plan
 
 
 @dataclass
@@ -122,6 +123,13 @@ class KnownTopologies:
         reached = known.reported_positions if known is not None else {}
         last = self.last_checkpoint(entry)
         return assignments.with_schedule(entry, schedule, self.registry, reached, self.epoch, last)
+
+    def stays_in_place(self, entry: TopologyEntry, plan: Plan) -> bool:
+        """Whether a rebalance to `plan` would change nothing. That is unknown until all supervisors have reported."""
+        is_same = (plan.workers, plan.executors()) == (entry.plan.workers, entry.plan.executors())
+        if not is_same or entry.assignment is None or self.registry.awaits():
+            return False
+        return self.schedule(entry, rebalance=True).slots == entry.where
 
     def reschedule(self, known: KnownTopology) -> None:
         """Place executors that have no slot. Running ones are not touched."""

@@ -123,6 +123,26 @@ def test_a_rebalance_that_gets_no_savepoint_says_so(cluster, monkeypatch):
     assert running.rebalance(workers=3).workers_running == 3
 
 
+@pytest.mark.parametrize("same", [{}, {"workers": 2, "parallelism": {"count": 2}}])
+def test_a_rebalance_that_moves_nothing_needs_no_pause_and_no_savepoint(cluster, monkeypatch, same):
+    running = fill_disks(cluster, monkeypatch)
+    before = running.summary().assignment
+    assert cluster.call(Rebalance("t", **same)).note == "no task has to move"
+    assert running.rebalance(**same).status == "ACTIVE"
+    assert running.summary().assignment == before
+
+
+def test_a_rebalance_without_changes_still_spreads_state_over_the_hosts():
+    with LocalCluster(virtual_clock=True, supervisors=2, slots=2) as cluster:
+        drain(cluster, "local-2")
+        running = submit(cluster)
+        drain(cluster, "local-2", "undo")
+        assert hosts(running) == ["1", "1"]
+        running.rebalance()
+        assert hosts(running) == ["1", "2"]
+        assert [running.state("count", key) for key in range(5)] == [{"count": 10}] * 5
+
+
 def test_a_full_disk_of_nimbus_is_named(cluster, monkeypatch):
     running = fill_disks(cluster, monkeypatch)  # so that it stalls: a cluster in this process sends no uploads
 
@@ -130,7 +150,7 @@ def test_a_full_disk_of_nimbus_is_named(cluster, monkeypatch):
         raise StoreError("no space left")
 
     monkeypatch.setattr(MemoryBlobs, "add_piece", add_piece)
-    cluster.call(Rebalance("t"))
+    cluster.call(Rebalance("t", workers=3))
     with pytest.raises(StoreError):
         cluster.call(Upload("0" * 64, 0, b"state", True))
     assert "Nimbus cannot store it: no space left" in running.wait_until(lambda now: now.scaling, 60).scaling
