@@ -97,8 +97,8 @@ def main(count: int) -> dict[str, object]:
     clock = SystemClock()
     here.timer_at = float("inf")  # neither timeouts nor the pending window's own judgement
     here.step(clock.now())
-    spout = next(made.spout for made in here.wiring.tasks.values() if made.spout is not None)
-    bolt: Any = next(made.instance for made in here.wiring.tasks.values() if made.bolt is not None)
+    spout = next(made.runner for made in here.wiring.local_spouts.values())
+    bolt: Any = next(made.instance for made in here.wiring.local_bolts.values())
     gc.collect()
     begun, before = bolt.count, rss_bytes()
     while bolt.count < count:

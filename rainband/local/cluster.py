@@ -371,7 +371,7 @@ class LocalRunning(Running):
         def find(engine: Engine) -> dict[str, Any]:
             found: dict[str, Any] = {}
             for _, worker in engine.workers(topology_id):
-                found |= find_state(worker.wiring.tasks.values(), component, key)
+                found |= find_state(worker.wiring.stateful.values(), component, key)
             return found
 
         return self._cluster.do(find)

@@ -61,7 +61,7 @@ from rainband.worker.reporting.diagnostics import SlowCalls, UnsettledTuples
 from rainband.worker.reporting.stacks import python_stacks
 from rainband.worker.savepoints import check_savepoint
 from rainband.worker.surroundings import Surroundings
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.worker import Worker
 
 FIRST_PORT = 6700
@@ -248,8 +248,9 @@ class Engine:
         """
         if not self.idle(topology_id):
             return False
-        tasks = [task for _, worker in self.workers(topology_id) for task in worker.wiring.tasks.values()]
-        if any(task.awaits_end for task in tasks) and all(task.exhausted for task in tasks):
+        wirings = [worker.wiring for _, worker in self.workers(topology_id)]
+        awaits_end = any(bolt.awaits_end for wiring in wirings for bolt in wiring.local_bolts.values())
+        if awaits_end and all(spout.exhausted for wiring in wirings for spout in wiring.local_spouts.values()):
             self.report()
         return self._all_drained(topology_id)
 
@@ -266,7 +267,7 @@ class Engine:
 
     def is_saved(self) -> bool:
         """Whether everything that topologies with state have done is in a complete checkpoint."""
-        found = [worker.checkpoints for host in self.hosts for _, worker in host.workers()]
+        found = [worker.keeper.checkpoints for host in self.hosts for _, worker in host.workers()]
         return all(each is None or each.work_done() == each.work_covered for each in found)
 
     def host(self, name: str) -> LocalSupervisor:
@@ -302,7 +303,7 @@ class Engine:
         self._collect()
 
     def _make_worker(
-        self, assignment: Assignment, slot: Slot, survivors: dict[int, LocalTask], last: Worker | None
+        self, assignment: Assignment, slot: Slot, survivors: dict[int, LocalSpout], last: Worker | None
     ) -> Worker:
         """A worker that stands for a new process, or for the same one as the worker of the `last` generation."""
         submitted = self.submitted_topologies[assignment.topology_id]
@@ -394,13 +395,13 @@ class Engine:
         """Report calls that block everything else, and tuples that a ManualBolt has neither acked nor failed."""
         now = self.clock.now()
         for _, worker in host.workers():
-            topology_id, tasks = worker.assignment.topology_id, worker.wiring.tasks.values()
+            topology_id, bolts = worker.assignment.topology_id, worker.wiring.local_bolts.values()
             submitted = self.submitted_topologies[topology_id]
-            for line in submitted.slow_calls.check(tasks):
+            for line in submitted.slow_calls.check(worker.wiring.tasks.values()):
                 log.warning(line)
             if submitted.unsettled is None:
                 submitted.unsettled = UnsettledTuples(worker.timeout_s)
-            for local_task, text in submitted.unsettled.check(tasks, now, self._all_drained(topology_id)):
+            for local_task, text in submitted.unsettled.check(bolts, now, self._all_drained(topology_id)):
                 worker.errors.tell(local_task.component, local_task.task, text, self.clock.wall())
 
     def _push(self, now: float, wall: float) -> None:
@@ -440,6 +441,6 @@ def is_idle(worker: Worker) -> bool:
     """Whether nothing is queued in this worker, or in flight from it."""
     if worker.offloop.in_flight or worker.run_queue.overflowing or worker.run_queue.outboxes:
         return False
-    if not all(task.bolt is None or task.bolt.idle for task in worker.wiring.tasks.values()):
+    if not all(bolt.idle for bolt in worker.wiring.bolts()):
         return False
     return all(link.idle for link in worker.links.links())

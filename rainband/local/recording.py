@@ -29,6 +29,7 @@ from rainband.worker.tasks.dead_letters import Unsent
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.replay import ReplayingSpout
 from rainband.worker.tasks.return_check import unfinished
+from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.tasks.transactions import TransactionEmitter
 
 WATCHED_MAX = 4096
@@ -172,16 +173,14 @@ class RecordingInstruments:
             settling = {"ack": self._settling(local_task, ACKED, instance.ack)}
             settling["fail"] = self._settling(local_task, FAILED, instance.fail)
             bind_methods(instance, settling)
-        if local_task.bolt is not None:
-            self._report = local_task.bolt.on_error
-        elif local_task.spout is not None:
-            self._report = local_task.spout.on_error
-            if self.call_s > 0.0:
-                local_task.spout.pace_s = self.call_s
-        if isinstance(local_task.bolt, SinkTask):
-            local_task.bolt.write = self._writing(local_task, local_task.bolt.write)
+        runner = local_task.runner
+        self._report = runner.on_error
+        if isinstance(runner, SpoutTask):
+            runner.pace_s = self.call_s
+        elif isinstance(runner, SinkTask):
+            runner.write = self._writing(local_task, runner.write)
             if self.recorder.record:  # a test may look for each tuple
-                local_task.bolt.gathered.key = ()
+                runner.gathered.key = ()
 
     def wrap_emit(self, component: str, task: int, emit: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap `emit` or `emit_direct` to record and check each row, and the thread that calls it."""

@@ -31,7 +31,7 @@ class SamplingInstruments(RecordingInstruments):
 
     def added(self, local_task: Any) -> None:
         super().added(local_task)
-        reliable = local_task.reliable
+        reliable = getattr(local_task, "reliable", None)
         if reliable is not None and not reliable.runs_off_loop and not local_task.context.config["topology.debug"]:
             reliable.plain_emit = local_task.instance.emit  # so the batches of a source stay whole
 

@@ -19,7 +19,7 @@ from rainband.supervisor.core import ReportTimes, SupervisorAction, SupervisorCo
 from rainband.supervisor.disk import SupervisorMemory
 from rainband.supervisor.slot import SlotPhase, SlotState
 from rainband.worker.shell import WorkerShell, waiting_for_generation
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.worker import Worker
 
 BEAT_S = 1.0
@@ -27,7 +27,7 @@ BUSY_S = 0.01
 START_S = 0.5  # as long as a process takes to start again
 NEVER = float("inf")
 
-MakeWorker = Callable[[Assignment, Slot, dict[int, LocalTask], Worker | None], Worker]  # ..., the last generation
+MakeWorker = Callable[[Assignment, Slot, dict[int, LocalSpout], Worker | None], Worker]  # ..., the last generation
 SendFrame = Callable[[str, str, bytes], bool]  # from, to, frame. False if nobody is there
 
 
@@ -168,11 +168,11 @@ class LocalSupervisor:
                 local_slot.shell = shell
                 self._do(self.core.worker_greeted(port, assignment.topology_id, now), now)
 
-    def _next_worker(self, port: int, assignment: Assignment, survivors: dict[int, LocalTask]) -> Worker:
+    def _next_worker(self, port: int, assignment: Assignment, survivors: dict[int, LocalSpout]) -> Worker:
         local_slot = self.local_slots[port]
         worker = self._make_worker(assignment, Slot(self.name, port), survivors, local_slot.worker)
         local_slot.incarnation = worker.incarnation
-        if worker.checkpoints is not None:
+        if worker.keeper.checkpoints is not None:
             local_slot.entered = (assignment.topology_id, assignment.generation)
         return worker
 
@@ -199,7 +199,7 @@ class LocalSupervisor:
                 continue
             before = worker.state
             wanted_at = worker.step(now)
-            if worker.has_news:
+            if worker.keeper.has_news:
                 self.core.heartbeat_at = now
             if worker.state is WorkerState.CRASHED:
                 self._keep_heartbeat(port, now)
@@ -226,7 +226,7 @@ class LocalSupervisor:
         """Lose the whole host with all its workers. Nimbus gets no report and must notice the missing heartbeats."""
         self.alive = False
         for _, worker in self.workers():
-            worker.close_disk()
+            worker.keeper.close()
             worker.offloop.close()
             worker.network.close()
         self.local_slots.clear()
@@ -257,7 +257,7 @@ class LocalSupervisor:
         """Take a worker that has ended out of its slot."""
         self._take_raised(worker)
         worker.network.close()
-        worker.close_disk()
+        worker.keeper.close()
         local_slot.shell = None
 
     def _send_death_notices(self, now: float) -> None:

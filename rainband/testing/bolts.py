@@ -18,9 +18,9 @@ from rainband.testing.completion import (
     TIMEOUT_S,
     Completed,
     run_to_end,
-    tasks_of,
     trial_cluster,
     wait,
+    wirings_of,
 )
 from rainband.topology import inspection
 from rainband.topology.builder import streams_of
@@ -224,10 +224,10 @@ def run_ticks(cluster: LocalCluster, running: LocalRunning, times: int) -> None:
     topology_id = running.summary().topology_id
 
     def once(engine: Engine) -> None:
-        for task in tasks_of(engine, topology_id):
-            if task.component == BOLT:
-                for _, worker in engine.workers(topology_id):
-                    worker.tick(task)
+        for wiring in wirings_of(engine, topology_id):
+            for bolt in wiring.local_bolts.values():
+                if bolt.component == BOLT:
+                    bolt.tick()
 
     for _ in range(times):
         cluster.do(once)

@@ -20,10 +20,9 @@ from rainband.records.statistics import Statistics
 from rainband.testing.rows import feed
 from rainband.testing.watchdog import CallStuck, CallWatchdog, frames_of
 from rainband.topology.graph import Topology, checked_topology
-from rainband.worker.offloop.bolts import OffLoopBoltTask
-from rainband.worker.offloop.spouts import OffLoopSpoutTask
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.stateful import StatefulTask
+from rainband.worker.wiring import Wiring
 
 TIMEOUT_S = 300.0
 QUIET_S = 30.0
@@ -209,31 +208,25 @@ def _completed(cluster: LocalCluster, running: LocalRunning) -> Completed:
     statistics = running.statistics()
     topology_id = running.summary().topology_id
     stateful: dict[str, list[StatefulTask]] = {}
-    for local_task in cluster.do(lambda engine: list(tasks_of(engine, topology_id))):
-        if isinstance(local_task.bolt, StatefulTask):
-            stateful.setdefault(local_task.component, []).append(local_task.bolt)
+    for wiring in cluster.do(lambda engine: wirings_of(engine, topology_id)):
+        for bolt in wiring.stateful.values():
+            stateful.setdefault(bolt.emitter.component, []).append(bolt)
     cluster.do(lambda engine: engine.finish())
     errors = running.errors()
     cluster.raise_error()
     return Completed(running, statistics, instances, errors, stateful)
 
 
-def tasks_of(engine: Engine, topology_id: str) -> Iterator[LocalTask]:
-    """Every task of a running worker."""
-    for _, worker in engine.workers(topology_id):
-        yield from worker.wiring.tasks.values()
+def wirings_of(engine: Engine, topology_id: str) -> list[Wiring]:
+    """The tasks of each running worker."""
+    return [worker.wiring for _, worker in engine.workers(topology_id)]
 
 
 def work_done(engine: Engine, topology_id: str) -> tuple[int, int]:
     """The number of tuples emitted and executed so far. It changes as long as anything happens."""
-    emitted = executed = 0
-    for local_task in tasks_of(engine, topology_id):
-        if local_task.spout is not None:
-            emitted += int(local_task.spout.emitter.emitted)
-        elif local_task.bolt is not None:
-            emitted += int(local_task.bolt.emitter.emitted)
-            executed += int(local_task.bolt.executed)
-    return emitted, executed
+    wirings = wirings_of(engine, topology_id)
+    emitted = sum(task.runner.emitter.emitted for wiring in wirings for task in wiring.tasks.values())
+    return emitted, sum(int(bolt.executed) for wiring in wirings for bolt in wiring.bolts())
 
 
 class CallProgress:
@@ -275,9 +268,7 @@ def describe_running_call(engine: Engine, frame: FrameType | None) -> str:
     ]
     instance = frame.f_locals.get("self") if frame is not None else None
     found = [local_task for local_task in tasks if local_task.instance is instance] or [
-        local_task
-        for local_task in tasks
-        if (runner := local_task.bolt or local_task.spout) is not None and runner.emitter.active
+        local_task for local_task in tasks if local_task.runner.emitter.active
     ]
     if not found:  # then a blocking component may be in a call on its own thread
         found, frame = next(calls_in_threads(tasks), ([], frame))
@@ -305,18 +296,13 @@ def is_busy(engine: Engine, topology_id: str) -> bool:
     """
     if not engine.running(topology_id):
         return True
-    tasks = list(tasks_of(engine, topology_id))
-    waiting = sum(isinstance(local_task.spout, OffLoopSpoutTask) and local_task.spout.in_round for local_task in tasks)
-    if sum(worker.offloop.in_flight for _, worker in engine.workers(topology_id)) > waiting:
+    wirings = wirings_of(engine, topology_id)
+    spouts = [spout for wiring in wirings for spout in wiring.local_spouts.values()]
+    if sum(wiring.offloop.in_flight for wiring in wirings) > sum(spout.runner.is_reading for spout in spouts):
         return True
-    for local_task in tasks:
-        if local_task.spout is not None and (
-            local_task.spout.emitter.pending or (local_task.reliable and local_task.reliable.unfinished.rows)
-        ):
-            return True
-        if local_task.bolt is not None and not local_task.bolt.idle:
-            return True
-    return False
+    if any(spout.runner.emitter.pending or (spout.reliable and spout.reliable.unfinished.rows) for spout in spouts):
+        return True
+    return not all(bolt.idle for wiring in wirings for bolt in wiring.bolts())
 
 
 def describe_unfinished(engine: Engine, running: LocalRunning, topology_id: str, timeout_s: float) -> str:
@@ -327,9 +313,9 @@ def describe_unfinished(engine: Engine, running: LocalRunning, topology_id: str,
         reasons.append(f"it needs {statistics.slots_missing} more slots")
     elif statistics.workers_running < statistics.workers_wanted:
         reasons.append(f"only {statistics.workers_running} of {statistics.workers_wanted} workers run")
-    for local_task in tasks_of(engine, topology_id):
-        spout, name = local_task.spout, f"'{local_task.component}' task {local_task.task}"
-        if spout is not None:
+    for wiring in wirings_of(engine, topology_id):
+        for local_task in wiring.local_spouts.values():
+            spout, name = local_task.runner, f"'{local_task.component}' task {local_task.task}"
             finished = local_task.reliable.finished if local_task.reliable is not None else spout.finished
             if not finished:
                 reasons.append(f"spout {name} has not called finish()")
@@ -338,10 +324,12 @@ def describe_unfinished(engine: Engine, running: LocalRunning, topology_id: str,
                 reasons.append(f"{len(ids)} messages of spout {name} are pending, such as {ids[0]!r:.80}")
             elif local_task.reliable is not None and local_task.reliable.unfinished.rows:
                 reasons.append(f"{len(local_task.reliable.unfinished.rows)} messages of spout {name} wait for a replay")
-        elif isinstance(local_task.bolt, OffLoopBoltTask) and local_task.bolt.in_flight:
-            reasons.append(f"bolt {name} has {local_task.bolt.in_flight} calls that have not returned")
-        elif local_task.bolt is not None and not local_task.bolt.idle:
-            reasons.append(f"bolt {name} has {local_task.bolt.queued} tuples queued")
+        for bolt in wiring.bolts():
+            name = f"'{bolt.emitter.component}' task {bolt.task}"
+            if calls := bolt.status().calls:
+                reasons.append(f"bolt {name} has {len(calls)} calls that have not returned")
+            elif not bolt.idle:
+                reasons.append(f"bolt {name} has {bolt.queued} tuples queued")
     errors = [f"'{error.component}' task {error.task} raised {error.error}" for error in running.errors()]
     listed = "; ".join([*reasons[:LISTED_MAX], *errors[-LISTED_MAX:]])
     return f"'{running.name}' is not complete after {timeout_s:g} virtual seconds: {listed or 'it is still running'}"

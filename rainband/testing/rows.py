@@ -10,8 +10,7 @@ from functools import partial
 from rainband.local.cluster import LocalCluster
 from rainband.local.engine import Engine
 from rainband.topology.sources import FixedRows
-from rainband.worker.tasks.local_task import LocalTask
-from rainband.worker.tasks.stateful import StatefulTask
+from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.worker import Worker
 
 
@@ -34,11 +33,11 @@ def feed(cluster: LocalCluster, topology_id: str, timeout_s: float) -> None:
         source.instance.allowed = None
 
 
-def fixed_sources(engine: Engine, topology_id: str) -> list[LocalTask]:
+def fixed_sources(engine: Engine, topology_id: str) -> list[LocalSpout]:
     return [
         task
         for _, worker in engine.workers(topology_id)
-        for _, task in sorted(worker.wiring.tasks.items())
+        for _, task in sorted(worker.wiring.local_spouts.items())
         if isinstance(task.instance, FixedRows)
     ]
 
@@ -46,27 +45,24 @@ def fixed_sources(engine: Engine, topology_id: str) -> list[LocalTask]:
 def stop_waiting_for_batches(engine: Engine, topology_id: str) -> None:
     """No batch can fill, because the next row waits for this one."""
     for _, worker in engine.workers(topology_id):
-        for task in worker.wiring.tasks.values():
-            if task.bolt is not None:
-                task.bolt.patience_s = 0.0
+        for bolt in worker.wiring.bolts():
+            bolt.patience_s = 0.0
 
 
-def time_of_row(source: LocalTask, row: tuple[int, str, tuple[object, ...]]) -> tuple[float, int, int]:
+def time_of_row(source: LocalSpout, row: tuple[int, str, tuple[object, ...]]) -> tuple[float, int, int]:
     """The key to sort rows by. At equal times, the spout that was declared first comes first. Spouts without event time
     take turns.
     """
-    assert source.spout is not None
     number, stream, values = row
-    emitter = source.spout.emitter
+    emitter = source.runner.emitter
     turn = number if emitter.event_time is None else 0
     return emitter.time_of_row(values, stream), turn, source.task
 
 
-def release_row(engine: Engine, topology_id: str, source: LocalTask) -> None:
+def release_row(engine: Engine, topology_id: str, source: LocalSpout) -> None:
     """Let a source emit one more row, and wake it, because idle spouts are asked less often."""
     source.instance.allowed += 1
-    assert source.spout is not None
-    source.spout.idle_until = 0.0
+    source.runner.idle_until = 0.0
     for _, worker in engine.workers(topology_id):
         worker.wake_at = 0.0
 
@@ -85,13 +81,14 @@ def is_worker_quiet(worker: Worker) -> bool:
         or worker.run_queue.ready_count
     ):
         return False
-    for task in worker.wiring.tasks.values():
-        if isinstance(task.instance, FixedRows) and task.instance.allowed:
+    wiring = worker.wiring
+    for spout in wiring.local_spouts.values():
+        if isinstance(spout.instance, FixedRows) and spout.instance.allowed:
             return False
-        if task.bolt is not None and not task.bolt.idle:
+        if spout.runner.emitter.pending or spout.runner.acked_ids:
             return False
-        if isinstance(task.bolt, StatefulTask) and task.bolt.due_trees is not None and task.bolt.due_trees.clocks:
-            return False
-        if task.spout is not None and (task.spout.emitter.pending or task.spout.acked_ids):
-            return False
+    if any(bolt.due_trees is not None and bolt.due_trees.clocks for bolt in wiring.stateful.values()):
+        return False
+    if not all(bolt.idle for bolt in wiring.bolts()):
+        return False
     return all(link.idle for link in worker.links.links())

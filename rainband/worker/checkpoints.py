@@ -15,20 +15,22 @@ from collections.abc import Callable, Iterator, Mapping
 from struct import Struct
 from typing import Final
 
-from rainband.errors import StoreError, WireError
+from rainband.acker.tree import Tree
+from rainband.errors import RainbandError, StoreError, WireError, describe_error
 from rainband.records.checkpoints import FORMAT, CheckpointPart
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.records.tallies import Tally, summed, tallies_of
 from rainband.state.files import UNREAD, StateFiles
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.flush import Flusher
-from rainband.worker.letters.letter import Letter
+from rainband.worker.giving_up import announce
+from rainband.worker.letters.letter import Letter, letter_of
 from rainband.worker.storage.file_chain import FileChain, Step
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.feeding import SpoutFeed
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.saving import Cut
-from rainband.worker.tasks.turns import OnError
+from rainband.worker.wiring import Wiring
 
 MARKER: Final = b"\xc1"  # MessagePack never uses this byte, so no message with tuples starts with it
 NUMBER: Final = Struct("<cQ")
@@ -40,27 +42,17 @@ class WorkerCheckpoints:
     """Cuts, writes and confirms checkpoints. `part` is the last part written, for the next heartbeat."""
 
     def __init__(
-        self,
-        files: StateFiles,
-        slot: Slot,
-        assignment: Assignment,
-        tasks: Mapping[int, LocalTask],
-        flusher: Flusher,
-        *,
-        interval_s: float,
-        first_task: int,
-        wall: Callable[[], float],
-        report: OnError,
+        self, files: StateFiles, slot: Slot, assignment: Assignment, wiring: Wiring, flusher: Flusher, interval_s: float
     ) -> None:
-        """`first_task` is the lowest of the topology's tasks that start trees."""
         self.files = files
         self.assignment = assignment
-        self.tasks = tasks
+        self.wiring = wiring
+        self.tasks = wiring.tasks
         self.flusher = flusher
         self.interval_s = interval_s
-        self.first_task = first_task
-        self.wall = wall
-        self.report = report
+        self.first_task = min(wiring.plan.root_tasks)  # the lowest of the topology's tasks that start trees
+        self.wall = wiring.wall
+        self.report = wiring.errors.report
         checkpoint = assignment.checkpoint
         number = checkpoint.number if checkpoint is not None else 0
         self.number = number
@@ -111,9 +103,8 @@ class WorkerCheckpoints:
         self.steps = self.chain.steps(self.saved)
         for local_task in self.tasks.values():
             local_task.cut(self.saved)
-        bolts = [local_task.bolt for local_task in self.tasks.values()]
-        self.impatient = [bolt for bolt in bolts if bolt is not None and bolt.wants_checkpoint is not None]
-        self.impatient += [local_task.feed for local_task in self.tasks.values() if local_task.feed is not None]
+        self.impatient = [bolt for bolt in self.wiring.bolts() if bolt.wants_checkpoint is not None]
+        self.impatient += [spout.feed for spout in self.wiring.local_spouts.values() if spout.feed is not None]
         counts = [local_task.report(now) for local_task in self.tasks.values()]
         self.tallies = tallies_of(counts)
         self.is_stuck = any(count.outage and count.retrying for count in counts)
@@ -126,7 +117,7 @@ class WorkerCheckpoints:
     def are_spouts_paused(self) -> bool:
         """Whether the spouts here emit nothing from now on."""
         is_active = self.assignment.status is TopologyStatus.ACTIVE
-        return not is_active and not any(local_task.may_still_emit for local_task in self.tasks.values())
+        return not is_active and not any(spout.may_still_emit for spout in self.wiring.local_spouts.values())
 
     def take_marker(self, address: str, payload: bytes, now: float) -> None:
         """Process the marker of the worker at `address`, which has cut. Raises WireError if this is not a marker."""
@@ -143,6 +134,20 @@ class WorkerCheckpoints:
         """Save the tuples from a worker that had not cut yet when it sent them."""
         for task, tups in by_task.items():
             self.saved.save_unexecuted(task, tups)
+
+    def give_up_received(self, task: int, tup: Tuple, error: RainbandError, unreadable_from: str) -> None:
+        """Make a dead letter of a tuple from another worker that cannot be read, or finds no room on a cycle."""
+        local_task, tree = self.tasks[task], tup._anchor
+        assert tree is None or isinstance(tree, Tree)
+        letter = letter_of(tup, describe_error(error))
+        letter.is_whole = not unreadable_from
+        if unreadable_from in self.unmarked:
+            self.save_unreadable(local_task, letter)
+        else:
+            local_task.letters.add(letter)
+        announce(local_task, letter, tree)
+        if tree is not None:
+            self.wiring.run_queue.release(tree)
 
     def save_unreadable(self, local_task: LocalTask, letter: Letter) -> None:
         """Save the letter of a tuple that was in flight, because the tuple itself cannot be saved."""
@@ -192,7 +197,7 @@ class WorkerCheckpoints:
         return self.waits_for_disk or (self.is_cut and self.writing != "")
 
     def is_delayed(self) -> bool:
-        return any(each.bolt is not None and each.bolt.delays_checkpoints for each in self.tasks.values())
+        return any(bolt.delays_checkpoints for bolt in self.wiring.bolts())
 
     def is_awaited(self, now: float) -> bool:
         """Whether the spouts have paused for a savepoint or a rebalance, but no checkpoint has that state yet.

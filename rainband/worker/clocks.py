@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from rainband.acker.tree import Tree
 from rainband.errors import ValueRefused
 from rainband.messaging.frames import CONTROL
 from rainband.state.clocks import AHEAD_MAX_S, SpoutClock
-from rainband.worker.offloop.spouts import OffLoopSpoutTask
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.flow.flush import Flusher
+from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.spouts import PAUSE_MIN_S, SpoutTask
 from rainband.worker.tasks.stateful import StatefulTask
 from rainband.worker.trees.due_trees import DueTrees
 from rainband.worker.trees.event_time import BEGINNING, END, RESTORED, SEND_S, EventTime, Reading
-
-if TYPE_CHECKING:
-    from rainband.worker.worker import Worker
+from rainband.worker.wiring import Wiring
 
 ZONES_S = 15 * 3600.0  # no local time is further ahead of UTC
 
@@ -25,18 +21,18 @@ class WorkerClocks:
     """`restored_trees` are the trees of the tuples that were in flight at the checkpoint from which the worker started.
     """
 
-    def __init__(self, worker: Worker, virtual: bool) -> None:
-        self.worker = worker
-        self.event_time = EventTime(worker.plan, worker.address, 0.0 if virtual else SEND_S)
-        self.hold_s: float = worker.config["topology.event.hold.secs"] or END
+    def __init__(self, wiring: Wiring, flusher: Flusher) -> None:
+        self.wiring = wiring
+        self.links, self.peers = flusher.links, flusher.outboxes.keys()
+        self.event_time = EventTime(wiring.plan, self.links.my_address, 0.0 if wiring.virtual else SEND_S)
+        self.hold_s: float = wiring.config["topology.event.hold.secs"] or END
         self.restored_trees: list[tuple[DueTrees, Tree]] = []
         self.seen: dict[int, tuple[float, float]] = {}  # for reports: the clock of each task, and when it last changed
         self.held: dict[int, float] = {}  # the spouts that are too far ahead, and until when they were paused anyway
-        self.virtual = virtual
 
     def place(self, address_of: dict[int, str]) -> None:
         """Adapt to tasks that have moved."""
-        tasks = self.worker.plan.tasks
+        tasks = self.wiring.plan.tasks
         self.event_time.place(
             lambda component: frozenset([address_of.get(task, "") for task in tasks[component]]),
             set(address_of.values()),
@@ -44,28 +40,27 @@ class WorkerClocks:
 
     def hold_back(self, task: int) -> Tree:
         """A tree for tuples that `task` takes back. Event time waits until it is complete."""
-        worker = self.worker
-        trees = worker.tracker.due_trees.get(task)
+        wiring = self.wiring
+        trees = wiring.tracker.due_trees.get(task)
         if trees is None:
-            trees = worker.tracker.due_trees[task] = DueTrees(worker.wiring.pending_trees(task))
-        tree = trees.begin(BEGINNING, worker.run_queue.now)
+            trees = wiring.tracker.due_trees[task] = DueTrees(wiring.pending_trees(task))
+        tree = trees.begin(BEGINNING, wiring.run_queue.now)
         self.restored_trees.append((trees, tree))
         return tree
 
     def resume(self) -> None:
         """Continue with the clocks that the bolts have restored."""
-        for local_task in self.worker.wiring.tasks.values():
-            if isinstance(local_task.bolt, StatefulTask):
-                known = self.event_time.bolts[local_task.component]
-                # Tasks of one bolt may have saved different times, but the clock of the bolt must not go back.
-                known.clock = max(known.clock, local_task.bolt.event_clock)
+        for bolt in self.wiring.stateful.values():
+            known = self.event_time.bolts[bolt.emitter.component]
+            # Tasks of one bolt may have saved different times, but the clock of the bolt must not go back.
+            known.clock = max(known.clock, bolt.event_clock)
 
     def advance(self, now: float) -> bool:
         """Report the clocks of the tasks here to the other workers, and advance the clocks of the bolts. Returns
         whether any has changed.
         """
-        worker, event_time = self.worker, self.event_time
-        if not worker.links.accepts_tuples:  # all tasks have moved away, so this worker is about to end
+        wiring, event_time = self.wiring, self.event_time
+        if not self.links.accepts_tuples:  # all tasks have moved away, so this worker is about to end
             return False
         self.restored_trees = [
             (trees, tree)
@@ -74,28 +69,32 @@ class WorkerClocks:
         ]
         readings: dict[str, list[Reading]] = {RESTORED: [Reading(BEGINNING if self.restored_trees else END)]}
         spouts: list[tuple[SpoutTask, Reading]] = []
-        for local_task in worker.wiring.tasks.values():
-            if local_task.spout is not None and local_task.spout.emitter.event_clock.ahead:
-                self.report_ahead(local_task.task, local_task.spout.emitter.event_clock)
-            if local_task.component in event_time.sources:
-                reading = reading_of(local_task, now, self.hold_s)
-                readings.setdefault(local_task.component, []).append(reading)
-                if local_task.spout is not None and local_task.component in event_time.rivals:
-                    spouts.append((local_task.spout, reading))
+        for local_spout in wiring.local_spouts.values():
+            if local_spout.runner.emitter.event_clock.ahead:
+                self.report_ahead(local_spout.task, local_spout.runner.emitter.event_clock)
+            if local_spout.component in event_time.sources:
+                reading = reading_of(local_spout, now, self.hold_s)
+                readings.setdefault(local_spout.component, []).append(reading)
+                if local_spout.component in event_time.rivals:
+                    spouts.append((local_spout.runner, reading))
+        for bolt in wiring.stateful.values():
+            if bolt.emitter.component in event_time.sources:
+                assert bolt.due_trees is not None
+                reading = Reading(bolt.due_trees.lowest(bolt.reached, now - self.hold_s))
+                readings.setdefault(bolt.emitter.component, []).append(reading)
         news = event_time.say(readings, now)
         if news:
-            for address in worker.outboxes:
-                worker.links.link(address).send(CONTROL, news)
+            for address in self.peers:
+                self.links.link(address).send(CONTROL, news)
         event_time.advance(now)
-        wall = END if self.virtual else worker.clock.wall()  # event times cannot be compared with a virtual clock
+        wall = END if wiring.virtual else wiring.wall()  # event times cannot be compared with a virtual clock
         due = False
         for spout, reading in spouts:
             slowest = event_time.slowest_rival(spout.emitter.component, reading, readings)
             due |= self.hold(spout, spout.emitter.event_clock.must_wait(slowest, wall - AHEAD_MAX_S, now))
-        for local_task in worker.wiring.tasks.values():
-            if isinstance(local_task.bolt, StatefulTask):
-                local_task.bolt.call.future_from = wall + AHEAD_MAX_S
-                due |= self.advance_bolt(local_task.component, local_task.bolt)
+        for bolt in wiring.stateful.values():
+            bolt.call.future_from = wall + AHEAD_MAX_S
+            due |= self.advance_bolt(bolt.emitter.component, bolt)
         return due
 
     def advance_bolt(self, component: str, bolt: StatefulTask) -> bool:
@@ -126,26 +125,22 @@ class WorkerClocks:
         """Report rows whose time is far ahead. They do not advance the clock, so windows stay open."""
         rows, clock.ahead = clock.ahead, 0
         fix = "Use seconds since 1970, not milliseconds"
-        if clock.last_ahead < self.worker.clock.wall() + ZONES_S:
+        if clock.last_ahead < self.wiring.wall() + ZONES_S:
             fix = "If these are local times, give them their time zone. Otherwise check the clock of their source"
         error = ValueRefused(
             f"the event_time of {rows} row{'s' * (rows != 1)} is far ahead of the real clock, for example "
             f"{clock.last_ahead:g}: event time does not advance",
             fix,
         )
-        self.worker.user_errors.report(task, error, None)
+        self.wiring.errors.report(task, error, None)
 
 
-def reading_of(local_task: LocalTask, now: float, hold_s: float) -> Reading:
-    """The event time up to which all tuples that a task has emitted were executed.
+def reading_of(local_task: LocalSpout, now: float, hold_s: float) -> Reading:
+    """The event time up to which all tuples that a spout task has emitted were executed.
 
     Tuples that are not finished `hold_s` after they were emitted no longer hold the clock back.
     """
-    if isinstance(local_task.bolt, StatefulTask):
-        assert local_task.bolt.due_trees is not None
-        return Reading(local_task.bolt.due_trees.lowest(local_task.bolt.reached, now - hold_s))
-    spout = local_task.spout
-    assert spout is not None
+    spout = local_task.runner
     spout.emitter.end_turn()
     idle_s = local_task.instance.idle_s
     if not spout.active or now - spout.held_at >= idle_s or spout.pause_s > PAUSE_MIN_S or spout.paused_until == END:
@@ -159,7 +154,7 @@ def reading_of(local_task: LocalTask, now: float, hold_s: float) -> Reading:
     reliable = local_task.reliable
     has_finished = spout.finished or (reliable is not None and reliable.finished and not reliable.unfinished.retries)
     # The call that has called `finish` may still emit.
-    if has_finished and not (isinstance(spout, OffLoopSpoutTask) and spout.in_round):
+    if has_finished and not spout.is_reading:
         return Reading(END, last=spout.emitter.event_clock.last)
     if not spout.is_idle(now, idle_s) or spout.emitter.event_clock.unread_now():
         return Reading(clock)

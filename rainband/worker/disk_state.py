@@ -26,13 +26,18 @@ SAVING = (TopologyStatus.SAVING, TopologyStatus.REBALANCING)
 
 
 class DiskState:
-    """Takes over the tables of the tasks of `checkpoints`. With `inline`, no thread writes while the loop runs."""
+    """Takes over the tables of the `bolts`. With `inline`, no thread writes while the loop runs."""
 
-    def __init__(self, checkpoints: WorkerCheckpoints, path: Path, budget_bytes: int, inline: bool) -> None:
+    def __init__(
+        self,
+        checkpoints: WorkerCheckpoints,
+        bolts: Mapping[int, StatefulTask],
+        path: Path,
+        budget_bytes: int,
+        inline: bool,
+    ) -> None:
         self.checkpoints = checkpoints
-        self.bolts: Mapping[int, StatefulTask] = {
-            task: each.bolt for task, each in checkpoints.tasks.items() if isinstance(each.bolt, StatefulTask)
-        }
+        self.bolts = bolts
         self.database = StateDatabase(path, int(PAGES_SHARE * budget_bytes))
         self.budget_bytes = budget_bytes
         self.tables = DiskTables(self.database, self.bolts)

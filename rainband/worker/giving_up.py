@@ -2,29 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
 from rainband.acker.tree import Tree
-from rainband.errors import EmitRefused, RainbandError, describe_error
+from rainband.errors import EmitRefused
 from rainband.topology.streams import DEAD_LETTERS, LATE
 from rainband.topology.tuples import Tuple
-from rainband.worker.checkpoints import WorkerCheckpoints
 from rainband.worker.flow.targets import Target
 from rainband.worker.letters.kept import short, shortened
 from rainband.worker.letters.letter import Letter, letter_of
 from rainband.worker.offloop.call import CURRENT_CALL
 from rainband.worker.tasks.dead_letters import DeadLetters
+from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.local_task import LocalTask
 
 
-def give_up_in_call(local_task: LocalTask, message_id: object = None, **given: Any) -> None:
-    """What `context.dead_letter` and `context.late` do. Raises EmitRefused where the task cannot emit a letter."""
+def give_up_in_spout(local_task: LocalSpout, message_id: object = None, **given: Any) -> None:
+    """What `context.dead_letter` and `context.late` do in a spout. Raises EmitRefused if it cannot emit a letter."""
     letter = Letter(**given)
-    if local_task.bolt is not None:
-        local_task.bolt.add_letter(letter)
-    elif local_task.reliable is not None and letter.kind == DEAD_LETTERS:
+    if local_task.reliable is not None and letter.kind == DEAD_LETTERS:
         letters, call = local_task.reliable.letters, CURRENT_CALL.get()
         if local_task.reliable.runs_off_loop and call is not None:
             call.ops.append(partial(give_up_on_loop, letters, letter, message_id))
@@ -61,28 +58,6 @@ def give_up_unsent(local_task: LocalTask, tup: Tuple, target: Target, consumer: 
         local_task.letters.keep(Letter(source, stream, (), values, why, late_by_s=0.0 if tup.stream == LATE else None))
     else:
         target.deliver(row, tup._source, tree, False)
-
-
-def give_up_received(
-    tasks: Mapping[int, LocalTask],
-    checkpoints: WorkerCheckpoints,
-    task: int,
-    tup: Tuple,
-    error: RainbandError,
-    unreadable_from: str,
-) -> None:
-    """Make a dead letter of a tuple from another worker that cannot be read, or finds no room on a cycle."""
-    local_task, tree = tasks[task], tup._anchor
-    assert tree is None or isinstance(tree, Tree)
-    letter = letter_of(tup, describe_error(error))
-    letter.is_whole = not unreadable_from
-    if unreadable_from in checkpoints.unmarked:
-        checkpoints.save_unreadable(local_task, letter)
-    else:
-        local_task.letters.add(letter)
-    announce(local_task, letter, tree)
-    if tree is not None:
-        local_task.runner.emitter.run_queue.release(tree)
 
 
 def announce(local_task: LocalTask, letter: Letter, tree: Tree | None) -> None:

@@ -56,12 +56,12 @@ class LetterReplays:
         for _ in range(min(AT_ONCE, len(replay.waiting))):
             task, letter_id = replay.waiting[0]
             if task in tasks and (data := tasks[task].letters.kept[DEAD_LETTERS].get(letter_id)) is not None:
-                bolt = tasks[task].bolt
+                bolt = self.wiring.runners.get(task)
                 if bolt is not None and len(bolt.inbox) > bolt.inbox_room + AT_ONCE:
                     break
                 self.attempt(replay, tasks[task], decode_letter(data))
             replay.waiting.popleft()
-        is_saved = all(has_saved(tasks[task], at) for task, at in replay.versions.items() if task in tasks)
+        is_saved = all(self.has_saved(task, at) for task, at in replay.versions.items() if task in tasks)
         done = Replayed(replay.replayed, replay.left, tuple(replay.reasons))
         return ReplayProgress(question.token, done, len(replay.waiting), is_saved)
 
@@ -101,34 +101,35 @@ class LetterReplays:
         if not local_task.opened:
             raise Refused("the spout is not open", "Activate the topology")
         letter = kept.opened()
+        spout, bolt = self.wiring.local_spouts.get(local_task.task), self.wiring.local_bolts.get(local_task.task)
         if self.clocks is None:
-            if local_task.reliable is None:
+            if spout is None or spout.reliable is None:
                 raise Refused("it is no ReliableSpout any more")
             fields = local_task.runner.emitter.plain_output(letter.stream).source.fields
-            local_task.reliable.letters.replay(kept.id, rows_of(local_task, letter, fields), letter.stream)
+            spout.reliable.letters.replay(kept.id, rows_of(local_task, letter, fields), letter.stream)
             return
-        if local_task.bolt is None or letter.consumer:
+        if bolt is None or letter.consumer:
             self.send(local_task, letter, self.clocks)
         elif letter.timer is not None:
-            local_task.bolt.replay_timer(letter)
+            bolt.runner.replay_timer(letter)
         else:
             subscription, fields = input_for(letter, self.wiring.plan, local_task.component)
             number = self.wiring.stream_numbers[subscription.component, subscription.stream]
             source = self.wiring.source(number, self.wiring.plan.tasks[subscription.component][0])
             time = ((kept.at if letter.time is None else letter.time),) * source.timed
             tups = [make_tuple((*row, *time), source, None) for row in rows_of(local_task, letter, fields)]
-            local_task.bolt.take_back(tups, self.clocks.hold_back(local_task.task))
+            bolt.runner.take_back(tups, self.clocks.hold_back(local_task.task))
         local_task.letters.remove(kept.id)
 
     def send(self, local_task: LocalTask, letter: Letter, clocks: WorkerClocks) -> None:
         """Send a row that has never left its task: to all subscribers, or to the one that it has not reached."""
         emitter, wall = local_task.runner.emitter, self.wiring.wall()
         out = emitter.plain_output(letter.stream)
-        ready = []
+        spout, ready = self.wiring.tracker.spouts.get(local_task.task), []
         for values in rows_of(local_task, letter, out.source.fields):
             row, time = emitter.checked(values, out), letter.time
-            if time is None and local_task.spout is not None:
-                time = time_of(emitter.component, local_task.spout.emitter.event_time, row, out.source, wall)
+            if time is None and spout is not None:
+                time = time_of(emitter.component, spout.emitter.event_time, row, out.source, wall)
             row += (wall if time is None else time,) * out.timed
             picked = emitter.choose_targets(out, row)
             if letter.consumer:
@@ -136,19 +137,18 @@ class LetterReplays:
                 if len(picked) != 1:
                     raise Refused(f"the row was for one task of '{letter.consumer}', but would go to {len(picked)}")
             ready.append((row, picked))
-        tree = clocks.hold_back(local_task.task) if local_task.bolt is not None else None
+        tree = clocks.hold_back(local_task.task) if spout is None else None
         for row, picked in ready:
             emitter.deliver(out, row, picked, tree)
         if tree is not None:
             emitter.run_queue.release(tree)
 
-
-def has_saved(local_task: LocalTask, version: int) -> bool:
-    """Whether a crash would no longer bring back the letters that were replayed up to this version of the store."""
-    reliable, letters = local_task.reliable, local_task.letters
-    if reliable is not None and not reliable.emitter.by_turn:
-        return not reliable.letters.replaying and letters.saved_version == letters.version
-    return letters.saved_version >= version
+    def has_saved(self, task: int, version: int) -> bool:
+        """Whether a crash would no longer bring back the letters that were replayed up to this version of the store."""
+        spout, letters = self.wiring.local_spouts.get(task), self.wiring.tasks[task].letters
+        if spout is not None and spout.reliable is not None and not spout.runner.emitter.by_turn:
+            return not spout.reliable.letters.replaying and letters.saved_version == letters.version
+        return letters.saved_version >= version
 
 
 def rows_of(local_task: LocalTask, letter: Letter, fields: tuple[str, ...]) -> list[tuple[object, ...]]:

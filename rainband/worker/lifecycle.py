@@ -7,7 +7,7 @@ This also loads and stores the positions of ReliableSpouts and, without checkpoi
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Callable, Container, Iterable, Mapping
 from typing import Any, Protocol
 
 from rainband.errors import ValueRefused
@@ -15,12 +15,10 @@ from rainband.host.heartbeat_budget import PositionTurns
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.records.letters import letters_key
 from rainband.state.files import LETTERS
-from rainband.state.misspelling import Misspellings
 from rainband.worker.offloop.calls import OffLoopCalls
-from rainband.worker.offloop.spouts import OffLoopSpoutTask
 from rainband.worker.savepoints import decode_position
-from rainband.worker.tasks.local_task import LocalTask
-from rainband.worker.tasks.stateful import StatefulTask
+from rainband.worker.tasks.local_spout import LocalSpout
+from rainband.worker.tasks.local_task import LocalBolt, LocalTask
 from rainband.worker.tasks.turns import OnError
 
 
@@ -42,9 +40,17 @@ class ComponentLifecycle:
     """
 
     def __init__(
-        self, offloop: OffLoopCalls, positions: SpoutPositions | None, pickle_types: frozenset[str], report: OnError
+        self,
+        offloop: OffLoopCalls,
+        spouts: Mapping[int, LocalSpout],
+        bolts: Mapping[int, LocalBolt],
+        positions: SpoutPositions | None,
+        pickle_types: frozenset[str],
+        report: OnError,
     ) -> None:
         self.offloop = offloop
+        self.spouts = spouts
+        self.bolts = bolts
         self.positions = positions
         self.pickle_types = pickle_types
         self.report = report
@@ -52,54 +58,51 @@ class ComponentLifecycle:
         self.may_open = True
         self.survivors: Container[int] = ()
         self.unopened: list[LocalTask] = []
-        self.opened_tasks: list[LocalTask] = []
         self.saved: dict[tuple[str, int], bytes] = {}
         self.placement_numbers: dict[int, int] = {}
         self.handed_positions: dict[int, bytes] = {}
         self.reached_positions: dict[int, bytes] = {}
         self.turns: PositionTurns[int] = PositionTurns()
 
-    def start(self, tasks: Iterable[LocalTask]) -> bool:
+    def start(self) -> bool:
         """Prepare the bolts, then open the spouts. Returns False at the first error."""
-        return all(
-            self.open(local_task)
-            for local_task in sorted(tasks, key=lambda local_task: (local_task.spout is not None, local_task.task))
-        )
+        return all(map(self.open, [*sorted(self.bolts), *sorted(self.spouts)]))
 
-    def open(self, local_task: LocalTask) -> bool:
-        """Call `open` or `prepare`. Returns False if it raises. A spout that may not be opened yet waits in `unopened`.
-        """
-        self.load_letters(local_task)
-        is_open = local_task.task in self.survivors  # from the last generation
-        if local_task.spout is not None and not self.may_open and not is_open:
-            self.unopened.append(local_task)
-            return True
+    def open(self, task: int) -> bool:
+        """Call `open` or `prepare`. Returns False if it raises."""
         try:
-            if is_open:
-                pass
-            elif local_task.spout is not None:
-                self.offloop.call(local_task, local_task.instance.open, local_task.context)
-                self.seek(local_task)
-                self.learn_position(local_task)
-                if local_task.saved is not None:
-                    self.continue_from(local_task, *local_task.saved)
+            if task in self.bolts:
+                self.prepare(self.bolts[task])
             else:
-                self.offloop.call(local_task, local_task.instance.prepare, local_task.context)
+                self.open_spout(self.spouts[task])
         except BaseException as error:
-            self.report(local_task.task, error, None)
+            self.report(task, error, None)
             return False
-        local_task.opened = True
-        if isinstance(bolt := local_task.bolt, StatefulTask) and bolt.tables:
-            bolt.on_cut = Misspellings(local_task.instance, bolt.tables, local_task.context.report_notice).check
-        if self.positions is None and local_task.reliable is not None and local_task.reliable.position is not None:
-            # The position is in the checkpoints. Nimbus only has to know that no row is lost with this worker.
-            self.reached_positions[local_task.task] = b""
-        self.opened_tasks.append(local_task)
-        if local_task.tick_s is not None:
-            local_task.tick_due = self.offloop.run_queue.now + local_task.tick_s
-        if local_task.spout is not None and self.active:
-            local_task.spout.active = True
         return True
+
+    def prepare(self, bolt: LocalBolt) -> None:
+        self.offloop.call(bolt, bolt.instance.prepare, bolt.context)
+        bolt.opened = True
+        bolt.runner.prepared(bolt.instance, bolt.context.report_notice)
+        bolt.tick_due = self.offloop.run_queue.now + (bolt.tick_s or 0.0)
+
+    def open_spout(self, spout: LocalSpout) -> None:
+        """A spout that may not be opened yet waits in `unopened`. One from the last generation is open already."""
+        self.load_letters(spout)
+        if spout.task not in self.survivors:
+            if not self.may_open:
+                self.unopened.append(spout)
+                return
+            self.offloop.call(spout, spout.instance.open, spout.context)
+            self.seek(spout)
+            self.learn_position(spout)
+            if spout.saved is not None:
+                self.continue_from(spout, *spout.saved)
+        spout.opened = True
+        if self.positions is None and spout.can_seek:
+            # The position is in the checkpoints. Nimbus only has to know that no row is lost with this worker.
+            self.reached_positions[spout.task] = b""
+        spout.runner.active |= self.active
 
     def take_unopened(self) -> list[LocalTask]:
         """The spouts that waited and may be opened now."""
@@ -108,7 +111,7 @@ class ComponentLifecycle:
         taken, self.unopened = self.unopened, []
         return taken
 
-    def learn_position(self, local_task: LocalTask) -> None:
+    def learn_position(self, local_task: LocalSpout) -> None:
         """Ask a spout that runs off the loop for its position before it continues to read."""
         if local_task.reliable is None or not local_task.reliable.runs_off_loop:
             return
@@ -117,7 +120,7 @@ class ComponentLifecycle:
         except BaseException as error:
             self.report(local_task.task, error, None)
 
-    def seek(self, local_task: LocalTask) -> None:
+    def seek(self, local_task: LocalSpout) -> None:
         """Continue where this placement of the task stopped, or else at the position in the assignment."""
         if not local_task.can_seek or self.positions is None:
             return
@@ -132,9 +135,9 @@ class ComponentLifecycle:
         if handed is not None:
             self.offloop.call(local_task, local_task.seek, decode_position(handed, self.pickle_types))
 
-    def load_letters(self, local_task: LocalTask) -> None:
+    def load_letters(self, local_task: LocalSpout) -> None:
         """Give a spout the letters that this placement of the task has stored, or else those in the assignment."""
-        if self.positions is None or local_task.spout is None or local_task.letters.version:
+        if self.positions is None or local_task.letters.version:
             return
         pack: Any = self.handed_positions.get(letters_key(local_task.task))
         stored = self.positions.get(LETTERS, local_task.task)
@@ -145,7 +148,7 @@ class ComponentLifecycle:
         if pack is not None:
             local_task.letters.unpack(pack)
 
-    def continue_from(self, local_task: LocalTask, position: object, finished: bool) -> None:
+    def continue_from(self, local_task: LocalSpout, position: object, finished: bool) -> None:
         """Let a spout continue from its position in a checkpoint, as soon as it is open."""
         reliable = local_task.reliable
         if reliable is None or reliable.position is None:
@@ -161,12 +164,12 @@ class ComponentLifecycle:
 
     def set_active(self, active: bool) -> None:
         """Start or pause the spouts, and call their `activate` or `deactivate`."""
-        for local_task in self.opened_tasks:
-            if local_task.spout is not None and local_task.opened and local_task.spout.active is not active:
-                local_task.spout.active = active
-                local_task.spout.idle_until = 0.0
+        for _, spout in sorted(self.spouts.items()):
+            if spout.opened and spout.runner.active is not active:
+                spout.runner.active = active
+                spout.runner.idle_until = 0.0
                 if active is not self.active:
-                    self.notify(local_task, local_task.instance.activate if active else local_task.instance.deactivate)
+                    self.notify(spout, spout.instance.activate if active else spout.instance.deactivate)
         self.active = active
 
     def notify(self, local_task: LocalTask, function: Callable[[], object]) -> None:
@@ -175,34 +178,30 @@ class ComponentLifecycle:
 
     def close(self, local_task: LocalTask) -> None:
         """Call the last callback of a task, and wait for it."""
-        if self.deactivate(local_task):
+        if self.deactivate(local_task, has_moved=False):
             try:
-                self.offloop.call(local_task, closing_callback(local_task))
+                self.offloop.call(local_task, local_task.closing_callback)
             except BaseException as error:
                 self.report(local_task.task, error, None)
 
     def close_moved(self, local_task: LocalTask) -> None:
         """Close a task that has moved away, without waiting for it, because the other tasks here continue."""
-        if self.deactivate(local_task):
-            if isinstance(local_task.spout, OffLoopSpoutTask):
-                local_task.spout.move_away()
-            self.notify(local_task, closing_callback(local_task))
+        if self.deactivate(local_task, has_moved=True):
+            self.notify(local_task, local_task.closing_callback)
 
-    def deactivate(self, local_task: LocalTask) -> bool:
+    def deactivate(self, local_task: LocalTask, has_moved: bool) -> bool:
         """Mark the task as closed. Returns whether it was open."""
         opened, local_task.opened = local_task.opened, False
         self.offloop.mailboxes.close(local_task.task)
         if local_task in self.unopened:
             self.unopened.remove(local_task)
         if opened:
-            self.opened_tasks.remove(local_task)
             self.reached_positions.pop(local_task.task, None)
             self.reached_positions.pop(letters_key(local_task.task), None)
-            if local_task.spout is not None:
-                local_task.spout.active = False
+            local_task.leave(has_moved)
         return opened
 
-    def save_positions(self, tasks: list[LocalTask]) -> None:
+    def save_positions(self, tasks: Iterable[LocalSpout]) -> None:
         """Store the lowest unfinished position of each ReliableSpout that has one, if it has changed."""
         if self.positions is None:
             return
@@ -233,13 +232,6 @@ class ComponentLifecycle:
         if changed:
             self.positions.put_many(changed)
             self.saved.update(changed)
-
-
-def closing_callback(local_task: LocalTask) -> Callable[[], object]:
-    last: Callable[[], object] = (
-        local_task.instance.close if local_task.spout is not None else local_task.instance.cleanup
-    )
-    return last
 
 
 def position_error(component: str, error: BaseException) -> BaseException:

@@ -8,7 +8,8 @@ Each component passes a probe on only once, which also ends it on a cycle.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from math import inf
+from typing import Final
 
 import msgspec
 
@@ -16,14 +17,10 @@ from rainband.errors import WireError, without_passwords
 from rainband.records.probes import AskProbe, MarkerPassed, ProbeProgress, TaskDelay
 from rainband.topology.probing import consumers_of
 from rainband.worker.checkpoints import MARKER
+from rainband.worker.flow.flush import Flusher
 from rainband.worker.flow.targets import Target
-from rainband.worker.offloop.bolts import OffLoopBoltTask
-from rainband.worker.offloop.sinks import SinkTask
 from rainband.worker.tasks.bolts import BoltTask
-from rainband.worker.tasks.retrying import RetryingTask
-
-if TYPE_CHECKING:
-    from rainband.worker.worker import Worker
+from rainband.worker.wiring import Wiring
 
 PROBE: Final = MARKER + b"\xff" * 8  # the number of no checkpoint
 KEPT_S: Final = 60.0  # after the last question
@@ -56,15 +53,15 @@ class QueuedMarker:
         self.marker = marker
         self.sender = sender
         self.bolt = bolt
-        self.upto = int(bolt.executed) + unfinished(bolt)
+        self.upto = int(bolt.executed) + bolt.status().unfinished
         self.came_at = bolt.run_queue.now
 
     @property
     def has_passed(self) -> bool:
-        bolt = self.bolt
-        if failure_of(bolt) or (isinstance(bolt, SinkTask) and bolt.is_writing and bolt.began_at <= self.came_at):
+        status = self.bolt.status()
+        if status.failure or status.writing_since <= self.came_at:
             return False
-        return bolt.executed >= self.upto or not unfinished(bolt)
+        return self.bolt.executed >= self.upto or not status.unfinished
 
 
 @dataclass
@@ -82,9 +79,10 @@ class OpenProbe:
 class WorkerProbes:
     """The worker calls `step` only while it `is_busy`."""
 
-    def __init__(self, worker: Worker) -> None:
-        self.worker = worker
-        self.consumers = consumers_of(worker.plan)
+    def __init__(self, wiring: Wiring, flusher: Flusher) -> None:
+        self.wiring = wiring
+        self.flusher = flusher
+        self.consumers = consumers_of(wiring.plan)
         self.open: dict[str, OpenProbe] = {}
         self.is_busy = False
 
@@ -99,7 +97,7 @@ class WorkerProbes:
             for (source, task), seconds in probe.passed.items()
             if seconds.keys() >= self._workers_of(source)
         ]
-        delays = [self._delay(bolt, now) for bolt in self.worker.wiring.bolts()]
+        delays = [self._delay(bolt, now) for bolt in self.wiring.bolts()]
         return ProbeProgress(question.token, tuple(passed), tuple(filter(None, delays)))
 
     def receive(self, sender: str, payload: bytes, now: float) -> None:
@@ -117,14 +115,13 @@ class WorkerProbes:
         for token, probe in self.open.items():
             if not probe.has_begun:
                 probe.has_begun = True
-                for local_task in self.worker.wiring.tasks.values():
-                    if local_task.spout is not None:
-                        self._forward(probe, token, local_task.component)
+                for spout in self.wiring.local_spouts.values():
+                    self._forward(probe, token, spout.component)
             while passed := [queued for queued in probe.queued if queued.has_passed]:
                 self._pass(probe, passed)
             for unsent in [unsent for unsent in probe.unsent if unsent.may_go]:
                 probe.unsent.remove(unsent)
-                self.worker.flusher.send_behind_tuples(unsent.address, PROBE + msgspec.msgpack.encode(unsent.marker))
+                self.flusher.send_behind_tuples(unsent.address, PROBE + msgspec.msgpack.encode(unsent.marker))
         self.is_busy = any(probe.queued or probe.unsent for probe in self.open.values())
 
     def _probe(self, token: str, now: float) -> OpenProbe:
@@ -133,11 +130,11 @@ class WorkerProbes:
         return probe
 
     def _enqueue(self, probe: OpenProbe, marker: Marker, sender: str) -> None:
-        tasks, bolts = self.worker.plan.tasks[marker.target], self.worker.wiring.bolts()
+        tasks, bolts = self.wiring.plan.tasks[marker.target], self.wiring.bolts()
         probe.queued += [QueuedMarker(marker, sender, bolt) for bolt in bolts if bolt.task in tasks]
 
     def _pass(self, probe: OpenProbe, passed: list[QueuedMarker]) -> None:
-        wall, gone = self.worker.clock.wall(), set(passed)
+        wall, gone = self.wiring.wall(), set(passed)
         probe.queued = [queued for queued in probe.queued if queued not in gone]
         for queued in passed:
             marker = queued.marker
@@ -149,47 +146,33 @@ class WorkerProbes:
         if source in probe.forwarded:
             return
         probe.forwarded.add(source)
-        worker = self.worker
         for name in self.consumers[source]:
-            marker = Marker(token, source, name, worker.clock.wall())
-            self._enqueue(probe, marker, worker.address)
+            marker = Marker(token, source, name, self.wiring.wall())
+            self._enqueue(probe, marker, self.flusher.links.my_address)
             behind: dict[str, list[tuple[Target, int]]] = {}
-            for target in [worker.wiring.targets[task] for task in worker.plan.tasks[name]]:
+            for target in [self.wiring.targets[task] for task in self.wiring.plan.tasks[name]]:
                 if target.outbox is not None:
                     upto = int(target.sent) + len(target.overflow)
                     behind.setdefault(target.outbox.address, []).append((target, upto))
             probe.unsent += [UnsentMarker(marker, address, targets) for address, targets in behind.items()]
 
     def _workers_of(self, component: str) -> set[str]:
-        return {self.worker.inbound.address_of[task] for task in self.worker.plan.tasks[component]}
+        return {self.flusher.inbound.address_of[task] for task in self.wiring.plan.tasks[component]}
 
     def _delay(self, bolt: BoltTask, now: float) -> TaskDelay | None:
-        if failure := failure_of(bolt):
-            shown = self.worker.user_errors.mask.text(failure)
+        status = bolt.status()
+        if status.failure:
+            shown = self.wiring.errors.mask.text(status.failure)
             return TaskDelay(bolt.task, f"it fails and tries again: {without_passwords(shown)}")
-        if isinstance(bolt, SinkTask) and bolt.is_writing:
-            return TaskDelay(bolt.task, f"a write has not returned for {now - bolt.began_at:.1f} s")
-        if not (count := unfinished(bolt)):
+        if status.writing_since < inf:
+            return TaskDelay(bolt.task, f"a write has not returned for {now - status.writing_since:.1f} s")
+        if not (count := status.unfinished):
             return None
         why = f"{count:,} tuples wait there" if count > 1 else "1 tuple waits there"
         if bolt.gate.holds:
             why += ", because its memory for state is full until a checkpoint succeeds"
-        calls = bolt.calls if isinstance(bolt, OffLoopBoltTask) else ()
-        if began := [call.began for call in calls if call.began is not None]:
-            why += f", and a call has taken {now - min(began):.1f} s so far"
-        edges = [edge for each in self.worker.wiring.edges.values() for edge, _ in each if edge.gate is bolt.gate]
+        if (call_s := status.longest_call_s(now)) is not None:
+            why += f", and a call has taken {call_s:.1f} s so far"
+        edges = [edge for each in self.wiring.edges.values() for edge, _ in each if edge.gate is bolt.gate]
         shut = [edge for edge in edges if edge.credited and edge.full_targets >= edge.threshold]
         return TaskDelay(bolt.task, why, next((one.task for edge in shut for one in edge.targets if one.full), 0))
-
-
-def unfinished(bolt: BoltTask) -> int:
-    """How many tuples are in its queue or in a call."""
-    calls = bolt.calls if isinstance(bolt, OffLoopBoltTask) else ()
-    return int(bolt.input()) + sum([len(call.tups) for call in calls])
-
-
-def failure_of(bolt: BoltTask) -> str:
-    """The error that keeps all tuples in this task, or ''."""
-    if isinstance(bolt, SinkTask) and bolt.failures:
-        return bolt.last_error
-    return bolt.retries.outage if isinstance(bolt, RetryingTask) and bolt.retries.held else ""

@@ -54,14 +54,12 @@ def restore_tasks(records: Iterable[SavedRows], restoring: Restoring, wiring: Wi
             tasks[task].restore(part, rows, restoring)
     # This comes after all rows, because the files of other workers can contain tuples for the tasks here.
     for task, found in sorted(inputs.items()):
-        bolt = tasks[task].bolt
-        assert bolt is not None
-        bolt.take_back(restoring.tuples(found), clocks.hold_back(task))
+        wiring.local_bolts[task].runner.take_back(restoring.tuples(found), clocks.hold_back(task))
     for bolt in wiring.bolts():
         bolt.resume()
     clocks.resume()
     for task, survivor in wiring.survivors.items():
-        tasks[task].take_over(survivor, restoring)
+        wiring.local_spouts[task].take_over(survivor, restoring)
 
 
 def explained(error: DamagedFile, checkpoint: Checkpoint | None) -> StoreError:

@@ -14,14 +14,14 @@ from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import Answer
 from rainband.worker.reporting.answers import answer_to
 from rainband.worker.reporting.heartbeat import tuples_in_flight
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.worker import NEVER, Worker
 
 BUSY_SHARE = 0.2  # of the usual time between heartbeats, while there is work
 FAST_IDLE_BEATS = 3  # fast heartbeats after the last work, because Nimbus needs several to be sure that it was the last
 DRAIN_S = 1.0
 
-MakeWorker = Callable[[Assignment, dict[int, LocalTask]], Worker]
+MakeWorker = Callable[[Assignment, dict[int, LocalSpout]], Worker]
 """Makes the worker of a generation, with the spouts that continue from the last one."""
 
 
@@ -64,7 +64,7 @@ class WorkerShell:
         elif isinstance(message, PeerDied):
             self.worker.peer_died(message.slot, message.incarnation, now, message.age_s)
         elif isinstance(message, CheckpointDone):
-            self.worker.confirm_checkpoint(message.number, now)
+            self.worker.keeper.confirm(message.number, now)
         elif isinstance(message, Stop):
             self.stop_wanted = True
             if not message.drain:
@@ -81,7 +81,7 @@ class WorkerShell:
             survivors = worker.retire(assignment, now)
             # The next generation counts from zero, so report the last counts of this one.
             self.beat(now)
-            worker.close_disk()
+            worker.keeper.close()
             self.worker = self.make_worker(assignment, survivors)
         else:
             worker.apply_assignment(assignment, now)
@@ -94,7 +94,7 @@ class WorkerShell:
             self.worker.lifecycle.set_active(False)
             self.stop_at = now + DRAIN_S
         has_ended = idle and self.has_worked and now >= self.last_beat_at + BUSY_SHARE * self.beat_s
-        if now >= self.beat_at or has_ended or self.worker.has_news:
+        if now >= self.beat_at or has_ended or self.worker.keeper.has_news:
             self.beat(now)
 
     def beat(self, now: float) -> None:
@@ -113,7 +113,7 @@ class WorkerShell:
         """Whether it should stop, and has drained or has no more time for that."""
         if self.stop_at == NEVER:
             return False
-        return now >= self.stop_at or not (self.worker.tracker.pending_count or tuples_in_flight(self.worker))
+        return now >= self.stop_at or not (self.worker.tracker.pending_count or tuples_in_flight(self.worker.wiring))
 
     def stop(self, now: float) -> None:
         """Close the components, store the last positions of the spouts, and report that."""

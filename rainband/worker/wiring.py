@@ -30,10 +30,12 @@ from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.targets import BackPressureGate, Edge, Target
 from rainband.worker.flow.task_runner import TaskRunner
 from rainband.worker.flow.task_setup import TaskSetup
-from rainband.worker.giving_up import give_up_in_call
+from rainband.worker.giving_up import give_up_in_spout
+from rainband.worker.letters.letter import Letter
 from rainband.worker.letters.store import PACKED_BYTES_MAX, Keeping
 from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.offloop.emits import runs_off_loop
+from rainband.worker.offloop.mail import BoltDelivery, SpoutDelivery
 from rainband.worker.offloop.sinks import SinkTask
 from rainband.worker.offloop.staging_sinks import StagingSinkTask
 from rainband.worker.reporting.taps import Taps
@@ -44,10 +46,12 @@ from rainband.worker.tasks.binding import bind_emits, bind_methods, make_bolt_ta
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.feeding import SpoutFeed
 from rainband.worker.tasks.instruments import Instruments
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.local_spout import LocalSpout
+from rainband.worker.tasks.local_task import LocalBolt, LocalTask
 from rainband.worker.tasks.outage import Outages
 from rainband.worker.tasks.replay import ReplayingSpout
 from rainband.worker.tasks.retries import RetryQueue
+from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.tasks.state_binding import Inputs, bind_transactions
 from rainband.worker.tasks.stateful import StatefulTask
 from rainband.worker.tasks.transactions import TransactionEmitter
@@ -70,7 +74,7 @@ class Wiring:
         errors: UserErrors,
         on_outage: Callable[[int, str], None],
         topology_id: str,
-        survivors: dict[int, LocalTask],
+        survivors: dict[int, LocalSpout],
     ) -> None:
         self.plan = plan
         self.config = config
@@ -100,8 +104,10 @@ class Wiring:
         self.virtual = surroundings.virtual
         self.burst = surroundings.burst
         self.tasks: dict[int, LocalTask] = {}
-        self.taps = Taps(self.tasks, surroundings.clock, frozenset(config["topology.tap.mask"]))
-        self.pending_limits: dict[int, PendingLimit] = {}
+        self.local_spouts: dict[int, LocalSpout] = {}
+        self.local_bolts: dict[int, LocalBolt] = {}
+        self.stateful: dict[int, StatefulTask] = {}  # the runners of those with state
+        self.taps = Taps(self.tasks, self.local_bolts, surroundings.clock, frozenset(config["topology.tap.mask"]))
         self.runners: dict[int, TaskRunner] = {}
         self.gates: dict[str, BackPressureGate] = {}
         self.edges: dict[tuple[str, str], list[tuple[Edge, InputPlan]]] = {}  # by component and stream
@@ -127,7 +133,7 @@ class Wiring:
 
     def bolts(self) -> list[BoltTask]:
         """The bolt tasks in this worker."""
-        return [local_task.bolt for local_task in self.tasks.values() if local_task.bolt is not None]
+        return [local_task.runner for local_task in self.local_bolts.values()]
 
     def source(self, number: int, task: int) -> Source:
         """The source of a tuple that another worker sent, from the stream's number and the emitting task."""
@@ -171,7 +177,8 @@ class Wiring:
             secrets=self.secrets,
             fencing_token=self.fencing_token,
         )
-        local_task = LocalTask(task, name, self.instance_of(task, name), context)
+        parts = task, name, self.instance_of(task, name), context
+        local_task = LocalSpout(*parts) if component.kind == "spout" else LocalBolt(*parts)
         # All tasks of a component share one gate, since they send to the same targets.
         gate = self.gates.setdefault(name, BackPressureGate())
         local_task.outputs = self.outputs(local_task, component, gate, local)
@@ -180,21 +187,13 @@ class Wiring:
             self.credit_limit,
         )  # fmt: skip
         setup.letters.keeping = self.keeping(local_task, component)
-        context._give_up = partial(give_up_in_call, local_task)
         instruments = self.instruments
         if context.config["topology.debug"]:
             instruments = TupleLog(instruments, self.errors.mask, local_task.outputs)
-        if component.kind == "spout":
+        if isinstance(local_task, LocalSpout):
             self.add_spout(local_task, setup, instruments)
         else:
             self.add_bolt(local_task, component, setup, instruments)
-        context._make_mailbox = partial(self.offloop.mailboxes.open, local_task)
-        self.offloop.mailboxes.take_over(local_task, self.survivors.get(task))
-        ticks = callable(getattr(local_task.instance, "tick", None))  # the interval may be that of the whole topology
-        tick = context.config["topology.tick.tuple.freq.secs"] if ticks else None
-        if isinstance(local_task.bolt, StatefulTask) and local_task.bolt.interval_s is not None:
-            tick = local_task.bolt.interval_s
-        local_task.tick_s = None if tick is None else float(tick)
         # Add it last. If user code has raised above, the task does not exist.
         self.tasks[task] = local_task
         self.tracker.tasks_changed()
@@ -216,7 +215,7 @@ class Wiring:
         survivor = self.survivors.get(task)
         return self.load(component) if survivor is None else survivor.instance
 
-    def add_spout(self, local_task: LocalTask, setup: TaskSetup, instruments: Instruments | None) -> None:
+    def add_spout(self, local_task: LocalSpout, setup: TaskSetup, instruments: Instruments | None) -> None:
         config = local_task.context.config
         emitter = SpoutEmitter(setup, self.pending_trees(local_task.task))
         emitter.wall = self.wall
@@ -238,24 +237,26 @@ class Wiring:
                 instance, emitter, self.random, instruments, self.outages, pending_max
             )
             local_task.context._make_feed = partial(SpoutFeed, local_task.reliable, local_task.context, self.writer)
+        spout: SpoutTask
         if runs_off_loop(instance):
             executor = self.executor_of.get(local_task.task, local_task.task)
-            local_task.spout = self.offloop.make_spout_task(
-                instance, emitter, wait_s, instruments, executor, local_task.reliable
-            )
+            spout = self.offloop.make_spout_task(instance, emitter, wait_s, instruments, executor, local_task.reliable)
         elif local_task.reliable is not None:
-            local_task.spout = local_task.reliable.bind(wait_s)
+            spout = local_task.reliable.bind(wait_s)
         else:
-            local_task.spout = make_spout_task(instance, emitter, wait_s, instruments)
-        local_task.spout.on_error = self.errors.report
-        local_task.spout.repeats = local_task.reliable is None and overrides(instance, "fail")
+            spout = make_spout_task(instance, emitter, wait_s, instruments)
+        spout.on_error = self.errors.report
+        spout.repeats = local_task.reliable is None and overrides(instance, "fail")
         timeout_s = float(config["topology.message.timeout.secs"])
-        limit = PendingLimit(pending_max, timeout_s, self.run_queue.now, self.plan.levels)
+        limit = local_task.limit = PendingLimit(pending_max, timeout_s, self.run_queue.now, self.plan.levels)
         # The limit grows only while time passes, so it must have room for a burst from the start.
         limit.keep(min(max(limit.size, self.burst), pending_max), 0.0)
-        local_task.spout.pending_limit, local_task.spout.burst = limit.size, self.burst
-        self.pending_limits[local_task.task] = limit
-        self.tracker.spouts[local_task.task] = local_task.spout
+        spout.pending_limit, spout.burst = limit.size, self.burst
+        local_task.runner, context, mailboxes = spout, local_task.context, self.offloop.mailboxes
+        context._give_up = partial(give_up_in_spout, local_task)
+        context._make_mailbox = partial(mailboxes.open, local_task, partial(SpoutDelivery, local_task))
+        mailboxes.take_over(local_task, self.survivors.get(local_task.task))
+        self.local_spouts[local_task.task], self.tracker.spouts[local_task.task] = local_task, spout
 
     def pending_trees(self, task: int) -> PendingTrees:
         """An empty table for the trees that a task here will start."""
@@ -276,8 +277,10 @@ class Wiring:
         patience_s = float(local_task.context.config["topology.batch.timeout.ms"]) / 1000.0
         if task.execute_batch is not None:
             with_batches(task, task.batch_size, patience_s)
-        if isinstance(task, StatefulTask) and task.due_trees is not None:
-            self.tracker.due_trees[local_task.task] = task.due_trees
+        if isinstance(task, StatefulTask):
+            self.stateful[local_task.task] = task
+            if task.due_trees is not None:
+                self.tracker.due_trees[local_task.task] = task.due_trees
         return task
 
     def add_sink(self, local_task: LocalTask, setup: TaskSetup, instruments: Instruments | None) -> SinkTask:
@@ -300,7 +303,7 @@ class Wiring:
         return task
 
     def add_bolt(
-        self, local_task: LocalTask, component: ComponentPlan, setup: TaskSetup, instruments: Instruments | None
+        self, local_task: LocalBolt, component: ComponentPlan, setup: TaskSetup, instruments: Instruments | None
     ) -> None:
         instance = local_task.instance
         assert isinstance(instance, (Bolt, ManualBolt))
@@ -319,7 +322,16 @@ class Wiring:
         bolt.on_error = self.errors.report
         bolt.on_failed_try = self.errors.failed_try
         setup.gate.runners.append(bolt)
-        local_task.bolt = self.runners[local_task.task] = bolt
+        local_task.runner = self.runners[local_task.task] = bolt
+        context = local_task.context
+        context._give_up = lambda message_id=None, **given: bolt.add_letter(Letter(**given))
+        context._make_mailbox = partial(self.offloop.mailboxes.open, local_task, partial(BoltDelivery, local_task))
+        ticks = callable(getattr(instance, "tick", None))  # the interval may be that of the whole topology
+        tick = context.config["topology.tick.tuple.freq.secs"] if ticks else None
+        if isinstance(bolt, StatefulTask) and bolt.interval_s is not None:
+            tick = bolt.interval_s
+        local_task.tick_s = None if tick is None else float(tick)
+        self.local_bolts[local_task.task] = local_task
 
     def add_mailbox_bolt(self, local_task: LocalTask, setup: TaskSetup, instruments: Instruments | None) -> BoltTask:
         instance = local_task.instance
@@ -416,8 +428,6 @@ class Wiring:
             self.shared_choosers[id(edge)] = chooser
         if subscription.kind in SPREADING_KINDS:
             edge.choosers.append(chooser)
-        if isinstance(chooser, LocalOrShuffle):
-            local_task.routes.append((edge.consumer, chooser))
         return Route(edge, chooser)
 
     def remove_task(self, task: int) -> LocalTask | None:
@@ -426,7 +436,9 @@ class Wiring:
         self.tracker.spouts.pop(task, None)
         self.tracker.due_trees.pop(task, None)
         self.tracker.tasks_changed()
-        self.pending_limits.pop(task, None)
+        self.local_spouts.pop(task, None)
+        self.local_bolts.pop(task, None)
+        self.stateful.pop(task, None)
         runner = self.runners.pop(task, None)
         if runner is not None:
             # Its senders may have used up their credit, and need it if the task comes back.
@@ -454,10 +466,12 @@ class Wiring:
                 # The old runner must not report its room to senders any more.
                 target.runner.target = None
             target.move_to(self.runners.get(task), outbox_of(task))
-        for local_task in self.tasks.values():
-            for consumer, chooser in local_task.routes:
-                # `local_or_shuffle` prefers tasks here, and those may have changed.
-                chooser.relocate([index for index, task in enumerate(self.plan.tasks[consumer]) if task in local])
+        for edges in self.edges.values():
+            for edge, _ in edges:
+                for chooser in edge.choosers:
+                    # `local_or_shuffle` prefers tasks here, and those may have changed.
+                    if isinstance(chooser, LocalOrShuffle):
+                        chooser.relocate([index for index, target in enumerate(edge.targets) if target.task in local])
         self.renew_edges(local)
 
     def renew_edges(self, local: frozenset[int]) -> None:

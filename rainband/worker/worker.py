@@ -8,7 +8,6 @@ simulator use it.
 from __future__ import annotations
 
 import gc
-from functools import partial
 from random import Random
 from typing import Any
 
@@ -20,14 +19,10 @@ from rainband.messaging import frames
 from rainband.messaging.frames import ACKS, BACKLOG, CONTROL, CREDIT, DATA, LOAD, PEER_DIED
 from rainband.messaging.links import FencedByPeer, Links, PeerLost, PeerReplaced
 from rainband.messaging.topology_numbers import topology_number
-from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.topology.plan import Plan
 from rainband.topology.tuples import Tuple, make_tuple
-from rainband.worker.checkpoints import MARKER, WorkerCheckpoints
-from rainband.worker.clocks import WorkerClocks
-from rainband.worker.disk_state import DiskState
 from rainband.worker.fencing import fencing_token
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.flow.inbound import Inbound
@@ -35,22 +30,22 @@ from rainband.worker.flow.outbound import Outbound
 from rainband.worker.flow.outbox import Outbox, TupleBatch
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.wire import UnconfirmedAcks, roots_of
-from rainband.worker.giving_up import give_up_received, give_up_unsent
+from rainband.worker.giving_up import give_up_unsent
 from rainband.worker.letter_replay import LetterReplays
 from rainband.worker.lifecycle import ComponentLifecycle
 from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.offloop.spouts import replay_due
 from rainband.worker.probes import PROBE, WorkerProbes
 from rainband.worker.reporting.errors import ErrorReports
-from rainband.worker.reporting.heartbeat import make_heartbeat
+from rainband.worker.reporting.heartbeat import held_errors, report_work, task_count
 from rainband.worker.reporting.user_errors import UserErrors
-from rainband.worker.restoring import restore_tasks, saved_state
+from rainband.worker.state_keeper import StateKeeper
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.loads import ShuffleLoads
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.local_spout import LocalSpout
+from rainband.worker.tasks.local_task import LocalBolt, LocalTask
 from rainband.worker.tasks.outage import OUTAGE_ROWS
 from rainband.worker.tasks.run_ready import run_ready
-from rainband.worker.tasks.saving import Restoring
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.trees.backlog import Backlogs
 from rainband.worker.trees.peer_loss import forward_death, spouts_affected
@@ -66,7 +61,6 @@ FRAMES = 256
 NEVER = float("inf")
 TIMER_S = 0.05  # timers run at least this often
 TIMEOUT_SLACK = 1.02  # a tree's time starts with the turn that emits it, so without slack it could time out too early
-WRITING_LOOK_S = 0.005  # how often a worker without work checks whether its state file is written
 POSITIONS_S = 0.5  # how often the positions of spouts are saved
 GC_THRESHOLDS = (50_000, 20, 100)  # searching thousands of short-lived tuples for cycles finds nothing
 
@@ -83,18 +77,14 @@ class Worker:
         assignment: Assignment,
         slot: Slot,
         surroundings: Surroundings,
-        survivors: dict[int, LocalTask] | None = None,
+        survivors: dict[int, LocalSpout] | None = None,
     ) -> None:
         self.plan = plan
         self.slot = slot
         self.incarnation = surroundings.incarnation
         self.network = network = surroundings.network
         self.clock = clock = surroundings.clock
-        self.positions = surroundings.positions
         self.surroundings = surroundings
-        self.alone = surroundings.alone
-        self.pid = surroundings.pid
-        self.start_number = surroundings.start
         self.started = clock.now()
         self.assignment = assignment
         self.host = assignment.hosts.get(slot.supervisor, "127.0.0.1")
@@ -111,22 +101,24 @@ class Worker:
             plan, self.errors, self.run_queue, clock, surroundings.raise_errors, surroundings.alone
         )
         pickles = frozenset(self.config["topology.pickle.types"])
-        files = surroundings.state_files if plan.has_state else None
-        # With checkpoints, spouts continue from the positions in those, and not from the ones stored on this host.
-        positions = surroundings.positions if files is None else None
-        self.lifecycle = ComponentLifecycle(self.offloop, positions, pickles, self.user_errors.report)
-        self.lifecycle.survivors = survivors = survivors or {}
+        survivors = survivors or {}
         # Their connections may belong to the threads and asyncio loops of the last generation.
         self.offloop.continue_with(survivors.values())
-        self.wiring = Wiring(
+        self.wiring = wiring = Wiring(
             plan, self.config, self.run_queue, self.tracker, surroundings, random, self.offloop, self.user_errors,
             self.report_outage, assignment.topology_id, survivors,
         )
         self.address = assignment.address(slot)
-        self.clocks = WorkerClocks(self, surroundings.virtual) if plan.has_state else None
-        self.replays = LetterReplays(self.wiring, self.clocks)
-        self.probes = WorkerProbes(self)
         self.connect(pickles)
+        self.keeper = StateKeeper(wiring, self.flusher, surroundings, slot, assignment)
+        # With checkpoints, spouts continue from the positions in those, and not from the ones stored on this host.
+        positions = surroundings.positions if self.keeper.checkpoints is None else None
+        self.lifecycle = ComponentLifecycle(
+            self.offloop, wiring.local_spouts, wiring.local_bolts, positions, pickles, self.user_errors.report
+        )
+        self.lifecycle.survivors = survivors
+        self.replays = LetterReplays(wiring, self.keeper.clocks)
+        self.probes = WorkerProbes(wiring, self.flusher)
         self.timeout_s: float = float(self.config["topology.message.timeout.secs"])
         # With state, spouts do not replay, and if a tree timed out, event time would pass it.
         self.timeouts = bool(self.config["topology.enable.message.timeouts"]) and not plan.has_state
@@ -135,17 +127,7 @@ class Worker:
         self.rotate_at = self.started + self.timeout_s
         self.counters: dict[str, int] = {}
         self.passes = 0
-        self.ticks: list[LocalTask] = []
-        self.checkpoints: WorkerCheckpoints | None = None
-        self.disk: DiskState | None = None
-        self.told_part: CheckpointPart | None = None
-        if files is not None:
-            self.checkpoints = WorkerCheckpoints(
-                files, slot, assignment, self.wiring.tasks, self.flusher, first_task=min(plan.root_tasks),
-                interval_s=float(self.config["topology.checkpoint.interval.secs"]), wall=clock.wall,
-                report=self.user_errors.report,
-            )  # fmt: skip
-            self.inbound.give_up = partial(give_up_received, self.wiring.tasks, self.checkpoints)
+        self.ticks: list[LocalBolt] = []
         self.install_assignment(assignment)
 
     def connect(self, pickle_types: frozenset[str]) -> None:
@@ -171,8 +153,6 @@ class Worker:
     def install_assignment(self, assignment: Assignment) -> None:
         """Adapt tasks and routes to the assignment. Tasks that stay here are not touched."""
         self.assignment = assignment
-        if self.checkpoints is not None:
-            self.checkpoints.assignment = assignment
         address_of: dict[int, str] = {}
         here: list[int] = []
         for task, placement in assignment.placements_by_task().items():
@@ -192,7 +172,7 @@ class Worker:
         present = set(self.wiring.tasks) | set(self.tracker.ledgers)
         leaving = [self.remove_task(task) for task in sorted(present - local)]
         # The tasks that are made next get this token in their context, so it must be the new one.
-        self.wiring.fencing_token = fencing_token(assignment, self.start_number)
+        self.wiring.fencing_token = fencing_token(assignment, self.surroundings.start)
         added = [self.make_task(task, local) for task in sorted(local - present)]
         # This comes after the tasks are made, because targets point to the runners of the tasks here.
         self.wiring.move_targets(self.outbox_of, moved, local)
@@ -208,19 +188,18 @@ class Worker:
         self.leave_peers(set(address_of.values()))
         # Without tasks here, leave tuples unconfirmed. Their senders keep them for the worker that gets the tasks.
         self.links.accepts_tuples = len(local) > 0
-        if self.clocks is not None:
-            self.clocks.place(address_of)
+        self.keeper.place(assignment)
         # At the first assignment nothing has been emitted yet, so nothing can be lost.
         if before:
             self.lose_tasks(moved, LOST)
         if self.state is WorkerState.RUNNING:
             for local_task in [*self.lifecycle.take_unopened(), *added]:
-                if local_task is not None:
-                    self.open_task(local_task)
+                if local_task is not None and not self.lifecycle.open(local_task.task):
+                    self.state = WorkerState.CRASHED
             self.lifecycle.set_active(assignment.status is TopologyStatus.ACTIVE)
             if not self.all_loaded:
                 self.state = WorkerState.CRASHED
-        self.ticks = [local_task for local_task in self.wiring.tasks.values() if local_task.tick_s is not None]
+        self.ticks = [bolt for bolt in self.wiring.local_bolts.values() if bolt.tick_s is not None]
         self.backlogs.restart()
         # Gates may have opened, so the spouts get a turn at once.
         self.wake_at = 0.0
@@ -238,24 +217,20 @@ class Worker:
 
     def end(self, level: int) -> None:
         """Call `on_end` of the bolts on this level, because all their input has been executed."""
-        for local_task in self.wiring.tasks.values():
-            if (
-                local_task.opened
-                and local_task.awaits_end
-                and local_task.bolt is not None
-                and local_task.bolt.level == level
-            ):
-                self.offloop.end(local_task)
+        for bolt in self.wiring.local_bolts.values():
+            if bolt.opened and bolt.awaits_end and bolt.runner.level == level:
+                bolt.runner.end(bolt.instance)
 
     def remove_task(self, task: int) -> tuple[int, list[Tuple]]:
         """Stop running a task here. Returns it, with the tuples that it has not executed."""
+        spout, bolt = self.wiring.local_spouts.get(task), self.wiring.local_bolts.get(task)
         local_task = self.wiring.remove_task(task)
-        if local_task is None:
-            return task, []
-        rest = local_task.bolt.abandon() if local_task.bolt is not None else []
-        # Ask for the position before closing, because a closed spout may no longer know it.
-        self.lifecycle.save_positions([local_task])
-        self.lifecycle.close_moved(local_task)
+        rest = bolt.runner.abandon() if bolt is not None else []
+        if spout is not None:
+            # Ask for the position before closing, because a closed spout may no longer know it.
+            self.lifecycle.save_positions([spout])
+        if local_task is not None:
+            self.lifecycle.close_moved(local_task)
         return task, rest
 
     def outbox_of(self, task: int) -> Outbox | None:
@@ -386,74 +361,43 @@ class Worker:
             self.all_loaded = False
             return None
 
-    def open_task(self, local_task: LocalTask) -> None:
-        """Open a task that has moved to this running worker."""
-        if not self.lifecycle.open(local_task):
-            self.state = WorkerState.CRASHED
+    def crash(self, error: BaseException) -> None:
+        """Report an error that belongs to no single task, and end this worker."""
+        self.user_errors.report(min(self.wiring.tasks), error, None)
+        self.state = WorkerState.CRASHED
 
     def start(self) -> None:
         """Prepare and open all tasks. If one raises, report the error and become CRASHED."""
-        if not (self.all_loaded and self.lifecycle.start(list(self.wiring.tasks.values()))):
+        if not (self.all_loaded and self.lifecycle.start()):
             self.state = WorkerState.CRASHED
             return
-        if self.checkpoints is not None:
-            try:
-                # This comes after open and prepare, because a spout must be open before it can seek.
-                self.restore(self.checkpoints)
-            except BaseException as error:
-                self.user_errors.report(min(self.wiring.tasks), error, None)
-                self.state = WorkerState.CRASHED
-                return
+        try:
+            # This comes after open and prepare, because a spout must be open before it can seek.
+            self.keeper.restore(self.lifecycle)
+        except BaseException as error:
+            self.crash(error)
+            return
         self.state = WorkerState.RUNNING
         self.lifecycle.set_active(self.assignment.status is TopologyStatus.ACTIVE)
         # Everything that exists now will stay, so the garbage collector need not search it again.
-        if self.alone:
+        if self.surroundings.alone:
             gc.collect()
             gc.freeze()
             gc.set_threshold(*GC_THRESHOLDS)
 
-    def restore(self, checkpoints: WorkerCheckpoints) -> None:
-        """Start the tasks from the checkpoint of the assignment. Raises StoreError."""
-        assert self.clocks is not None
-        if self.alone and gc.get_freeze_count():  # the state of the generation before must not stay beside the new one
-            gc.unfreeze()
-            gc.collect()
-        budget_mb, directory = self.config["topology.state.memory.mb"], self.surroundings.state_directory
-        if budget_mb is not None and directory is not None:
-            path = directory / f"rows-{self.slot.port}.sqlite"
-            self.disk = DiskState(checkpoints, path, budget_mb << 20, inline=self.surroundings.virtual)
-        now, wall = self.run_queue.now, self.clock.wall()
-        restoring = Restoring(checkpoints.number, now, wall, self.inbound.source, self.lifecycle.continue_from)
-        records = saved_state(checkpoints, self.plan, self.surroundings, self.disk)
-        restore_tasks(records, restoring, self.wiring, self.clocks)
-
-    def close_disk(self) -> None:
-        if self.disk is not None:
-            self.disk.close()
-
-    def step_disk(self, disk: DiskState, now: float) -> bool:
-        """Returns whether there is more to do. A call that could not read its state must not reach a checkpoint."""
-        try:
-            return disk.step(now)
-        except StoreError as error:
-            self.user_errors.report(min(self.wiring.tasks), error, None)
-            self.state = WorkerState.CRASHED
-            return True
-
-    def retire(self, following: Assignment, now: float) -> dict[int, LocalTask]:
+    def retire(self, following: Assignment, now: float) -> dict[int, LocalSpout]:
         """End this generation here: close the tasks that the next one creates again. Returns those that continue."""
         self.run_queue.now = now
-        survivors = {task: local_task for task, local_task in self.wiring.tasks.items() if local_task.survives}
+        survivors = {task: spout for task, spout in self.wiring.local_spouts.items() if spout.survives}
         if self.state is WorkerState.STARTING:
             survivors = self.wiring.survivors  # it has not taken over their rows yet
         placements = following.placements_by_task()
         leaving = {task for task in survivors if task not in placements or placements[task].slot != self.slot}
         survivors = {task: local_task for task, local_task in survivors.items() if task not in leaving}
         self.state = WorkerState.DRAINING
-        for local_task in survivors.values():
-            assert local_task.spout is not None
+        for spout in survivors.values():
             # The next generation decides first which of their rows are lost. Until then they must not emit.
-            local_task.spout.active = False
+            spout.runner.active = False
         # The callbacks below run on the same threads as other calls, and would have to wait for those.
         self.offloop.cancel()
         for task, local_task in self.wiring.tasks.items():
@@ -468,11 +412,10 @@ class Worker:
         """Close all tasks in order, and save the positions of the spouts."""
         self.run_queue.now = now
         self.state = WorkerState.DRAINING
-        tasks = list(self.wiring.tasks.values())
         # This must come first, because a closed spout may no longer know its position.
-        self.lifecycle.save_positions(tasks)
+        self.lifecycle.save_positions(self.wiring.local_spouts.values())
         self.offloop.cancel()
-        for local_task in tasks:
+        for local_task in self.wiring.tasks.values():
             self.lifecycle.close(local_task)
         self.offloop.close()
 
@@ -508,7 +451,7 @@ class Worker:
         # This comes before the spouts run, because each finished tree makes room under the pending limit.
         self.tracker.process_trees()
         more = self.run_spouts(now)
-        if self.clocks is not None and self.clocks.advance(now):
+        if self.keeper.advance_clocks(now):
             more = True
         if self.probes.is_busy:
             self.probes.step(now)
@@ -518,18 +461,16 @@ class Worker:
         # This comes after reading the acks above. Otherwise trees could time out although their acks have arrived.
         if now >= self.timer_at or now >= self.links.next_at:
             self.run_timers(now)
-        if self.disk is not None and self.step_disk(self.disk, now):
-            more = True
-        if self.checkpoints is not None and self.state is WorkerState.RUNNING:
+        try:
             # A checkpoint may start here, because no call on the loop is half done between two passes.
-            self.checkpoints.step(now)
-            more = more or self.checkpoints.is_busy
+            deadline = self.keeper.save(now)
+        except StoreError as error:
+            self.crash(error)
+            return now
         if received or more or run_queue.ready_count > 0 or run_queue.outboxes:
             deadline = now
-        else:
-            deadline = min(self.timer_at, self.wake_at, self.links.next_at, self.offloop.deadline())
-            if self.checkpoints is not None and self.checkpoints.is_writing:
-                deadline = min(deadline, now + WRITING_LOOK_S)
+        elif deadline > now:
+            deadline = min(deadline, self.timer_at, self.wake_at, self.links.next_at, self.offloop.deadline())
         # Read the clock again, because the pass itself may have taken long, and that counts as a stall.
         self.stalls.paused(self.clock.now(), deadline)
         return deadline
@@ -551,12 +492,8 @@ class Worker:
             # Markers are DATA, because they must not overtake the tuples sent before them.
             if kind == DATA and payload.startswith(PROBE):
                 self.probes.receive(address, payload, self.run_queue.now)
-            elif kind == DATA and self.checkpoints is not None and payload.startswith(MARKER):
-                self.checkpoints.take_marker(address, payload, self.run_queue.now)
             elif kind == DATA:
-                if self.checkpoints is not None and address in self.checkpoints.unmarked:
-                    self.checkpoints.save_in_flight(self.inbound.read(payload))
-                self.inbound.receive_tuples(address, payload)
+                self.keeper.receive_data(address, payload, self.run_queue.now)
             elif kind == ACKS:
                 self.inbound.receive_acks(payload)
             elif kind == CREDIT:
@@ -564,8 +501,8 @@ class Worker:
             elif kind == LOAD:
                 self.loads.hear(address, payload)
             # CONTROL carries event clocks, and whole frames with death notices.
-            elif kind == CONTROL and self.clocks is not None and not payload.startswith(frames.MAGIC):
-                self.clocks.event_time.hear(address, payload)
+            elif kind == CONTROL and not payload.startswith(frames.MAGIC):
+                self.keeper.hear_clocks(address, payload)
             elif kind == BACKLOG:
                 self.backlogs.hear(address, payload, self.run_queue.now)
                 self.timer_at = min(self.timer_at, self.backlogs.look_at)
@@ -580,7 +517,7 @@ class Worker:
             self.give_up()
 
     def calls_max(self) -> int:
-        return max(TURN if self.clocks is None else TURN_WITH_STATE, SHARE * len(self.wiring.tasks))
+        return max(TURN_WITH_STATE if self.plan.has_state else TURN, SHARE * len(self.wiring.tasks))
 
     def run_spouts(self, now: float) -> bool:
         # Bolts have run since the last look, and may have made room.
@@ -595,7 +532,7 @@ class Worker:
             if spout.run(calls_max, now):
                 more = True
             elif spout.active and not spout.finished:
-                limit = self.wiring.pending_limits[task]
+                limit = self.wiring.local_spouts[task].limit
                 if spout.gate.blocked > 0:
                     # It could not make a single call, so it must wait in line with the bolts.
                     if spout.ticket == 0 and spout.calls == calls:
@@ -614,18 +551,18 @@ class Worker:
         self.wake_at = wake_at
         return more
 
-    def unsettled_spouts(self) -> list[LocalTask]:
+    def unsettled_spouts(self) -> list[LocalSpout]:
         """The spouts that a rebalance, savepoint or kill has to wait for, because they may be closed afterwards."""
         if self.assignment.status in (TopologyStatus.ACTIVE, TopologyStatus.INACTIVE):
             return []
-        return [local_task for task in self.tracker.spouts if (local_task := self.wiring.tasks[task]).is_unsettled]
+        return [spout for spout in self.wiring.local_spouts.values() if spout.is_unsettled]
 
     def finish_replays(self, now: float) -> None:
         """Replay rows although the spouts are paused, if no other task could read them again."""
         for local_task in self.unsettled_spouts():
-            if local_task.spout is not None and local_task.reliable is not None:
+            if local_task.reliable is not None:
                 self.run_queue.current_task[0] = local_task.task
-                replay_due(local_task.spout, local_task.reliable, now)
+                replay_due(local_task.runner, local_task.reliable, now)
 
     def run_blocked_spouts(self, now: float) -> None:
         """Give a turn to each spout whose gate was shut at its last one, unless a bolt has waited longer."""
@@ -650,19 +587,16 @@ class Worker:
         self.adjust_pending_limits(now)
         if self.timeouts:
             self.expire(now)
-        for local_task in self.wiring.tasks.values():
-            if local_task.bolt is not None and now >= local_task.bolt.due_at:
-                self.run_queue.mark_ready(local_task.bolt)
+        for bolt in self.wiring.bolts():
+            if now >= bolt.due_at:
+                self.run_queue.mark_ready(bolt)
         self.offloop.check_async_loop(now)
         for local_task in self.ticks:
-            if local_task.opened and now >= local_task.tick_due:
-                assert local_task.tick_s is not None
-                # Skip the ticks that were missed, but keep the rhythm.
-                local_task.tick_due += local_task.tick_s * (1 + (now - local_task.tick_due) // local_task.tick_s)
-                self.tick(local_task)
-        if now >= self.positions_at or any(self.wiring.tasks[task].letters.is_awaited for task in self.tracker.spouts):
+            local_task.tick_if_due(now)
+        spouts = self.wiring.local_spouts.values()
+        if now >= self.positions_at or any(spout.letters.is_awaited for spout in spouts):
             self.positions_at = now + POSITIONS_S
-            self.lifecycle.save_positions(list(self.wiring.tasks.values()))
+            self.lifecycle.save_positions(spouts)
         # With state, nobody would replay the rows of a tree that an acker has forgotten.
         if now >= self.rotate_at and not self.plan.has_state:
             self.rotate_at = now + self.timeout_s
@@ -679,10 +613,8 @@ class Worker:
     def adjust_pending_limits(self, now: float) -> None:
         """Raise the pending limits of spouts whose trees wait in no queue, because bolts hold them."""
         slow = []
-        for task, limit in self.wiring.pending_limits.items():
-            local_task = self.wiring.tasks[task]
-            spout = local_task.spout
-            assert spout is not None
+        for local_task in self.wiring.local_spouts.values():
+            spout, limit = local_task.runner, local_task.limit
             # A timeout shows how patient we are, and not how fast the bolts are.
             settled = int(spout.acked + spout.failed - spout.timed_out)
             is_slow = limit.cut_to_pace(now, len(spout.emitter.pending), settled, int(spout.timed_out))
@@ -704,26 +636,26 @@ class Worker:
         if self.tracker.expire(TIMEOUT_SLACK * self.timeout_s + self.stalls.within(now)):
             self.tracker.process_trees()
 
-    def tick(self, local_task: LocalTask) -> None:
-        """Call `tick` of a bolt. If its targets are full, the tick waits for its gate, like the bolt's input."""
-        bolt = local_task.bolt
-        if bolt is not None and bolt.gate.blocked > 0:
-            bolt.late_tick = partial(self.offloop.tick, local_task)
-            self.run_queue.mark_ready(bolt)
-        elif bolt is not None:
-            self.offloop.tick(local_task)
-
-    @property
-    def has_news(self) -> bool:
-        """Whether to send a heartbeat at once, because a part of a checkpoint has been written but not reported."""
-        return self.checkpoints is not None and self.checkpoints.part is not self.told_part
-
-    def confirm_checkpoint(self, number: int, now: float) -> None:
-        """Confirm checkpoint `number`, which is complete in all workers."""
-        if self.checkpoints is not None:
-            self.checkpoints.confirm(number, now)
-
     def heartbeat(self, now: float) -> WorkerHeartbeat:
         """The state of this worker for Nimbus. Each error is reported only once."""
-        self.told_part = self.checkpoints.part if self.checkpoints is not None else None
-        return make_heartbeat(self, now)
+        wiring, assignment, lifecycle = self.wiring, self.assignment, self.lifecycle
+        lifecycle.save_positions(wiring.local_spouts.values())
+        return WorkerHeartbeat(
+            assignment.topology_id,
+            self.slot.port,
+            self.surroundings.pid,
+            self.incarnation,
+            assignment.version,
+            self.state,
+            tasks=tuple([self.keeper.with_state(task_count(wiring, task, now), now) for task in sorted(wiring.tasks)]),
+            **report_work(wiring, self.flusher, self.counters | {"passes": self.passes}, now),
+            **self.keeper.report(),
+            uptime_s=now - self.started,
+            paused=not lifecycle.active and not self.unsettled_spouts(),
+            errors=self.errors.take(now if self.state is WorkerState.RUNNING else NEVER),
+            held_errors=held_errors(wiring),
+            positions=lifecycle.turns.take(lifecycle.reached_positions),
+            epoch=assignment.epoch,
+            generation=assignment.generation,
+            host=self.host,
+        )

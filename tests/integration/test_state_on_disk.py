@@ -160,7 +160,7 @@ def results(running):
 
 
 def disks(cluster):
-    return cluster.do(lambda engine: [worker.disk for host in engine.hosts for _, worker in host.workers()])
+    return cluster.do(lambda engine: [worker.keeper.disk for host in engine.hosts for _, worker in host.workers()])
 
 
 @pytest.mark.parametrize("seed", range(1))

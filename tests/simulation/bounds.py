@@ -60,13 +60,13 @@ class Bounds:
     def _look_at_books(self, worker: Worker) -> None:
         """D7: rows that wait for a replay are pending, too."""
         most = self.world.options.pending
-        for made in worker.wiring.tasks.values():
-            if made.reliable is None or made.spout is None or not made.reliable.unfinished.retries:
+        for made in worker.wiring.local_spouts.values():
+            if made.reliable is None or not made.reliable.unfinished.retries:
                 continue
             book = made.reliable.unfinished
-            if len(book.rows) > most + len(made.spout.acked_ids):
+            if len(book.rows) > most + len(made.runner.acked_ids):
                 rows = sum(not isinstance(message_id, DeadLetterId) for message_id in book.rows) - len(
-                    made.spout.acked_ids
+                    made.runner.acked_ids
                 )
                 if rows > most:
                     self.world.wrong("D7", f"task {made.task} has {rows} unfinished rows of {most}")
@@ -131,10 +131,10 @@ class Bounds:
                 world.wrong("D7", f"{link.waiting_bytes} bytes wait for {link.address}")
         if world.moved:
             return
-        for made in worker.wiring.tasks.values():
-            if made.bolt is None or made.component == "letters":
+        for made in worker.wiring.local_bolts.values():
+            if made.component == "letters":
                 continue
-            sources = Counter(observer.oracle.emissions[tup[1]].incarnation for tup in made.bolt.inbox)
+            sources = Counter(observer.oracle.emissions[tup[1]].incarnation for tup in made.runner.inbox)
             own = sources.pop(process.incarnation, 0)
             if own > min(world.options.credit, INBOX_MAX) + self._at_once(observer, made.component):
                 world.wrong("D7", f"{own} tuples of its own worker wait for task {made.task}")
@@ -234,7 +234,7 @@ class Bounds:
             "pending": worker.tracker.pending_count,
             "overflow": len(worker.run_queue.overflowing),
             "unsent": sum(not link.idle for link in worker.links.links()),
-            "queued": sum(made.bolt.queued for made in worker.wiring.tasks.values() if made.bolt is not None),
+            "queued": sum(bolt.queued for bolt in worker.wiring.bolts()),
         }
         if any(left.values()):
             raise Violation(f"D8: {process.address} at rest still has {left}")

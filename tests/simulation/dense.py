@@ -142,7 +142,7 @@ class DenseCluster:
         dead = self.workers.pop(slot)
         dead.offloop.close()
         dead.network.close()
-        dead.close_disk()
+        dead.keeper.close()
         if dead.disk is not None and self.random.random() < 0.3:
             dead.disk.database.discard()
         for other in self.slots:
@@ -156,14 +156,14 @@ class DenseCluster:
             worker = self.workers.pop(slot)
             survivors = worker.retire(assignment, self.clock.now())
             worker.network.close()
-            worker.close_disk()
+            worker.keeper.close()
         if assignment.on(slot):
             self.start(slot, survivors)
 
     def confirm(self, worker: Worker, number: int) -> None:
         """Tell a worker that a checkpoint is complete, if it still runs."""
         if self.workers.get(worker.slot) is worker:
-            worker.confirm_checkpoint(number, self.clock.now())
+            worker.keeper.confirm(number, self.clock.now())
 
     def round(self) -> None:
         self.clock.advance(STEP_S)
@@ -182,9 +182,9 @@ class DenseCluster:
             worker.step(now)
             if worker.state is WorkerState.CRASHED:
                 self.violations.append(f"X0: {worker.heartbeat(now).errors}")
-            if worker.has_news:
-                assert worker.checkpoints is not None
-                worker.told_part = part = worker.checkpoints.part
+            if worker.keeper.has_news:
+                assert worker.keeper.checkpoints is not None
+                worker.keeper.told_part = part = worker.keeper.checkpoints.part
                 checkpoint = self.known.completed_by(slot, part, self.assignment, now)
                 if checkpoint is not None:
                     self.known.written(checkpoint)
@@ -211,7 +211,7 @@ def run_dense(seed: int, directory: Path | None = None) -> DenseOutcome:
     cluster = DenseCluster(seed, directory)
     cluster.play()
     for worker in cluster.workers.values():
-        worker.close_disk()
+        worker.keeper.close()
     return DenseOutcome(seed, "".join(cluster.violations[:1]), cluster.oracle.judged, cluster.oracle.restores)
 
 

@@ -9,6 +9,7 @@ from rainband.records.placement import TopologyStatus
 from rainband.topology.components import ManualBolt
 from rainband.topology.streams import DEAD_LETTERS
 from rainband.topology.tuples import Tuple
+from rainband.worker.tasks.local_spout import LocalSpout
 from simulation.oracle import Attempt, Emission, Oracle, anchors_of
 from simulation.topologies import Trouble
 
@@ -129,7 +130,7 @@ class Observer:
         places = self.placed()
         if "message_id" in how:
             if self.worker is not None and self.worker.assignment.status is not TopologyStatus.ACTIVE:
-                status, made = self.worker.assignment.status, self.worker.wiring.tasks[task]
+                status, made = self.worker.assignment.status, self.worker.wiring.local_spouts[task]
                 # A spout that cannot seek finishes its replays before it may be closed.
                 is_replay = not made.can_seek and made.reliable and how["message_id"] in made.reliable.unfinished.rows
                 if status is TopologyStatus.INACTIVE or not is_replay:
@@ -218,9 +219,9 @@ class Observer:
         task = made.task
         self.closed.discard(task)
         self.lives[task] = self.lives.get(task, 0) + 1
-        if made.spout is not None:
-            self.spouts[task] = made.spout
-            self.listen_to_fails(made.spout)
+        if isinstance(made, LocalSpout):
+            self.spouts[task] = made.runner
+            self.listen_to_fails(made.runner)
             self.wrap_end(instance, "close", task)
             return
         self.wrap_end(instance, "cleanup", task)

@@ -34,6 +34,7 @@ from rainband.worker.flow.targets import Target
 from rainband.worker.flow.task_runner import TaskRunner
 from rainband.worker.lifecycle import ComponentLifecycle
 from rainband.worker.tasks.dead_letters import DeadLetters
+from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.tasks.unfinished import UnfinishedRows
@@ -383,9 +384,8 @@ def inboxes_are_taken_backwards() -> None:
 @bug(faulty("pause"))
 def paused_spouts_go_on() -> None:
     def set_active(self: ComponentLifecycle, active: bool) -> None:
-        for made in self.opened_tasks:
-            if made.spout is not None:
-                made.spout.active = True
+        for made in self.spouts.values():
+            made.runner.active = made.opened
         self.active = active
 
     put(ComponentLifecycle, "set_active", set_active)
@@ -519,7 +519,7 @@ def kills_do_not_wait() -> None:
 
 @bug(faulty("kill_topology", "rebalance"), bolts=5)
 def retries_are_not_awaited() -> None:
-    put(LocalTask, "owes_replays", False)
+    put(LocalSpout, "owes_replays", False)
 
 
 @bug(faulty("kill_topology", "kill_nimbus", every_s=0.5))

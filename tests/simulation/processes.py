@@ -19,7 +19,7 @@ from rainband.supervisor.processes import ProcessExit, ProcessIdentity
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.shell import WorkerShell, waiting_for_generation
 from rainband.worker.surroundings import Surroundings
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.worker import Worker
 from simulation.observer import Observer
 from simulation.stateful import SimStateFiles, StateOracle
@@ -178,7 +178,7 @@ class WorkerProcess:
         self.world.after(GENERATION_S, self.boot)
         return True
 
-    def _make_worker(self, assignment: Assignment, survivors: dict[int, LocalTask]) -> Worker:
+    def _make_worker(self, assignment: Assignment, survivors: dict[int, LocalSpout]) -> Worker:
         """Make the worker; with state, in a generation in which no other process was on this slot."""
         submitted = self.world.submitted_topologies[self.topology_id]
         oracle, load = submitted.oracle, submitted.load.topology

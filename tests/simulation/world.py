@@ -242,7 +242,7 @@ class World:
         if slots is not None:
             own = [process for process in own if process.booted_at < self.time - YOUNG_S]
         workers = [each.worker for each in own if each.worker is not None and (not slots or each.slot in slots)]
-        tasks = [task for worker in workers for task in worker.wiring.tasks.values()] if slots is not None else []
+        tasks = [task for worker in workers for task in worker.wiring.local_spouts.values() if slots is not None]
         retries = sum(len(task.reliable.unfinished.retries) for task in tasks if task.reliable and not task.can_seek)
         return retries + sum(worker.tracker.pending_count for worker in workers)
 

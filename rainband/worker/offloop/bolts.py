@@ -18,6 +18,7 @@ from rainband.worker.offloop.runners import CallRunner
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.retries import EXECUTE, NO_KEY, FailedWork, RetryQueue
 from rainband.worker.tasks.retrying import RetryingTask
+from rainband.worker.tasks.status import OpenCall, TaskStatus
 
 BLOCKING_AHEAD = 32  # single tuples that a thread has in its queue, so that it need not wait for the worker's loop
 BATCHES_AHEAD = 2  # for `execute_batch`: one batch runs, and a full one may wait behind it
@@ -87,6 +88,25 @@ class OffLoopBoltTask(RetryingTask):
             "call_age_s": max([0.0, *[now - call.began for call in calls if call.began is not None]]),
             "longest_call_s": self.longest_call_s,
         }
+
+    def status(self) -> TaskStatus:
+        calls = [OpenCall(call.tups, call.began) for call in self.calls]
+        return RetryingTask.status(self)._replace(calls=calls, returned_at=self.returned_at)
+
+    def tick(self, instance: Any) -> None:
+        """Call `tick`, unless its previous call is still running."""
+        if not self.ticking:
+            self.ticking = True
+            self.call_unanchored(instance, "tick")
+
+    def end(self, instance: Any) -> None:
+        self.calls_in_flight.calls += 1  # unlike a tick, it must return before the run is over
+        RetryingTask.end(self, instance)
+
+    def call_unanchored(self, instance: Any, callback: str) -> None:
+        call = OffLoopCall(self, getattr(instance, callback), self.emitter.component, callback)
+        self.unanchored[call] = None
+        self.runner.submit(call)
 
     def unexecuted(self) -> list[Tuple]:
         # The emits of running calls will come after the cut.

@@ -25,11 +25,11 @@ from rainband.worker.offloop.emits import OffLoopEmitter
 from rainband.worker.offloop.mail import Mailboxes
 from rainband.worker.offloop.runners import AsyncCallRunner, CallRunner, ThreadCallRunner
 from rainband.worker.offloop.spouts import OffLoopSpoutTask
-from rainband.worker.offloop.staging_sinks import StagingSinkTask
 from rainband.worker.offloop.until_ack import UntilAckRunner
 from rainband.worker.offloop.virtual import VirtualCallRunner
 from rainband.worker.tasks.binding import bind_methods, with_batches
 from rainband.worker.tasks.instruments import Instruments, notifying
+from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.replay import ReplayingSpout
 from rainband.worker.tasks.retries import RetryQueue
@@ -80,6 +80,7 @@ class OffLoopCalls:
         self.results = CallResults(wake, clock.now)
         self.runners: dict[str, CallRunner] = {}
         self.runner_of: dict[int, CallRunner] = {}
+        self.tasks: dict[int, OffLoopSpoutTask | OffLoopBoltTask] = {}
         self.calls_in_flight = CallsInFlight()
         self.mailboxes = Mailboxes(wake)
 
@@ -137,7 +138,7 @@ class OffLoopCalls:
             task.emit_letter = instruments.wrap_emit(emitter.component, emitter.task, emitter.emit)
         if batch is not None:
             with_batches(task, batch_size, patience_s)
-        self.runner_of[emitter.task] = runner
+        self.runner_of[emitter.task], self.tasks[emitter.task] = runner, task
         return task
 
     def make_until_ack_task(
@@ -145,6 +146,7 @@ class OffLoopCalls:
     ) -> OffLoopBoltTask:
         runner = UntilAckRunner(bolt, emitter, self.results, self.calls_in_flight, retries, tools, timeout_s)
         self.runners[runner.name] = self.runner_of[emitter.task] = runner
+        self.tasks[emitter.task] = runner.task
         return runner.task
 
     def make_spout_task(
@@ -171,7 +173,7 @@ class OffLoopCalls:
             reliable.user_fail = lambda message_id: task.call_back("fail", fail, message_id)
         OffLoopEmitter(emitter, "message_id").bind(instance, instruments)
         bind_methods(instance, {"finish": reliable.finish if reliable is not None else task.finish})
-        self.runner_of[emitter.task] = runner
+        self.runner_of[emitter.task], self.tasks[emitter.task] = runner, task
         return task
 
     def call(self, local_task: LocalTask, function: Callable[..., Any], *arguments: Any) -> None:
@@ -200,7 +202,7 @@ class OffLoopCalls:
         """Call a callback of `local_task` on the thread where its callbacks run, after the calls that are running
         there. Does not wait for it. If it raises, `report` gets the error.
         """
-        task = off_loop_task(local_task)
+        task = self.tasks.get(local_task.task)
         if task is not None:
             owner = NotificationCall(task, self.calls_in_flight, report)
             task.runner.submit(OffLoopCall(owner, function, local_task.component, callback_name(function)))
@@ -209,46 +211,6 @@ class OffLoopCalls:
             self.call(local_task, function)
         except BaseException as error:
             report(error)
-
-    def tick(self, local_task: LocalTask) -> None:
-        """Call `tick` of a bolt task, unless its previous call is still running."""
-        bolt = local_task.bolt
-        if isinstance(bolt, OffLoopBoltTask):
-            if bolt.ticking:
-                return
-            bolt.ticking = True
-        self.call_unanchored(local_task, "tick")
-
-    def end(self, local_task: LocalTask) -> None:
-        """Call `on_end` of a bolt task, because all its input has been executed."""
-        bolt = local_task.bolt
-        assert bolt is not None
-        if isinstance(bolt, StagingSinkTask):
-            bolt.end()
-            return
-        bolt.ended = True
-        if isinstance(bolt, OffLoopBoltTask):
-            self.calls_in_flight.calls += 1  # unlike a tick, it must return before the run is over
-        self.call_unanchored(local_task, "on_end")
-
-    def call_unanchored(self, local_task: LocalTask, callback: str) -> None:
-        """Call a callback of a bolt task that belongs to no tuple. So its emits are not anchored either."""
-        bolt = local_task.bolt
-        assert bolt is not None
-        runner = self.runner_of.get(local_task.task)
-        if runner is not None:
-            call = OffLoopCall(bolt, getattr(local_task.instance, callback), local_task.component, callback)
-            if isinstance(bolt, OffLoopBoltTask):
-                bolt.unanchored[call] = None
-            runner.submit(call)
-            return
-        bolt.emitter.active = True
-        self.run_queue.current_task[0] = local_task.task
-        try:
-            check_returned(local_task.component, callback, getattr(local_task.instance, callback)())
-        except BaseException as error:
-            bolt.report_error(error, None)
-        bolt.emitter.active = False
 
     def take_results(self) -> None:
         """Apply the results of every call that has returned, and the emits so far of those that are running."""
@@ -300,20 +262,13 @@ class OffLoopCalls:
             if isinstance(call.owner, OffLoopSpoutTask) and call.owner.emitter.task in survivors:
                 call.owner.apply_emits(call)
 
-    def continue_with(self, survivors: Iterable[LocalTask]) -> None:
+    def continue_with(self, survivors: Iterable[LocalSpout]) -> None:
         """Take over the threads and asyncio loops of the spouts that continue from the last generation."""
         for local_task in survivors:
-            if isinstance(local_task.spout, OffLoopSpoutTask):
-                runner = local_task.spout.runner
+            if isinstance(local_task.runner, OffLoopSpoutTask):
+                runner = local_task.runner.runner
                 runner.results = self.results
                 self.runners[runner.name] = runner
-
-
-def off_loop_task(local_task: LocalTask) -> OffLoopSpoutTask | OffLoopBoltTask | None:
-    """The task, if its callbacks run off the loop."""
-    if isinstance(local_task.spout, OffLoopSpoutTask):
-        return local_task.spout
-    return local_task.bolt if isinstance(local_task.bolt, OffLoopBoltTask) else None
 
 
 def callback_name(function: Callable[..., Any]) -> str:

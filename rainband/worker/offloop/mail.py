@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Container
+from functools import partial
 
 from rainband.errors import UsageError
 from rainband.topology.components import ManualBolt, Spout
@@ -11,7 +12,8 @@ from rainband.topology.mailbox import Mailbox
 from rainband.worker.flow.emitters import EMITS_MAX
 from rainband.worker.offloop.emits import runs_off_loop
 from rainband.worker.offloop.virtual import SILENCE_S
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.local_spout import LocalSpout
+from rainband.worker.tasks.local_task import LocalBolt, LocalTask
 
 
 class Delivery:
@@ -20,51 +22,33 @@ class Delivery:
     mailbox: Mailbox
 
     def __init__(self, local_task: LocalTask, wake: Callable[[], None]) -> None:
-        self.local_task = local_task
         self.context = local_task.context
         self.instance = local_task.instance
         self.runner = local_task.runner
         self.wake_loop = wake
         self.unread = 0
-        if local_task.spout is not None:
-            local_task.spout.before_turn = self.deliver_to_spout
-        elif local_task.bolt is not None:
-            local_task.bolt.before_turn = self.deliver
 
     def wake(self) -> None:
         self.wake_loop()
 
     def room(self) -> int:
-        spout, reliable = self.local_task.spout, self.local_task.reliable
-        if spout is None:
-            return 1
-        if not spout.active or spout.gate.blocked:
-            return 0
-        room = int(spout.pending_limit) - len(spout.emitter.pending)
-        if reliable is not None:  # rows that wait for a retry are not pending, but take memory
-            room = min(room, self.context.config["topology.max.spout.pending"] - len(reliable.unfinished.rows))
-        return max(0, room)
+        return 1
 
     def count_unread(self, change: int) -> None:
         self.unread += change
-        bolt = self.local_task.bolt
-        # With state, the calls that are running limit the input.
-        if bolt is not None and not self.context.plan.has_state:
-            bolt.has_enough = self.unread >= self.instance.max_in_flight
-            if change < 0 and not bolt.has_enough and not bolt.idle:
-                bolt.run_queue.mark_ready(bolt)
 
     @property
     def in_flight(self) -> int:
         """The work that keeps the topology from being idle. A row that a spout has not emitted yet does not."""
-        return 0 if self.local_task.bolt is None else self.unread + len(self.mailbox._mail)
+        return 0
 
     def due_at(self) -> float:
         """When the worker must make a pass for this mail, if nothing else happens."""
-        mail, spout = self.mailbox._mail, self.local_task.spout
-        if not mail or self.runner.gate.blocked or (mail[0][2] and not self.room()):
-            return float("inf")
-        return 0.0 if spout is None else spout.paused_until
+        mail = self.mailbox._mail
+        return float("inf") if not mail or self.runner.gate.blocked or (mail[0][2] and not self.room()) else 0.0
+
+    def ask_for_turn(self) -> None:
+        """Mail has come. A spout has a turn in each pass anyway."""
 
     def deliver(self) -> None:
         mailbox, gate, emitter = self.mailbox, self.runner.gate, self.runner.emitter
@@ -83,15 +67,62 @@ class Delivery:
         emitter.active = False
         mailbox._notify()
 
+
+class BoltDelivery(Delivery):
+    def __init__(self, local_task: LocalBolt, wake: Callable[[], None]) -> None:
+        super().__init__(local_task, wake)
+        self.bolt = local_task.runner
+        self.bolt.before_turn = self.deliver
+
+    def count_unread(self, change: int) -> None:
+        self.unread += change
+        # With state, the calls that are running limit the input.
+        if not self.context.plan.has_state:
+            self.bolt.has_enough = self.unread >= self.instance.max_in_flight
+            if change < 0 and not self.bolt.has_enough and not self.bolt.idle:
+                self.ask_for_turn()
+
+    @property
+    def in_flight(self) -> int:
+        return self.unread + len(self.mailbox._mail)
+
+    def ask_for_turn(self) -> None:
+        self.bolt.run_queue.mark_ready(self.bolt)
+
+
+class SpoutDelivery(Delivery):
+    def __init__(self, local_task: LocalSpout, wake: Callable[[], None]) -> None:
+        super().__init__(local_task, wake)
+        if local_task.can_seek:
+            what = f"'{local_task.component}' cannot have a mailbox"
+            fix = "Read in next_tuple, or confirm rows to the source in ack"
+            raise UsageError(f"{what}: its position() would be ahead of the rows that wait there", fix)
+        self.spout, self.reliable = local_task.runner, local_task.reliable
+        self.spout.before_turn = self.deliver_to_spout
+
+    def room(self) -> int:
+        spout = self.spout
+        if not spout.active or spout.gate.blocked:
+            return 0
+        room = int(spout.pending_limit) - len(spout.emitter.pending)
+        if self.reliable is not None:  # rows that wait for a retry are not pending, but take memory
+            room = min(room, self.context.config["topology.max.spout.pending"] - len(self.reliable.unfinished.rows))
+        return max(0, room)
+
+    def due_at(self) -> float:
+        return max(super().due_at(), self.spout.paused_until)
+
     def deliver_to_spout(self, now: float) -> None:
-        spout = self.local_task.spout
-        assert spout is not None
+        spout = self.spout
         if now >= spout.paused_until:
             begun = spout.emitter.begun
             spout.emitter.begun_max = begun + EMITS_MAX
             self.deliver()
             if spout.emitter.begun != begun or self.mailbox._mail:
                 spout.idle_until = 0.0
+
+
+MakeDelivery = Callable[[Callable[[], None]], Delivery]
 
 
 class Mailboxes:
@@ -103,27 +134,24 @@ class Mailboxes:
         self.arrived = threading.Event()
         self.patience_s = SILENCE_S
 
-    def open(self, local_task: LocalTask, size: int) -> Mailbox:
+    def open(self, local_task: LocalTask, make: MakeDelivery, size: int) -> Mailbox:
         """The mailbox of a task. Raises UsageError if that kind of component cannot have one."""
         instance, refusal = local_task.instance, f"'{local_task.component}' cannot have a mailbox"
         if not isinstance(instance, (Spout, ManualBolt)):
             raise UsageError(f"{refusal}: its tuples are acked when execute returns", "Derive it from MailboxBolt")
         if runs_off_loop(instance):
             raise UsageError(f"{refusal}: it is async or blocking", "Use plain callbacks, and wait in your own thread")
-        if local_task.can_seek:
-            fix = "Read in next_tuple, or confirm rows to the source in ack"
-            raise UsageError(f"{refusal}: its position() would be ahead of the rows that wait there", fix)
         if local_task.task not in self.deliveries:
-            delivery = self.deliveries[local_task.task] = Delivery(local_task, self.wake)
+            delivery = self.deliveries[local_task.task] = make(self.wake)
             delivery.mailbox = local_task.mailbox = local_task.mailbox or Mailbox(delivery, max(1, size))
             delivery.mailbox._recipient = delivery
         return self.deliveries[local_task.task].mailbox
 
-    def take_over(self, local_task: LocalTask, survivor: LocalTask | None) -> None:
+    def take_over(self, local_task: LocalSpout, survivor: LocalSpout | None) -> None:
         """A spout that continues from the last generation keeps its mailbox, with all that waits there."""
         if survivor is not None and survivor.mailbox is not None:
             local_task.mailbox = survivor.mailbox
-            self.open(local_task, 0)
+            self.open(local_task, partial(SpoutDelivery, local_task), 0)
 
     def wake(self) -> None:
         if not self.arrived.is_set():
@@ -138,8 +166,8 @@ class Mailboxes:
         """Give a turn to the bolts that have mail. Spouts have one in each pass."""
         for delivery in self.deliveries.values():
             delivery.mailbox._has_woken = False
-            if delivery.mailbox._mail and (bolt := delivery.local_task.bolt) is not None:
-                bolt.run_queue.mark_ready(bolt)
+            if delivery.mailbox._mail:
+                delivery.ask_for_turn()
 
     def deadline(self) -> float:
         return min([delivery.due_at() for delivery in self.deliveries.values()]) if self.deliveries else float("inf")

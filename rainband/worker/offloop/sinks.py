@@ -24,6 +24,7 @@ from rainband.worker.offloop.gathering import Gathering, weight_of
 from rainband.worker.offloop.runners import CallRunner
 from rainband.worker.tasks.retries import RetryQueue, retry_delay_s
 from rainband.worker.tasks.saving import Cut, Restoring
+from rainband.worker.tasks.status import TaskStatus
 from rainband.worker.tasks.transactions import TransactionEmitter, TransactionTask
 
 NEVER = float("inf")
@@ -149,6 +150,17 @@ class SinkTask(TransactionTask):
             "longest_call_s": self.longest_call_s,
             "row_age_s": now - self.batches[0].made_at if self.batches else 0.0,
         }
+
+    def status(self) -> TaskStatus:
+        status = TransactionTask.status(self)
+        failure = self.last_error if self.failures else status.failure
+        return status._replace(failure=failure, writing_since=self.began_at if self.is_writing else NEVER)
+
+    def call_unanchored(self, instance: Any, callback: str) -> None:
+        if self.runner is None:
+            TransactionTask.call_unanchored(self, instance, callback)
+        else:
+            self.runner.submit(OffLoopCall(self, getattr(instance, callback), self.emitter.component, callback))
 
     def work_done(self) -> int:
         # A checkpoint without the written batches must follow, or a restart would write them again.

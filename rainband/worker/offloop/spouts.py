@@ -234,6 +234,10 @@ class OffLoopSpoutTask(SpoutTask):
         position = reliable.position() if reliable is not None and reliable.position is not None else None
         call.ops.append(PositionMark(position, reliable is not None and reliable.finished))
 
+    @property
+    def is_reading(self) -> bool:
+        return self.in_round
+
     def move_away(self) -> None:
         """Drop whatever a call here still emits, because the task continues from its position in another worker."""
         self.moved_away = True

@@ -30,7 +30,7 @@ class StagingSinkTask(SinkTask):
     def is_complete(self) -> bool:
         return self.unwritten == 0 and self.publish_at != AT_ONCE
 
-    def end(self) -> None:
+    def end(self, instance: Any) -> None:
         self.publish_at = AT_ONCE
         self.write_next()
 

@@ -35,6 +35,6 @@ class ThreadGuard:
         if all(thread in self._known or thread.name.startswith(OWN) for thread in threading.enumerate()):
             return
         for local_task in tasks:
-            runner = local_task.spout or local_task.bolt
-            if runner is not None and runner.emitter.check_thread is None and not runs_off_loop(local_task.instance):
+            runner = local_task.runner
+            if runner.emitter.check_thread is None and not runs_off_loop(local_task.instance):
                 runner.emitter.check_thread = self.check_thread

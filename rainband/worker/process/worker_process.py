@@ -76,7 +76,7 @@ from rainband.worker.reporting.diagnostics import WorkerDiagnostics
 from rainband.worker.reporting.stacks import python_stacks
 from rainband.worker.shell import WorkerShell, waiting_for_generation
 from rainband.worker.surroundings import Surroundings
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.worker import Worker
 
 logger = logging.getLogger("rainband.worker")
@@ -193,7 +193,7 @@ class WorkerProcess:
             raise Refused(f"no task of {assignment.topology_id} is assigned to {self.slot.supervisor}:{self.port}")
         return plan, assignment
 
-    def _make_worker(self, assignment: Assignment, survivors: dict[int, LocalTask]) -> Worker:
+    def _make_worker(self, assignment: Assignment, survivors: dict[int, LocalSpout]) -> Worker:
         plan = self.plan
         if plan.has_state:
             if self.has_run:
@@ -369,8 +369,9 @@ class WorkerProcess:
                 self.shell.beat(self.clock.now())
         self.network.close()
         forget_executing(self.home, self.port)
-        if self.worker.disk is not None and not self._still_wanted():  # other slots may keep the home
-            self.worker.disk.database.discard()
+        disk = self.worker.keeper.disk
+        if disk is not None and not self._still_wanted():  # other slots may keep the home
+            disk.database.discard()
         return code
 
     def _on_signal(self, number: int, frame: FrameType | None) -> None:
@@ -400,7 +401,7 @@ class WorkerProcess:
             text = (error.traceback or error.error) + (f" ({error.count} times)" if error.count > 1 else "")
             logger.error("component %s, task %d, tuple %s\n%s", error.component, error.task, error.tuple or "-", text)
         self.guard.check(self.worker.wiring.tasks.values())
-        for line in self.diagnostics.log_lines(self.worker.wiring.tasks.values(), self.worker.links, now):
+        for line in self.diagnostics.log_lines(self.worker.wiring, self.worker.links, now):
             logger.warning(line)
         waiting = self.errors + beat.errors + self._noticed(now)
         errors, later = first_errors(waiting)
@@ -425,7 +426,7 @@ class WorkerProcess:
         nor fail their tuples.
         """
         records = []
-        tasks = self.worker.wiring.tasks.values()
+        tasks = self.worker.wiring.local_bolts.values()
         stuck, runner_of = self.diagnostics.stuck(tasks, now), self.worker.offloop.runner_of
         found = [
             (local_task, text, runner_of[local_task.task].stack(local_task.component)) for local_task, text in stuck

@@ -21,7 +21,7 @@ def answer_to(question: object, worker: Worker, now: float) -> Answer | None:
     if isinstance(question, AskPending):
         return pending_rows(worker, question, now)
     if isinstance(question, AskState):
-        return answer_state(worker.wiring.tasks.values(), question)
+        return answer_state(worker.wiring.stateful.values(), question)
     is_restored = worker.state is WorkerState.RUNNING
     if isinstance(question, AskLetters) and is_restored:
         return answer_letters(worker.wiring.tasks.values(), question, worker.plan, worker.config["topology.tap.mask"])

@@ -7,18 +7,22 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING
 
 from rainband.errors import NotDelivered
 from rainband.messaging.link import Link
 from rainband.messaging.links import Links
 from rainband.topology.components import Bolt, MailboxBolt, Spout, StatefulBolt
 from rainband.worker.flow.emitters import ManualEmitter
-from rainband.worker.offloop.bolts import OffLoopBoltTask
 from rainband.worker.offloop.emits import runs_off_loop
 from rainband.worker.tasks.bolts import BoltTask
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.local_spout import LocalSpout
+from rainband.worker.tasks.local_task import LocalBolt, LocalTask
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.tasks.turns import SLOW_CALL_S
+
+if TYPE_CHECKING:
+    from rainband.worker.wiring import Wiring
 
 LOOKS = 16
 LONG_CALL_S = 1.0
@@ -42,17 +46,17 @@ class WorkerDiagnostics:
         self._undelivered = Undelivered()
         self._given_up = GivenUpRows()
 
-    def log_lines(self, tasks: Iterable[LocalTask], links: Links, now: float) -> list[str]:
+    def log_lines(self, wiring: Wiring, links: Links, now: float) -> list[str]:
         """New lines for the log."""
-        lines = self._slow_calls.check(tasks) + self._given_up.check(tasks)
+        lines = self._slow_calls.check(wiring.tasks.values()) + self._given_up.check(wiring.local_spouts.values())
         lines += self._silences.check(links.by_address, now)
         return lines + self._complaints.check(links.malformed, links.complaint, now)
 
-    def stuck(self, tasks: Iterable[LocalTask], now: float) -> list[tuple[LocalTask, str]]:
+    def stuck(self, tasks: Iterable[LocalBolt], now: float) -> list[tuple[LocalBolt, str]]:
         """Tasks whose calls do not return, each with a description."""
         return self._standstills.check(tasks, now)
 
-    def leaking(self, tasks: Iterable[LocalTask], now: float) -> list[tuple[LocalTask, str]]:
+    def leaking(self, tasks: Iterable[LocalBolt], now: float) -> list[tuple[LocalBolt, str]]:
         """Tasks that have held tuples for too long, each with a description."""
         return self._leaks.check(tasks, now)
 
@@ -72,10 +76,10 @@ class SlowCalls:
         """A line, with the fix, for each such component that was not reported yet."""
         lines = []
         for local_task in tasks:
-            runner = local_task.bolt or local_task.spout
+            runner = local_task.runner
             if local_task.context.metrics.has_tables:  # a call on thousands of rows is meant to be long
                 continue
-            if runner is not None and _is_slow(runner) and local_task.component not in self._told:
+            if _is_slow(runner) and local_task.component not in self._told:
                 self._told.add(local_task.component)
                 what = f"a call took {runner.slow_s:.1f} s and blocked its whole worker"
                 if runs_off_loop(local_task.instance):
@@ -100,8 +104,7 @@ def how_to_unblock(instance: Spout | Bolt) -> str:
 
 def _is_slow(runner: BoltTask | SpoutTask) -> bool:
     """Whether calls are usually slow. A single call of 100 ms may only have waited for a busy machine."""
-    calls = runner.executed if isinstance(runner, BoltTask) else runner.calls
-    usual_s = runner.execute_s / max(int(calls), 1)
+    usual_s = runner.execute_s / max(runner.calls_made, 1)
     return runner.slow_s > LONG_CALL_S or (runner.slow_s > SLOW_CALL_S and usual_s > USUAL_CALL_S)
 
 
@@ -112,7 +115,7 @@ class GivenUpRows:
     def __init__(self) -> None:
         self._told: dict[int, int] = {}
 
-    def check(self, tasks: Iterable[LocalTask]) -> list[str]:
+    def check(self, tasks: Iterable[LocalSpout]) -> list[str]:
         """A line for each spout task that has given up more rows."""
         lines = []
         for local_task in tasks:
@@ -134,17 +137,17 @@ class StuckCalls:
         self.patience_s = patience_s
         self._told: dict[int, float] = {}
 
-    def check(self, tasks: Iterable[LocalTask], now: float) -> list[tuple[LocalTask, str]]:
+    def check(self, tasks: Iterable[LocalBolt], now: float) -> list[tuple[LocalBolt, str]]:
         """The tasks, each with a description."""
         found = []
         for local_task in tasks:
-            bolt = local_task.bolt
-            if not isinstance(bolt, OffLoopBoltTask) or bolt.in_flight == 0 or now < bolt.returned_at + self.patience_s:
+            status = local_task.runner.status()
+            if not status.calls or now < status.returned_at + self.patience_s:
                 continue
-            if self._told.get(local_task.task) != bolt.returned_at:
-                self._told[local_task.task] = bolt.returned_at
-                calls = f"{bolt.in_flight} calls have" if bolt.in_flight > 1 else "a call has"
-                found.append((local_task, f"{calls} not returned for {now - bolt.returned_at:.0f} s"))
+            if self._told.get(local_task.task) != status.returned_at:
+                self._told[local_task.task] = status.returned_at
+                calls = f"{len(status.calls)} calls have" if len(status.calls) > 1 else "a call has"
+                found.append((local_task, f"{calls} not returned for {now - status.returned_at:.0f} s"))
         return found
 
 
@@ -176,22 +179,22 @@ class UnsettledTuples:
         self._taken: dict[int, deque[tuple[float, int]]] = {}
         self._told: set[str] = set()
 
-    def check(self, tasks: Iterable[LocalTask], now: float, drained: bool = False) -> list[tuple[LocalTask, str]]:
+    def check(self, tasks: Iterable[LocalBolt], now: float, drained: bool = False) -> list[tuple[LocalBolt, str]]:
         """The tasks, each with a description. In a `drained` topology, the remaining tuples will never be settled."""
         found = []
         for local_task in tasks:
-            emitter = local_task.bolt.emitter if local_task.bolt is not None else None
-            if local_task.bolt is None or not isinstance(emitter, ManualEmitter) or local_task.component in self._told:
+            emitter = local_task.runner.emitter
+            if not isinstance(emitter, ManualEmitter) or local_task.component in self._told:
                 continue
             taken = self._taken.setdefault(local_task.task, deque())
-            if taken and local_task.bolt.executed < taken[-1][1]:
+            if taken and local_task.runner.executed < taken[-1][1]:
                 taken.clear()  # the task has run elsewhere, and counts from zero again
             if not taken or now >= taken[-1][0] + self.timeout_s / LOOKS:
-                taken.append((now, int(local_task.bolt.executed)))
+                taken.append((now, int(local_task.runner.executed)))
             while len(taken) > 1 and taken[1][0] <= now - self.timeout_s:
                 taken.popleft()
             at, before = taken[0]
-            held = (int(local_task.bolt.executed) if drained else before) - int(emitter.acked + emitter.failed)
+            held = (int(local_task.runner.executed) if drained else before) - int(emitter.acked + emitter.failed)
             if (drained or at <= now - self.timeout_s) and held > 0 and emitter.resets == 0:
                 self._told.add(local_task.component)
                 tuples = "tuples were" if held > 1 else "tuple was"

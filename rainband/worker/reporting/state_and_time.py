@@ -6,33 +6,33 @@ from typing import TYPE_CHECKING
 
 from rainband.records.heartbeats import EventClock, StateSize
 from rainband.state.clocks import BEGINNING, END, BoltClock
+from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.tasks.stateful import StatefulTask
 
 if TYPE_CHECKING:
     from rainband.worker.clocks import WorkerClocks
-    from rainband.worker.tasks.local_task import LocalTask
-    from rainband.worker.tasks.spouts import SpoutTask
 
 SLOW_ROW_S = 1.0
 ROWS = "rows in flight"
 RESTORED = "restored tuples"
 
 
-def event_clock_of(clocks: WorkerClocks, local_task: LocalTask, now: float) -> EventClock | None:
+def event_clock_of(clocks: WorkerClocks, task: int, now: float) -> EventClock | None:
     """The event clock of a task, or None if no component uses its time."""
-    bolt, spout, component = local_task.bolt, local_task.spout, local_task.component
+    wiring = clocks.wiring
+    bolt, spout, component = wiring.stateful.get(task), wiring.local_spouts.get(task), wiring.plan.component_of[task]
     due = END
-    if isinstance(bolt, StatefulTask) and component in clocks.event_time.bolts:
+    if bolt is not None and component in clocks.event_time.bolts:
         clock, held_by = bolt_clock(clocks.event_time.bolts[component])
         due = min(bolt.timers.next_at(), bolt.ordered[0][0] if bolt.ordered else END)
     elif spout is not None and component in clocks.event_time.sources:
         # Before `open` and after `close`, a spout cannot say which partitions it has not read.
-        clock, held_by = spout_clock(spout, now, clocks.hold_s) if local_task.opened else (BEGINNING, "")
+        clock, held_by = spout_clock(spout.runner, now, clocks.hold_s) if spout.opened else (BEGINNING, "")
     else:
         return None
-    known, since = clocks.seen.get(local_task.task, (clock, now))
-    clocks.seen[local_task.task] = clock, since if clock == known else now
-    still_s = now - clocks.seen[local_task.task][1]
+    known, since = clocks.seen.get(task, (clock, now))
+    clocks.seen[task] = clock, since if clock == known else now
+    still_s = now - clocks.seen[task][1]
     return EventClock(finite(clock), held_by, round(still_s, 1), finite(due))
 
 
@@ -58,11 +58,7 @@ def spout_clock(spout: SpoutTask, now: float, hold_s: float) -> tuple[float, str
     return event_clock.clock, f"partition {partition}" if partition else ""
 
 
-def state_size_of(local_task: LocalTask) -> StateSize | None:
-    """The size of a task's state, or None if it is not a StatefulBolt."""
-    bolt = local_task.bolt
-    if not isinstance(bolt, StatefulTask):
-        return None
+def state_size_of(bolt: StatefulTask) -> StateSize:
     rows = {name: table.rows.size for name, table in bolt.tables.items() if not table.shared}
     all_timers = bolt.timers.rows.size
     keys, windows = max(rows.values(), default=0), 0

@@ -9,20 +9,19 @@ from rainband.errors import ValueRefused
 from rainband.messaging.values import check_value, decode_rows, encode_rows
 from rainband.records.questions import AskState, StateFound
 from rainband.worker.reporting.taps import showable
-from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.stateful import StatefulTask
 
 
-def find_state(tasks: Iterable[LocalTask], component: str, key: tuple[Any, ...]) -> dict[str, Any]:
+def find_state(tasks: Iterable[StatefulTask], component: str, key: tuple[Any, ...]) -> dict[str, Any]:
     """The states that differ from their default, by attribute."""
     found: dict[str, Any] = {}
-    for local_task in tasks:
-        if local_task.component == component and isinstance(local_task.bolt, StatefulTask):
-            found |= local_task.bolt.state_of(key)
+    for bolt in tasks:
+        if bolt.emitter.component == component:
+            found |= bolt.state_of(key)
     return found
 
 
-def answer_state(tasks: Iterable[LocalTask], question: AskState) -> StateFound:
+def answer_state(tasks: Iterable[StatefulTask], question: AskState) -> StateFound:
     """The answer for a client. Objects that cannot be sent become text."""
     found = find_state(tasks, question.component, decode_rows(question.key)[0])
     if question.as_json:

@@ -21,7 +21,7 @@ from rainband.topology.tuples import Tuple
 from rainband.worker.reporting.mask import MASKED, Mask
 from rainband.worker.reporting.tuple_log import observed
 from rainband.worker.tasks.binding import bind_methods
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.local_task import LocalBolt, LocalTask
 
 TUPLES_S_MAX = 100
 TIME_SHARE = 0.1
@@ -102,7 +102,10 @@ class WorkerTap:
 class Taps:
     """The taps of one worker, by token. `tasks` has the tasks of this worker, by id."""
 
-    def __init__(self, tasks: Mapping[int, LocalTask], clock: Clock, masked: frozenset[str]) -> None:
+    def __init__(
+        self, tasks: Mapping[int, LocalTask], bolts: Mapping[int, LocalBolt], clock: Clock, masked: frozenset[str]
+    ) -> None:
+        self._bolts = bolts
         self._tasks = tasks
         self._clock = clock
         self._masked = masked
@@ -124,8 +127,8 @@ class Taps:
         for local_task in self._tasks.values():
             if local_task.component == tap.component and tap.emitted:
                 self._watch_emits(local_task, tap, now)
-            elif local_task.component == tap.component and local_task.bolt is not None:
-                local_task.bolt.tap = partial(self._received, local_task)
+            elif local_task.component == tap.component and (bolt := self._bolts.get(local_task.task)) is not None:
+                bolt.runner.tap = partial(self._received, bolt)
         return tap.take(question.token)
 
     def _watch_emits(self, local_task: LocalTask, tap: WorkerTap, now: float) -> None:
@@ -141,13 +144,13 @@ class Taps:
         tell = partial(self._emitted, local_task)
         bind_methods(instance, {name: tapped(emit, name, tell) for name, emit in before.items()})
 
-    def _received(self, local_task: LocalTask, tups: list[Tuple]) -> None:
+    def _received(self, local_task: LocalBolt, tups: list[Tuple]) -> None:
         now = self._clock.now()
         taps = self._open_taps(local_task.component, False, now)
         for tap in taps:
             tap.see(local_task.task, tups, now)
-        if not taps and local_task.bolt is not None:
-            local_task.bolt.tap = None
+        if not taps:
+            local_task.runner.tap = None
 
     def _emitted(self, local_task: LocalTask, stream: str, values: Any) -> None:
         """Pass an emit to the taps. Wrapping doubles the cost of emits, so unwrap them when no tap needs them."""

@@ -13,12 +13,9 @@ from typing import TYPE_CHECKING
 from rainband.acker.tree import Tree, TreeGroup
 from rainband.records.questions import AskPending, PendingRow, PendingRows, WaitingTuple
 from rainband.topology.tuples import Tuple
-from rainband.worker.flow.emitters import ManualEmitter
 from rainband.worker.flow.spout_turns import Turn
 from rainband.worker.flow.wire import roots_of
-from rainband.worker.offloop.bolts import OffLoopBoltTask
 from rainband.worker.tasks.bolts import BoltTask
-from rainband.worker.tasks.retrying import RetryingTask
 from rainband.worker.tasks.unfinished import DeadLetterId
 
 if TYPE_CHECKING:
@@ -37,10 +34,9 @@ def pending_rows(worker: Worker, question: AskPending, now: float) -> PendingRow
     wanted = set(question.roots)
     rows = [
         row_of(local_task, tree, now)
-        for local_task in worker.wiring.tasks.values()
-        if local_task.spout is not None
+        for local_task in worker.wiring.local_spouts.values()
         for root in question.roots
-        if (tree := local_task.spout.emitter.pending.get(root)) is not None
+        if (tree := local_task.runner.emitter.pending.get(root)) is not None
     ]
     return PendingRows(question.token, tuple(rows), tuple(waiting_tuples(worker, wanted, now)))
 
@@ -48,11 +44,10 @@ def pending_rows(worker: Worker, question: AskPending, now: float) -> PendingRow
 def oldest_rows(worker: Worker, count: int, now: float) -> list[PendingRow]:
     """The `count` rows of the spouts here that have been pending the longest."""
     rows = []
-    for local_task in worker.wiring.tasks.values():
-        if local_task.spout is not None:
-            pending = local_task.spout.emitter.pending  # both parts are ordered by time
-            trees = chain(islice(pending.untouched(), count), islice(pending.touched.values(), count))
-            rows += [row_of(local_task, tree, now) for tree in trees]
+    for spout in worker.wiring.local_spouts.values():
+        pending = spout.runner.emitter.pending  # both parts are ordered by time
+        trees = chain(islice(pending.untouched(), count), islice(pending.touched.values(), count))
+        rows += [row_of(spout, tree, now) for tree in trees]
     return sorted(rows, key=lambda row: -row.age_s)[:count]
 
 
@@ -80,9 +75,8 @@ def waiting_tuples(worker: Worker, wanted: set[int], now: float) -> list[Waiting
                     kinds.add(kind)
                     found[root, task, why] = WaitingTuple(root, component, task, why)
 
-    for local_task in worker.wiring.tasks.values():
-        if local_task.bolt is not None:
-            add(local_task.component, local_task.task, tuples_of(local_task.bolt, now))
+    for bolt in worker.wiring.local_bolts.values():
+        add(bolt.component, bolt.task, tuples_of(bolt.runner, now))
     component_of = worker.plan.component_of
     for task, target in worker.run_queue.overflowing.items():
         why = "waits for room in the queue of that task"
@@ -92,16 +86,16 @@ def waiting_tuples(worker: Worker, wanted: set[int], now: float) -> list[Waiting
 
 def tuples_of(bolt: BoltTask, now: float) -> Iterator[Found]:
     """The tuples that a bolt task has not finished, without those that the bolt itself holds."""
-    if isinstance(bolt, OffLoopBoltTask):
-        for call in bolt.calls:
-            why = "waits for its thread" if call.began is None else f"has been in a call for {now - call.began:.1f} s"
-            yield from ((tup._anchor, why) for tup in call.tups)
-    if isinstance(bolt, RetryingTask):
-        for due_at, _, entry in bolt.retries.heap:
+    status = bolt.status()
+    for call in status.calls:
+        why = "waits for its thread" if call.began is None else f"has been in a call for {now - call.began:.1f} s"
+        yield from ((tup._anchor, why) for tup in call.tups)
+    if status.retries is not None:
+        for due_at, _, entry in status.retries.heap:
             if isinstance(entry.work, Tuple):
                 times = "once" if entry.failures == 1 else f"{entry.failures} times"
                 yield entry.work._anchor, f"failed {times}; the next try is in {max(0.0, due_at - now):.1f} s"
-        for waiting in bolt.retries.behind.values():
+        for waiting in status.retries.behind.values():
             why = "waits for an earlier tuple of the same key"
             yield from ((work._anchor, why) for work in waiting if isinstance(work, Tuple))
     busy = what_delays(bolt, now)
@@ -114,22 +108,17 @@ def what_delays(bolt: BoltTask, now: float) -> str:
     """Why the tuples in the queue of a task have to wait, or '' if that is not known."""
     if bolt.gate.blocked > 0:
         return "; the task is held back because a bolt downstream has no room"
-    calls = bolt.calls if isinstance(bolt, OffLoopBoltTask) else ()
-    longest_s = max([now - call.began for call in calls if call.began is not None], default=0.0)
+    longest_s = bolt.status().longest_call_s(now) or 0.0
     return f"; a call there has taken {longest_s:.1f} s so far" if longest_s > LONG_CALL_S else ""
 
 
 def held_tuples(worker: Worker) -> list[WaitingTuple]:
     """The bolts that hold tuples. The runtime does not know which tuples, so they may belong to any tree."""
     found = []
-    for local_task in worker.wiring.tasks.values():
-        emitter = local_task.bolt.emitter if local_task.bolt is not None else None
-        if local_task.bolt is not None and isinstance(emitter, ManualEmitter):
-            held = int(local_task.bolt.executed - emitter.acked - emitter.failed)
-            if held > 0:
-                tuples = "tuple" if held == 1 else "tuples"
-                why = f"the bolt has neither acked nor failed {held:,} {tuples}"
-                found.append(WaitingTuple(0, local_task.component, local_task.task, why))
+    for bolt in worker.wiring.local_bolts.values():
+        if (held := bolt.runner.status().held) > 0:
+            why = f"the bolt has neither acked nor failed {held:,} {'tuple' if held == 1 else 'tuples'}"
+            found.append(WaitingTuple(0, bolt.component, bolt.task, why))
     return found
 
 

@@ -25,6 +25,7 @@ from rainband.worker.letters.letter import Letter
 from rainband.worker.tasks.return_check import check_returned
 from rainband.worker.tasks.saving import Cut, Restoring
 from rainband.worker.tasks.single_tries import SingleTries
+from rainband.worker.tasks.status import TaskStatus
 from rainband.worker.tasks.turns import PIECES, SLOW_CALL_S, TURN_S, OnError, OnFailedTry, adapted_budget
 
 KEY_EVERY: Final = 9  # look at the key of every 9th tuple; an odd step, because input is often regular
@@ -333,6 +334,32 @@ class BoltTask(TaskRunner):
         if spent > SLOW_CALL_S and done > 0:
             self.slow_s = max(self.slow_s, spent / int(done))
 
+    def prepared(self, instance: Any, report_notice: Callable[[str], None]) -> None:
+        """The `prepare` of its bolt has returned."""
+
+    def tick(self, instance: Any) -> None:
+        self.call_unanchored(instance, "tick")
+
+    def end(self, instance: Any) -> None:
+        """Call `on_end`, because all its input has been executed."""
+        self.ended = True
+        self.call_unanchored(instance, "on_end")
+
+    def call_unanchored(self, instance: Any, callback: str) -> None:
+        """Call a callback that belongs to no tuple. So its emits are not anchored either."""
+        self.emitter.active = True
+        self.run_queue.current_task[0] = self.task
+        try:
+            check_returned(self.emitter.component, callback, getattr(instance, callback)())
+        except BaseException as error:
+            self.report_error(error, None)
+        self.emitter.active = False
+
+    def status(self) -> TaskStatus:
+        emitter = self.emitter
+        held = self.executed - emitter.acked - emitter.failed if isinstance(emitter, ManualEmitter) else 0
+        return TaskStatus(int(self.input()), int(held))
+
     def add_letter(self, letter: Letter) -> None:
         """Give up a row as part of the current call."""
         raise EmitRefused(f"'{self.emitter.component}' gave up a row, but the topology has no state", "Raise FailTuple")
@@ -340,6 +367,10 @@ class BoltTask(TaskRunner):
     def replay_timer(self, letter: Letter) -> None:
         """Do the work of a timer or window that was given up. If that raises, nothing has changed."""
         raise Refused("it has no timers or windows any more")
+
+    @property
+    def calls_made(self) -> int:
+        return int(self.executed)
 
     def report(self, now: float) -> dict[str, Any]:
         """Its fields of a TaskCount."""

@@ -19,6 +19,7 @@ from rainband.worker.letters.kept import shortened
 from rainband.worker.letters.letter import Letter, letter_of
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.retries import FailedWork, RetryQueue
+from rainband.worker.tasks.status import TaskStatus
 
 HELD_MAX: Final = 4096
 HELD_MIN: Final = 32  # so that good rows still get past a few bad ones, however large they are
@@ -99,6 +100,10 @@ class RetryingTask(BoltTask):
 
     def unexecuted(self) -> list[Tuple]:
         return self.retried_tuples() + BoltTask.unexecuted(self)
+
+    def status(self) -> TaskStatus:
+        failure = self.retries.outage if self.retries.held else ""
+        return BoltTask.status(self)._replace(retries=self.retries, failure=failure)
 
     def report(self, now: float) -> dict[str, Any]:
         return BoltTask.report(self, now) | {"retrying": int(self.retries.held), "outage": self.retries.outage}

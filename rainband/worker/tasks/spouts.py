@@ -205,6 +205,18 @@ class SpoutTask(GatedTask):
         """Whether a call is running off the loop."""
         return False
 
+    @property
+    def is_reading(self) -> bool:
+        """Whether a call of `next_tuple` is running off the loop."""
+        return False
+
+    @property
+    def calls_made(self) -> int:
+        return int(self.calls)
+
+    def move_away(self) -> None:
+        """Drop what running calls still emit, because the task continues in another worker."""
+
     def retire(self, successor: SpoutTask) -> None:
         """Leave what running calls still emit to the task of the next generation."""
 

@@ -25,6 +25,7 @@ from rainband.groupings.hashing import plain_key
 from rainband.state.clocks import BEGINNING, END
 from rainband.state.files import CLOCK, ORDERED, TIMERS
 from rainband.state.inputs import inputs_of
+from rainband.state.misspelling import Misspellings
 from rainband.state.operator import Operator
 from rainband.state.reading import state_of
 from rainband.state.rows import ABSENT
@@ -191,6 +192,10 @@ class StatefulTask(TransactionTask):
         continue with more rows.
         """
         return self.last_input if self.event_clock == END else self.event_clock
+
+    def prepared(self, instance: Any, report_notice: Callable[[str], None]) -> None:
+        if self.tables:
+            self.on_cut = Misspellings(instance, self.tables, report_notice).check
 
     def cut(self, cut: Cut) -> None:
         self.last_cut = cut.number

@@ -28,7 +28,8 @@ def totals_in(folder):
 
 
 def has_evicted_records(engine):
-    caches = [cache for host in engine.hosts for _, worker in host.workers() for cache in worker.disk.budget.caches]
+    disks = [worker.keeper.disk for host in engine.hosts for _, worker in host.workers()]
+    caches = [cache for disk in disks for cache in disk.budget.caches]
     return any(cache.size > 8 and not cache.has_all for cache in caches)  # more rows than buckets
 
 

@@ -172,7 +172,7 @@ def test_a_spout_that_has_waited_goes_on_and_was_not_silent(workers):
         for _, worker in cluster.do(lambda engine: list(engine.workers(topology_id))):
             for task in worker.wiring.tasks.values():
                 if task.instance is fast:  # as if it had read that many
-                    task.spout.emitter.event_clock.emitted(5, "", cluster.now, None, rows=60_000)
+                    task.runner.emitter.event_clock.emitted(5, "", cluster.now, None, rows=60_000)
         cluster.advance(0.1)
         fast.rows.append(("b", 6))
         cluster.advance(5)

@@ -94,7 +94,7 @@ def test_it_continues_if_the_next_generation_begins_before_the_last_one_has_star
         for _ in range(passes):
             clock.advance(0.001)
             worker.step(clock.now())
-        spouts += [local_task.instance for local_task in worker.wiring.tasks.values() if local_task.spout is not None]
+        spouts += [local_task.instance for local_task in worker.wiring.local_spouts.values()]
         survivors = worker.retire(worker.assignment, clock.now())
         worker.network.close()
     assert spouts == [spouts[0]] * 3
@@ -112,9 +112,9 @@ def test_a_checkpoint_becomes_complete_even_if_its_disk_takes_minutes() -> None:
     clock = VirtualClock(100.0)
     begun: dict[str, float] = {}
     worker = worker_for(topology(Numbers()), clock, MemoryHub(), SlowFiles(), 1, {})
-    assert worker.checkpoints is not None
+    assert worker.keeper.checkpoints is not None
     sleeps = 0
-    while worker.checkpoints.part is None:
+    while worker.keeper.checkpoints.part is None:
         clock.advance(1)
         sleeps += worker.step(clock.now()) > clock.now()
         assert clock.now() < 1000

@@ -84,9 +84,8 @@ def test_it_is_told_once_with_the_fix() -> None:
     builder.set_bolt("bolt", Blocks()).shuffle_grouping("numbers")
     bench = Bench(builder.create_topology(), 1)
     (worker,) = bench.alive.values()
-    (made,) = [made for made in worker.wiring.tasks.values() if made.bolt is not None]
-    assert made.bolt is not None
-    made.bolt.slow_s = 3.0
+    (made,) = worker.wiring.local_bolts.values()
+    made.runner.slow_s = 3.0
     slow = SlowCalls()
     (line,) = slow.check([made])
     assert line == (
@@ -112,8 +111,7 @@ def test_one_call_that_waited_for_a_busy_machine_is_not_told() -> None:
     bench = Bench(builder.create_topology(), 1)
     (worker,) = bench.alive.values()
     (made,) = worker.wiring.tasks.values()
-    assert made.spout is not None
-    made.spout.slow_s, made.spout.execute_s, made.spout.calls = 0.2, 1.0, 1000
+    made.runner.slow_s, made.runner.execute_s, made.runner.calls = 0.2, 1.0, 1000
     assert SlowCalls().check([made]) == []
-    made.spout.execute_s = 20.0
+    made.runner.execute_s = 20.0
     assert len(SlowCalls().check([made])) == 1

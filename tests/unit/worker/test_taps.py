@@ -115,10 +115,10 @@ def test_nothing_is_left_of_it_soon_after_its_last_look() -> None:
         before = [local_task.instance.emit for local_task in spouts]
         next(running.tap("count"))
         next(running.tap("words", "number > 0"))
-        assert [local_task.bolt.tap is None for local_task in bolts if local_task.bolt is not None] == [False]
+        assert [local_task.runner.tap is None for local_task in bolts] == [False]
         assert [local_task.instance.emit for local_task in spouts] != before
         cluster.advance(SILENCE_S + 1)
-        assert [local_task.bolt.tap for local_task in bolts if local_task.bolt is not None] == [None]
+        assert [local_task.runner.tap for local_task in bolts] == [None]
         assert [local_task.instance.emit for local_task in spouts] == before
 
 

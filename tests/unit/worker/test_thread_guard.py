@@ -18,21 +18,21 @@ from rainband.worker.flow.targets import BackPressureGate
 from rainband.worker.flow.task_setup import TaskSetup
 from rainband.worker.process.thread_guard import ThreadGuard
 from rainband.worker.tasks.bolts import PlainBoltTask
-from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.local_task import LocalBolt
 
 
-def local_task(bolt: Bolt) -> LocalTask:
+def local_task(bolt: Bolt) -> LocalBolt:
     """A task within a call, which may emit."""
     outputs = {"default": OutputStream(Source("bolt", "default", 1, ("n",)), False, [])}
     emitter = BoltEmitter(TaskSetup("bolt", 1, outputs, BackPressureGate(), RunQueue(1, Random(0)), lambda: 0.0))
     emitter.active = True
     cast(Any, bolt).emit = emitter.emit
-    task = LocalTask(1, "bolt", bolt, cast(Any, None))
-    task.bolt = PlainBoltTask(emitter, lambda tup: None)
+    task = LocalBolt(1, "bolt", bolt, cast(Any, None))
+    task.runner = PlainBoltTask(emitter, lambda tup: None)
     return task
 
 
-def elsewhere(task: LocalTask) -> list[BaseException]:
+def elsewhere(task: LocalBolt) -> list[BaseException]:
     """What an emit in another thread raises."""
     errors: list[BaseException] = []
 

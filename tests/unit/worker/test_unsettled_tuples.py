@@ -51,7 +51,7 @@ def test_a_leak_is_told_once(bolt: type[ManualBolt]) -> None:
     for _ in range(40):
         for _ in range(100):
             bench.round()
-        told += leaks.check(worker.wiring.tasks.values(), bench.clock.now())
+        told += leaks.check(worker.wiring.local_bolts.values(), bench.clock.now())
     if bolt is Late:
         assert told == []
         return

@@ -1,0 +1,143 @@
+"""Everything that a worker does because its topology has state: event clocks, checkpoints, the disk, and restoring."""
+
+from __future__ import annotations
+
+import gc
+from math import inf
+from typing import Any
+
+import msgspec
+
+from rainband.records.checkpoints import CheckpointPart
+from rainband.records.heartbeats import TaskCount
+from rainband.records.placement import Assignment, Slot
+from rainband.worker.checkpoints import MARKER, WorkerCheckpoints
+from rainband.worker.clocks import WorkerClocks
+from rainband.worker.disk_state import DiskState
+from rainband.worker.flow.flush import Flusher
+from rainband.worker.lifecycle import ComponentLifecycle
+from rainband.worker.reporting.state_and_time import event_clock_of, state_size_of
+from rainband.worker.restoring import restore_tasks, saved_state
+from rainband.worker.surroundings import Surroundings
+from rainband.worker.tasks.saving import Restoring
+from rainband.worker.wiring import Wiring
+
+WRITING_LOOK_S = 0.005  # how often a worker without work checks whether its state file is written
+
+
+class StateKeeper:
+    """In a topology without state it does nothing, so the worker need not ask which kind it runs."""
+
+    def __init__(
+        self, wiring: Wiring, flusher: Flusher, surroundings: Surroundings, slot: Slot, assignment: Assignment
+    ) -> None:
+        self.wiring = wiring
+        self.inbound = flusher.inbound
+        self.surroundings = surroundings
+        self.slot = slot
+        self.clocks = WorkerClocks(wiring, flusher) if wiring.plan.has_state else None
+        self.checkpoints: WorkerCheckpoints | None = None
+        self.disk: DiskState | None = None
+        self.told_part: CheckpointPart | None = None
+        if wiring.plan.has_state and surroundings.state_files is not None:
+            interval_s = float(wiring.config["topology.checkpoint.interval.secs"])
+            self.checkpoints = WorkerCheckpoints(
+                surroundings.state_files, slot, assignment, wiring, flusher, interval_s
+            )
+            self.inbound.give_up = self.checkpoints.give_up_received
+
+    def place(self, assignment: Assignment) -> None:
+        """Adapt to an assignment, whose tasks may have moved."""
+        if self.checkpoints is not None:
+            self.checkpoints.assignment = assignment
+        if self.clocks is not None:
+            self.clocks.place(self.inbound.address_of)
+
+    def restore(self, lifecycle: ComponentLifecycle) -> None:
+        """Start the open tasks from the checkpoint of the assignment. Raises StoreError."""
+        checkpoints, wiring, surroundings = self.checkpoints, self.wiring, self.surroundings
+        if checkpoints is None or self.clocks is None:
+            return
+        # The state of the generation before must not stay beside the new one.
+        if surroundings.alone and gc.get_freeze_count():
+            gc.unfreeze()
+            gc.collect()
+        budget_mb, directory = wiring.config["topology.state.memory.mb"], surroundings.state_directory
+        if budget_mb is not None and directory is not None:
+            path = directory / f"rows-{self.slot.port}.sqlite"
+            self.disk = DiskState(checkpoints, wiring.stateful, path, budget_mb << 20, inline=surroundings.virtual)
+        now, wall = wiring.run_queue.now, wiring.wall()
+        restoring = Restoring(checkpoints.number, now, wall, self.inbound.source, lifecycle.continue_from)
+        restore_tasks(saved_state(checkpoints, wiring.plan, surroundings, self.disk), restoring, wiring, self.clocks)
+
+    def close(self) -> None:
+        if self.disk is not None:
+            self.disk.close()
+
+    # The pass
+
+    def receive_data(self, address: str, payload: bytes, now: float) -> None:
+        """Process a marker, or tuples, which a checkpoint may have to save too. Raises WireError."""
+        checkpoints = self.checkpoints
+        if checkpoints is not None and payload.startswith(MARKER):
+            checkpoints.take_marker(address, payload, now)
+            return
+        if checkpoints is not None and address in checkpoints.unmarked:
+            checkpoints.save_in_flight(self.inbound.read(payload))
+        self.inbound.receive_tuples(address, payload)
+
+    def hear_clocks(self, address: str, payload: bytes) -> None:
+        if self.clocks is not None:
+            self.clocks.event_time.hear(address, payload)
+
+    def advance_clocks(self, now: float) -> bool:
+        """Returns whether any has changed."""
+        return self.clocks is not None and self.clocks.advance(now)
+
+    def save(self, now: float) -> float:
+        """Continue to write, or start a checkpoint. Returns when there is more to do.
+
+        Raises StoreError if the disk cannot be read. A call that could not read its state must not reach a checkpoint.
+        """
+        checkpoints = self.checkpoints
+        if checkpoints is None:
+            return inf
+        has_more = self.disk is not None and self.disk.step(now)
+        checkpoints.step(now)
+        if has_more or checkpoints.is_busy:
+            return now
+        return now + WRITING_LOOK_S if checkpoints.is_writing else inf
+
+    def confirm(self, number: int, now: float) -> None:
+        """Confirm checkpoint `number`, which is complete in all workers."""
+        if self.checkpoints is not None:
+            self.checkpoints.confirm(number, now)
+
+    # Reports
+
+    @property
+    def has_news(self) -> bool:
+        """Whether to send a heartbeat at once, because a part of a checkpoint has been written but not reported."""
+        return self.checkpoints is not None and self.checkpoints.part is not self.told_part
+
+    def report(self) -> dict[str, Any]:
+        """Its fields of a WorkerHeartbeat."""
+        checkpoints = self.checkpoints
+        if checkpoints is None:
+            return {}
+        self.told_part = checkpoints.part
+        return {
+            "part": checkpoints.part,
+            "ended_generation": checkpoints.assignment.generation if checkpoints.is_damaged else -1,
+            "is_damaged": checkpoints.is_damaged,
+            "write_error": checkpoints.write_error,
+            "state_progress": self.disk.chain.progress if self.disk is not None else 0,
+        }
+
+    def with_state(self, count: TaskCount, now: float) -> TaskCount:
+        """The counters of a task, with its event clock and the size of its state."""
+        if self.clocks is None:
+            return count
+        bolt = self.wiring.stateful.get(count.task)
+        event_clock, state = event_clock_of(self.clocks, count.task, now), None if bolt is None else state_size_of(bolt)
+        return msgspec.structs.replace(count, event_clock=event_clock, state=state)

@@ -1,0 +1,164 @@
+"""`LocalSpout`: a spout task of this worker, with its position and the rows that it may still have to repeat."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from rainband.state.files import SPOUT
+from rainband.worker.tasks.feeding import SpoutFeed, without_notes
+from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.replay import ReplayingSpout
+from rainband.worker.tasks.saving import Cut, Restoring
+from rainband.worker.tasks.spouts import SpoutTask
+from rainband.worker.trees.pending_limit import PendingLimit
+
+
+class LocalSpout(LocalTask):
+    """A ReliableSpout has `reliable`. `saved` is the state from which it will continue once it is open."""
+
+    runner: SpoutTask
+    limit: PendingLimit
+    reliable: ReplayingSpout | None = None
+    saved: tuple[object, bool] | None = None
+
+    @property
+    def feed(self) -> SpoutFeed | None:
+        return None if self.reliable is None else self.reliable.feed
+
+    def seek(self, stored: object) -> Any:
+        """Call `seek` of its spout with a stored position."""
+        position, notes = without_notes(stored)
+        if self.feed is not None:
+            self.feed.stored_notes = notes
+        return self.instance.seek(position)
+
+    def reading_state(self) -> tuple[object, bool] | None:
+        """For a checkpoint: its position, and whether it has finished. None before it was opened."""
+        if not self.opened:
+            return self.saved
+        if self.reliable is not None:
+            return self.reliable.reading_state()
+        return None, self.runner.finished
+
+    @property
+    def has_finished(self) -> bool:
+        """Whether it has no rows left, and a checkpoint has all that it has emitted."""
+        finished = self.reliable.drained if self.reliable is not None else self.runner.finished
+        return finished and not self.awaits_checkpoint
+
+    @property
+    def drained(self) -> bool:
+        spout = self.runner
+        return self.has_finished and not spout.emitter.pending and not spout.acked_ids and not spout.failed_ids
+
+    @property
+    def awaits_checkpoint(self) -> bool:
+        """Whether it has emitted rows that are not in a checkpoint yet."""
+        emitter = self.runner.emitter  # an unfinished checkpoint does not matter if it has no new rows
+        return bool(emitter.ids_since_cut) or any(emitter.ids_by_checkpoint.values())
+
+    @property
+    def exhausted(self) -> bool:
+        """Whether it emits nothing more by itself: it has finished, and no row waits for a retry."""
+        if self.reliable is not None:
+            return self.reliable.finished and not self.reliable.unfinished.retries
+        return self.runner.finished
+
+    @property
+    def closing_callback(self) -> Callable[[], object]:
+        close: Callable[[], object] = self.instance.close
+        return close
+
+    def leave(self, has_moved: bool) -> None:
+        self.runner.active = False
+        if has_moved:
+            self.runner.move_away()
+
+    def counts(self, now: float) -> dict[str, Any]:
+        counts = self.runner.report(now)
+        if self.reliable is not None:
+            rows, trees = self.reliable.unfinished, self.reliable.letters.trees_of(self.runner)
+            counts.update(replayed=rows.replayed, retrying=len(rows.retries))
+            for name, of_letters in trees._asdict().items():
+                counts[name] -= of_letters
+            counts["pending"] -= trees.tracked - trees.acked - trees.failed
+        for name in ("tracked", "acked"):
+            counts[name] += self.context.metrics.more_emitted
+        return counts | {"finished": self.has_finished, "late_by_s": self.runner.emitter.event_clock.disorder_s}
+
+    # Checkpoints: see saving.py
+
+    @property
+    def can_seek(self) -> bool:
+        """Whether it can return to a position."""
+        return self.reliable is not None and self.reliable.position is not None
+
+    @property
+    def survives(self) -> bool:
+        """Whether the next generation continues with the same instance, because it cannot seek."""
+        return self.opened and not self.can_seek
+
+    @property
+    def may_still_emit(self) -> bool:
+        """Whether it may still emit rows that it cannot read again, although it is paused."""
+        return self.owes_replays or (self.runner.busy and not self.can_seek)
+
+    @property
+    def owes_replays(self) -> bool:
+        """Whether rows wait for a replay that would be lost with this task, because it cannot seek."""
+        if self.reliable is None or self.can_seek:
+            return False
+        return bool(self.reliable.unfinished.retries or self.runner.failed_ids)
+
+    @property
+    def is_unsettled(self) -> bool:
+        """Whether closing it now would lose rows or make its source repeat some, because it cannot seek."""
+        return not self.can_seek and (self.runner.is_acking or self.owes_replays or self.awaits_checkpoint)
+
+    def cut(self, cut: Cut) -> None:
+        super().cut(cut)
+        emitter = self.runner.emitter
+        # The ids and the position must be of the same moment. Otherwise a row could be acked and then be lost.
+        emitter.cut(cut.number)
+        if self.feed is not None:
+            self.feed.cut(cut.number)
+        reading = self.reading_state()
+        if reading is not None:
+            if reading[0] is not None:
+                cut.positions[self.task] = isinstance(reading[0], dict)
+            cut.save(self.task, SPOUT, [(*reading, emitter.event_clock.saved(cut.now, cut.wall))])
+
+    def confirm(self, number: int) -> None:
+        super().confirm(number)
+        if self.feed is not None:
+            self.feed.confirm(number)
+
+    def restore_runner(self, part: str, rows: list[Any], restoring: Restoring) -> None:
+        position, finished, clock = rows[0]
+        restoring.seek(self, position, finished)
+        own = self.reliable.current_position() if self.reliable and self.opened and self.can_seek else None
+        self.runner.emitter.event_clock.restore(clock, restoring.now, restoring.wall, own)
+
+    def take_over(self, survivor: LocalSpout, restoring: Restoring) -> None:
+        """Continue a spout that cannot seek: it emits all rows again that the checkpoint does not cover."""
+        old, new = survivor.runner, self.runner
+        old.retire(new)
+        covered = old.emitter.take_covered(restoring.number)
+        new.emitter.tracked += len(covered)
+        new.acked += len(covered)
+        new.acked_ids = [*old.acked_ids, *[name for name in covered if name is not None]]
+        uncovered = old.emitter.uncovered()
+        if survivor.reliable is not None and self.reliable is not None:
+            self.reliable.take_over(survivor.reliable, uncovered, restoring.now)
+            if survivor.feed is not None:
+                survivor.feed.attach(self.reliable, self.context)
+            return
+        new.finished, new.calls_left = old.finished, old.calls_left
+        if new.repeats:  # the rows may come back in any order, so event time has to wait for them
+            new.emitter.event_clock.wait_for({*old.emitter.event_clock.awaited, *uncovered} - {None}, restoring.now)
+        new.failed_ids.extend(old.failed_ids)
+        new.failure_reasons.extend(old.failure_reasons)
+        # The spout has sent these rows, but all workers have returned to a moment before.
+        for name in uncovered:
+            new.repeat_lost(name)
