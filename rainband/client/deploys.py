@@ -11,6 +11,7 @@ from __future__ import annotations
 import contextlib
 import secrets
 from collections.abc import Callable
+from functools import partial
 from typing import TypeVar
 
 from msgspec.structs import replace
@@ -42,7 +43,8 @@ def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: C
     """Complete `request` with the state that it starts from, and send it. Raises Refused."""
     if request.replace or Plan.decode(request.plan).config.get("topology.requirements"):
         check_load(control, request.plan, None, lambda: pause(POLL_MAX_S))
-    return with_fresh_savepoint(lambda: _hand_over(control, request, adjustments, pause))
+    attempt = partial(_hand_over, control, request, adjustments, pause)
+    return with_fresh_savepoint(attempt) if request.replace else attempt()
 
 
 def _hand_over(control: Control, request: Submit, adjustments: Adjustments, pause: Callable[[float], None]) -> Done:
