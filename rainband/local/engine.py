@@ -401,8 +401,8 @@ class Engine:
                 log.warning(line)
             if submitted.unsettled is None:
                 submitted.unsettled = UnsettledTuples(worker.timeout_s)
-            for local_task, text in submitted.unsettled.check(bolts, now, self._all_drained(topology_id)):
-                worker.errors.tell(local_task.component, local_task.task, text, self.clock.wall())
+            for task, text in submitted.unsettled.check(bolts, now, self._all_drained(topology_id)):
+                worker.errors.tell(worker.plan.component_of[task], task, text, self.clock.wall())
 
     def _push(self, now: float, wall: float) -> None:
         """Let those supervisors send a heartbeat now for which Nimbus has news or questions."""

@@ -426,12 +426,12 @@ class WorkerProcess:
         nor fail their tuples.
         """
         records = []
-        tasks = self.worker.wiring.local_bolts.values()
-        stuck, runner_of = self.diagnostics.stuck(tasks, now), self.worker.offloop.runner_of
+        bolts = self.worker.wiring.local_bolts
+        stuck, runner_of = self.diagnostics.stuck(bolts.values(), now), self.worker.offloop.runner_of
         found = [
             (local_task, text, runner_of[local_task.task].stack(local_task.component)) for local_task, text in stuck
         ]
-        found += [(local_task, text, "") for local_task, text in self.diagnostics.leaking(tasks, now)]
+        found += [(bolts[task], text, "") for task, text in self.diagnostics.leaking(bolts.values(), now)]
         for local_task, text, stack in found:
             logger.warning("component '%s', task %d: %s\n%s", local_task.component, local_task.task, text, stack)
             where = local_task.component, local_task.task, self.host, self.port

@@ -56,8 +56,8 @@ class WorkerDiagnostics:
         """Tasks whose calls do not return, each with a description."""
         return self._standstills.check(tasks, now)
 
-    def leaking(self, tasks: Iterable[LocalBolt], now: float) -> list[tuple[LocalBolt, str]]:
-        """Tasks that have held tuples for too long, each with a description."""
+    def leaking(self, tasks: Iterable[LocalBolt], now: float) -> list[tuple[int, str]]:
+        """The ids of tasks that have held tuples for too long, each with a description."""
         return self._leaks.check(tasks, now)
 
     def undelivered(self, tasks: Iterable[LocalTask], links: Links, now: float) -> list[tuple[int, NotDelivered]]:
@@ -179,8 +179,8 @@ class UnsettledTuples:
         self._taken: dict[int, deque[tuple[float, int]]] = {}
         self._told: set[str] = set()
 
-    def check(self, tasks: Iterable[LocalBolt], now: float, drained: bool = False) -> list[tuple[LocalBolt, str]]:
-        """The tasks, each with a description. In a `drained` topology, the remaining tuples will never be settled."""
+    def check(self, tasks: Iterable[LocalBolt], now: float, drained: bool = False) -> list[tuple[int, str]]:
+        """Task ids, each with a description. In a `drained` topology, the remaining tuples will never be settled."""
         found = []
         for local_task in tasks:
             emitter = local_task.runner.emitter
@@ -200,7 +200,7 @@ class UnsettledTuples:
                 tuples = "tuples were" if held > 1 else "tuple was"
                 until = "" if drained else f" within {self.timeout_s:g} s"
                 text = f"{held} {tuples} neither acked nor failed{until}"
-                found.append((local_task, f"{text}: a ManualBolt must ack or fail every tuple"))
+                found.append((local_task.task, f"{text}: a ManualBolt must ack or fail every tuple"))
         return found
 
 

@@ -55,8 +55,8 @@ def test_a_leak_is_told_once(bolt: type[ManualBolt]) -> None:
     if bolt is Late:
         assert told == []
         return
-    ((made, text),) = told
-    assert made.component == "bolt"
+    ((task, text),) = told
+    assert worker.plan.component_of[task] == "bolt"
     assert text.endswith("were neither acked nor failed within 3 s: a ManualBolt must ack or fail every tuple")
     assert int(text.split()[0]) >= 10
 
