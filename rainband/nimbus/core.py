@@ -281,7 +281,7 @@ class NimbusCore:
         kept = [one.plan for entry in self._entries.values() if entry.name == plan.name for one in entry.row.earlier]
         admission.check_versions(plan, self._registry.alive_heartbeats(), kept)
         if start is not None:
-            Claims(start, plan).check()
+            Claims(start, plan).check_start()
             if not all(map(self._bundles.has, start.blobs)):
                 raise NotUploaded("files of the savepoint were not uploaded", "Upload them, then submit")
 

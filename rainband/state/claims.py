@@ -24,6 +24,8 @@ NOWHERE: Place = ("", "")
 
 LIKE = {"ListState": "State([])", "MapState": "State({})"}
 """Kinds of state whose content is the same."""
+NO_STATE = "the savepoint has state, but this topology has none"
+WITHOUT_SAVEPOINT = "Start without it: submit without --from, kill the topology first, or use rollback --with-state"
 
 
 class Claims:
@@ -58,6 +60,12 @@ class Claims:
         known = self.new.components.get(component)
         return (component, found) if known is not None and found in known.states else NOWHERE
 
+    def check_start(self) -> None:
+        """As `check`, for a savepoint that workers are to read. They do so only in a topology with state."""
+        if not self.new.has_state:
+            raise Refused(f"{self.new.name} cannot continue from this savepoint: {NO_STATE}", WITHOUT_SAVEPOINT)
+        self.check()
+
     def check(self) -> None:
         """Raises Refused if the new topology cannot start from the savepoint."""
         cannot = "cannot continue from this savepoint" if self.old.has_state else "cannot be replaced"
@@ -67,8 +75,7 @@ class Claims:
     def problems(self) -> Iterator[tuple[str, str, str]]:
         """The problems, each with its old component before it and its fix after it."""
         if self.old.has_state and not self.new.has_state:
-            fix = "Start without it: submit without --from, kill the topology first, or use rollback --with-state"
-            yield "", "the savepoint has state, but this topology has none", fix
+            yield "", NO_STATE, WITHOUT_SAVEPOINT
         claimed: dict[Place, str] = {}
         for name, component in sorted(self.old.components.items()):
             if (name, "") not in self.dropped and not keeps_nothing(component):
