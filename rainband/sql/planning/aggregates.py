@@ -20,7 +20,9 @@ from rainband.sql.weights import netted, replacing, scan, summary, together
 
 SIMPLE = {
     **{name: name for name in ("count", "sum", "avg", "min", "max")},
-    "mean": "avg", "bool_and": "min", "bool_or": "max",
+    "mean": "avg",
+    "bool_and": "min",
+    "bool_or": "max",
 }
 ROWS = "__rows"
 DRIFT_MAX = 10_000  # a sum of floats is made anew when what has passed through it is so many times what is left
