@@ -143,8 +143,8 @@ class DenseCluster:
         dead.offloop.close()
         dead.network.close()
         dead.keeper.close()
-        if dead.disk is not None and self.random.random() < 0.3:
-            dead.disk.database.discard()
+        if dead.keeper.disk is not None and self.random.random() < 0.3:
+            dead.keeper.disk.database.discard()
         for other in self.slots:
             self.later(self.random.choice((0.0, 0.1, 0.5)), self.restart, other, self.assignment)
 
