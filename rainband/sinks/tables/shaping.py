@@ -52,6 +52,8 @@ class TableShaper:
             for column in self.alterations(connection, changes):
                 if column.name in table.columns:
                     table.widen(connection, table.columns[column.name], column)
+                    # From now on it is only widened. Tasks could otherwise take turns at guessing an empty column.
+                    self.filled.add(column.name)
                 else:
                     table.add(connection, column)
             connection.commit()
