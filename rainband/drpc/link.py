@@ -32,7 +32,7 @@ class ServerLinks:
         self._closed = threading.Event()
         self._changed = threading.Condition()
         self._sockets: dict[int, socket.socket] = {}
-        self._lost: set[int] = set()
+        self._patience_s: dict[int, float] = {}  # how long a report waits for a server, after its first connection
         for number, address in enumerate(context.config["topology.drpc.servers"]):
             threading.Thread(target=self._stay_connected, args=(number, address), name="drpc", daemon=True).start()
 
@@ -42,8 +42,8 @@ class ServerLinks:
         number, line = int(prefix), msgspec.json.encode((kind, own_id, text)) + b"\n"
         with self._changed:
             # The spout may have connected before us. Wait only once, because the whole worker waits too.
-            if not self._changed.wait_for(lambda: number in self._sockets, 0 if number in self._lost else 4 * RETRY_S):
-                self._lost.add(number)
+            if not self._changed.wait_for(lambda: number in self._sockets, self._patience_s.get(number, CONNECT_S)):
+                self._patience_s[number] = 0.0
                 return False
             with contextlib.suppress(OSError):
                 self._sockets[number].sendall(b"%x\r\n%b\r\n" % (len(line), line))
@@ -79,7 +79,7 @@ class ServerLinks:
             _keep_alive(connection.sock)
             with self._changed:
                 self._sockets[number] = connection.sock
-                self._lost.discard(number)
+                self._patience_s[number] = 4 * RETRY_S
                 self._changed.notify_all()
             self._context.report_outage(None)
             try:
