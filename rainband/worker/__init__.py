@@ -13,7 +13,9 @@ there are no queues between threads and no locks. The folders follow the path of
     process/    the operating system process around the worker: arguments, supervisor, log
 
 Each folder imports only those above it. `wiring.py` connects the tasks according to the assignment, and reconnects them
-when it changes. `lifecycle.py` calls open, prepare, close and so on.
+when it changes. `lifecycle.py` calls open, prepare, close and so on. `state_keeper.py` owns clocks, checkpoints and the
+disk, and `shell.py` obeys the supervisor.
+
 Invariants
 - An executor runs only while all its targets have room. Acks, credit and control messages need no room. So an acyclic
   graph cannot deadlock. Edges on a cycle use no credit.
