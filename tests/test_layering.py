@@ -84,6 +84,7 @@ PURE = (
     "records/statistics.py",
     "groupings/choosers.py",
     "groupings/hashing.py",
+    "groupings/key_groups.py",
     "groupings/specs.py",
     "metrics/histogram.py",
     "metrics/summary.py",

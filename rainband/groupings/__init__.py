@@ -6,7 +6,7 @@ or tuples. A chooser sees only the values, and `blocked` flags that its owner up
 
 Invariants
 - Keys that are equal by `==` have the same `stable_hash` in every process and every run, so they go to one task.
-- fields: key group = stable hash mod G, task index = group * tasks // G. Only the values matter: not the names of the
+- fields: key group = stable hash mod G, and key_groups.py has its task. Only the values matter: not the names of the
   fields, the emitting task, or which tasks are blocked.
 - shuffle: while no target is blocked, the counts per target differ by at most one. Blocked targets are skipped, unless
   all are blocked.

@@ -25,8 +25,8 @@ from rainband.groupings.hashing import (
     spread_of_int,
     spread_of_str,
     stable_hash,
-    task_of_group,
 )
+from rainband.groupings.key_groups import ranges
 from rainband.groupings.specs import (
     ALL,
     CUSTOM,
@@ -210,29 +210,29 @@ class Keyed(Chooser):
 
 
 class Fields(Keyed):
-    """Sends equal keys to one task: the stable hash gives the key group, and `groups` of them are spread over the
-    tasks.
+    """Sends equal keys to one task: the stable hash gives the key group, and `owners` has the task of each group.
 
-    `groups` is a power of two up to 2**31. Keys are cached, except single strings and integers in compiled code:
-    hashing them takes no longer there than looking them up. Interpreted, it takes many times as long.
+    `groups` is a power of two. Keys are cached, except single strings and integers in compiled code: hashing them
+    takes no longer there than looking them up. Interpreted, it takes many times as long.
     """
 
-    def __init__(self, positions: Sequence[int], n: int, groups: int, fields: Sequence[str] = ()) -> None:
+    def __init__(
+        self, positions: Sequence[int], n: int, groups: int, fields: Sequence[str] = (), owners: list[int] | None = None
+    ) -> None:
         Keyed.__init__(self, positions, n, fields)
         self.groups: i64 = groups
         self.group_mask: i64 = groups - 1
-        self.group_bits: i64 = groups.bit_length() - 1
-        self.tasks: i64 = n
+        self.owners = owners or ranges(n, groups)
 
     def choose(self, values: tuple[object, ...]) -> int:
         key = values[self.position] if self.single else self.key_of(values)
         if COMPILED and type(key) is str and self.hash_version == HASH_VERSION:
             assert isinstance(key, str)
-            return (spread_of_str(key) & self.group_mask) * self.tasks >> self.group_bits
+            return self.owners[spread_of_str(key) & self.group_mask]
         if COMPILED and type(key) is int and self.hash_version == HASH_VERSION:
             assert isinstance(key, int)
             if -INT_MAX <= key <= INT_MAX:
-                return (spread_of_int(key) & self.group_mask) * self.tasks >> self.group_bits
+                return self.owners[spread_of_int(key) & self.group_mask]
         try:
             index = self.cache.get(key)
         except TypeError:  # unhashable
@@ -242,7 +242,7 @@ class Fields(Keyed):
         return self.miss(values, key)
 
     def answer(self, hashed: int) -> int:
-        return task_of_group(hashed % self.groups, self.n, self.groups)
+        return self.owners[hashed % self.groups]
 
 
 class PartialKey(Keyed):
@@ -356,18 +356,20 @@ def make_chooser(
     seed: int = 0,
     custom: CustomGrouping | None = None,
     fields: Sequence[str] = (),
+    owners: list[int] | None = None,
 ) -> Chooser:
     """The chooser of one subscription.
 
     `tasks` are the sorted ids of the receiving component. `positions` and `fields` say where the grouping's fields are
-    in the values, and their names for error messages. `groups` is the number of key groups. `local` has the indexes of
-    the tasks in this worker. `custom` is an instance whose `prepare` was called. Raises ValueError for an unknown kind.
+    in the values, and their names for error messages. `groups` is the number of key groups, and `owners` has the task
+    index of each. `local` has the indexes of the tasks in this worker. `custom` is an instance whose `prepare` was
+    called. Raises ValueError for an unknown kind.
     """
     n = len(tasks)
     if kind in (SHUFFLE, NONE):
         return Shuffle(n, seed)
     if kind == FIELDS:
-        return Fields(positions, n, groups, fields)
+        return Fields(positions, n, groups, fields, owners)
     if kind == PARTIAL_KEY:
         return PartialKey(positions, n, fields)
     if kind == ALL:

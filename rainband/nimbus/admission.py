@@ -16,7 +16,7 @@ from rainband.config.settings import check_value, validated
 from rainband.errors import InvalidTopology, RainbandError, Refused, UsageError, VersionMismatch, did_you_mean
 from rainband.nimbus.entries import Reshape, TopologyEntry
 from rainband.records.heartbeats import SupervisorHeartbeat
-from rainband.topology.plan import PARALLELISM_MAX, ComponentPlan, Plan, key_groups
+from rainband.topology.plan import PARALLELISM_MAX, ComponentPlan, Plan
 from rainband.topology.streams import NAME_RULE, is_name
 
 COMPONENTS_MAX = 10_000
@@ -191,7 +191,7 @@ def apply_reshape(plan: Plan, reshape: Reshape, tasks: Mapping[str, int] = {}) -
     for name, executors in reshape.parallelism.items():
         component = msgspec.structs.replace(components[name], executors=executors)
         if (count := max(executors, tasks.get(name, component.tasks))) != component.tasks:
-            component = msgspec.structs.replace(component, tasks=count, key_groups=key_groups(count))
+            component = component.with_tasks(count)
         components[name] = component
     config = plan.config if reshape.workers is None else {**plan.config, "topology.workers": reshape.workers}
     return msgspec.structs.replace(plan, components=components, config=config)

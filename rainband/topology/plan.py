@@ -21,11 +21,12 @@ from rainband.config.resources import (
 )
 from rainband.errors import InvalidTopology
 from rainband.groupings.hashing import HASH_VERSION
+from rainband.groupings.key_groups import dealt, groups_for, ranges
 from rainband.groupings.specs import FIELDS
 from rainband.records.placement import Executor
 
 ACKER = "__acker"
-PLAN_FORMAT = 1
+PLAN_FORMAT = 2
 PARALLELISM_MAX = 10_000
 KEY_GROUPS_PER_TASK = 64
 
@@ -62,7 +63,8 @@ class ElementKey(msgspec.Struct, frozen=True):
 class ComponentPlan(msgspec.Struct, frozen=True):
     """One spout, bolt or system component. `digest` names its pickle in the bundle ('' for system components).
 
-    `key_groups` is the number of key groups of the fields groupings into it: a power of two >= 64 x tasks.
+    `key_groups` is the number of key groups of the fields groupings into it. With `has_fixed_groups` it stays when
+    the number of tasks changes. In plans of format 1 it follows that number.
     `guarantee` (spouts): "replays", "own fail()", "reports only" or "untracked".
     `level` is the distance to the farthest sink. The worker runs components with low levels first.
     `stateful`: the component has state, or is a sink. `waits`: it waits for its clock, which is `lateness_s` behind the
@@ -101,6 +103,16 @@ class ComponentPlan(msgspec.Struct, frozen=True):
     reads: dict[str, tuple[str, ...]] = {}
     has_automatic_name: bool = False
     keyed_by: tuple[ElementKey, ...] = ()
+    has_fixed_groups: bool = False
+
+    @property
+    def owners(self) -> list[int]:
+        """The index of the task that owns each key group. Do not change the list."""
+        return dealt(self.tasks) if self.has_fixed_groups else ranges(self.tasks, self.key_groups)
+
+    def with_tasks(self, tasks: int) -> ComponentPlan:
+        groups = groups_for(tasks) if self.has_fixed_groups else key_groups(tasks)
+        return msgspec.structs.replace(self, tasks=tasks, key_groups=groups)
 
     @property
     def key_fields(self) -> tuple[str, ...]:
@@ -266,7 +278,7 @@ class Plan(msgspec.Struct, frozen=True, dict=True):
 
 
 def key_groups(tasks: int) -> int:
-    """The number of key groups of a component: the smallest power of two that is at least 64 per task."""
+    """The number of key groups in plans of format 1: the smallest power of two that is at least 64 per task."""
     return 1 << (KEY_GROUPS_PER_TASK * tasks - 1).bit_length()
 
 

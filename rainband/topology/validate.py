@@ -14,6 +14,7 @@ from rainband.build import VERSION
 from rainband.config.settings import Config
 from rainband.errors import InvalidTopology, did_you_mean
 from rainband.groupings.hashing import HASH_VERSION
+from rainband.groupings.key_groups import groups_for
 from rainband.groupings.specs import DIRECT, KEYED_KINDS
 from rainband.topology import stateful
 from rainband.topology.components import MailboxBolt, Sink, can_seek, input_of, operator_of
@@ -237,7 +238,8 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
         ]),
         executors=executors,
         tasks=tasks,
-        key_groups=key_groups(tasks),
+        key_groups=groups_for(tasks),
+        has_fixed_groups=True,
         config=Config(declared.config).plain(),
         digest=declared.snapshot.digest,
         type_name=declared.type_name,

@@ -15,7 +15,7 @@ from typing import Any
 
 from rainband.config.settings import Config
 from rainband.errors import Refused, StoreError
-from rainband.groupings.hashing import key_group, task_of_group
+from rainband.groupings.hashing import key_group
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
 from rainband.messaging.positions import parts_of
 from rainband.messaging.values import decode_rows
@@ -215,10 +215,10 @@ class Moves:
 
     def task_of_key(self, name: str, key: object) -> int:
         """The task that gets tuples with this key. With a global grouping, all tuples have the key ()."""
-        tasks, groups = self.new.tasks[name], self.new.components[name].key_groups
+        tasks, component = self.new.tasks[name], self.new.components[name]
         if len(tasks) == 1 or (key == () and not key_width(self.new, name)):
             return tasks[0]
-        return tasks[task_of_group(key_group(key, groups), len(tasks), groups)]
+        return tasks[component.owners[key_group(key, component.key_groups)]]
 
     def _receivers(self, before: str, index: int, found: tuple[int, int, tuple[object, ...]]) -> range | list[int]:
         """The tasks that get a tuple that was in flight to the old task `index` of `before`."""

@@ -400,7 +400,7 @@ class Wiring:
 
     def route(self, local_task: LocalTask, edge: Edge, subscription: InputPlan, local: frozenset[int]) -> Route:
         fields = self.plan.components[edge.source].streams[edge.stream].fields
-        tasks = self.plan.tasks[edge.consumer]
+        tasks, consumer = self.plan.tasks[edge.consumer], self.plan.components[edge.consumer]
         # Choosers for fields, global and all do not depend on earlier calls, so the component's tasks share them.
         shared = self.shared_choosers.get(id(edge))
         if shared is not None:
@@ -414,7 +414,8 @@ class Wiring:
             subscription.kind,
             tasks=tasks,
             positions=[fields.index(name) for name in subscription.fields],
-            groups=self.plan.components[edge.consumer].key_groups,
+            groups=consumer.key_groups,
+            owners=consumer.owners if subscription.kind == FIELDS else None,
             local=[index for index, task in enumerate(tasks) if task in local],
             # Otherwise all tasks would begin their shuffle with the same target.
             seed=self.random.getrandbits(64),

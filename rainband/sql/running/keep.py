@@ -38,7 +38,7 @@ from rainband.sql.running.statements import Statement
 from rainband.sql.running.steps import Step, as_table
 from rainband.sql.running.store import DISK_PAGE_BYTES, PAGE_BYTES, Store
 from rainband.sql.running.streams import CHANGES, PIECE, visible
-from rainband.sql.running.tables import Arrow, bucket_key, combined, filtered, in_buckets, with_column
+from rainband.sql.running.tables import BUCKETS_MAX, Arrow, bucket_key, combined, filtered, in_buckets, with_column
 
 ALL_ROWS = -1  # as the side of a piece: the table was truncated
 
@@ -110,7 +110,7 @@ class KeepOperator(RunOperator):
     def emit(self, changes: Arrow, time: float) -> None:
         if len(changes):
             changes = changes.drop_columns([name for name in changes.column_names if name == HASH])
-            self.bolt.emit([bucket_key(self.bolt.context.task_index), changes], time=time)
+            self.bolt.emit([bucket_key(self.bolt.context.task_index % BUCKETS_MAX), changes], time=time)
             self.bolt.context.count_rows(emitted=len(changes) - 1)
 
     def run(self, sql: str, tables: dict[str, Arrow]) -> Arrow:

@@ -83,9 +83,12 @@ def routing(config=None):
 
 
 @pytest.mark.parametrize(("version", "tasks"), [(1, [5, 1, 3, 0, 7, 3, 7]), (2, [5, 4, 6, 5, 0, 2, 7])])
-def test_keys_go_where_the_release_with_that_hash_sent_them(version, tasks, monkeypatch):
-    monkeypatch.setattr("rainband.topology.validate.HASH_VERSION", version)
-    assert dict(complete_topology(routing()).emitted("where")) == dict(zip(KEYS, tasks, strict=True))
+def test_in_a_stored_plan_keys_go_where_its_release_sent_them(version, tasks):
+    topology, replace = routing(), msgspec.structs.replace
+    components = topology.plan.components
+    components = {**components, "where": replace(components["where"], key_groups=512, has_fixed_groups=False)}
+    topology.plan = replace(topology.plan, components=components, hash_version=version, format=1)
+    assert dict(complete_topology(topology).emitted("where")) == dict(zip(KEYS, tasks, strict=True))
 
 
 @pytest.mark.parametrize("number", ["format", "hash_version"])

@@ -76,9 +76,9 @@ def test_the_plan_says_all_that_was_declared() -> None:
     assert plan.config == {"topology.acker.executors": 3, "topology.workers": 2}
     assert list(plan.components) == [ACKER, "count", "lines", "split", "ticking"]
     count, lines, split = (plan.components[name] for name in ("count", "lines", "split"))
-    assert (count.executors, count.tasks, count.key_groups, count.level) == (2, 8, 512, 0)
+    assert (count.executors, count.tasks, count.key_groups, count.level) == (2, 8, 4096, 0)
     assert count.inputs == (InputPlan("split", "default", "fields", ("word",)),)
-    assert (split.kind, split.executors, split.tasks, split.key_groups, split.level) == ("bolt", 2, 2, 128, 1)
+    assert (split.kind, split.executors, split.tasks, split.key_groups, split.level) == ("bolt", 2, 2, 4096, 1)
     assert (lines.kind, lines.level, lines.guarantee) == ("spout", 2, "reports only")
     assert lines.streams == {
         "bad": StreamPlan(("line", "why")),

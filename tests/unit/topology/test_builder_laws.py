@@ -87,7 +87,7 @@ def test_a_plan_numbers_all_tasks_once_and_splits_them_into_the_executors(declar
         component = plan.components[f"c{one.n}"]
         assert component.executors == one.parallelism
         assert component.tasks == (one.tasks or one.parallelism)
-        assert component.key_groups >= 64 * component.tasks
+        assert component.key_groups == 4096
         assert component.key_groups & (component.key_groups - 1) == 0
     assert Plan.decode(plan.encode()) == plan
 
