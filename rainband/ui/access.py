@@ -4,7 +4,7 @@ On a loopback address, everyone who can connect may do everything, as with the c
 requests on behalf of any site that it shows. So requests from pages of other sites are refused, and requests that
 change something must contain JSON, which an HTML form cannot send. An attacker could also point a domain name at this
 machine. So a token is needed for requests under any other host name than this machine's own, for requests through a
-proxy, and on all other addresses.
+proxy, and on all other addresses. The editor of flows runs code, so it needs a token with the role `deploy` everywhere.
 """
 
 from __future__ import annotations
@@ -25,10 +25,17 @@ JSON = "application/json"
 
 
 class Role(StrEnum):
-    """What a caller may do: only read, or also change what runs."""
+    """What a caller may do: only read, also change what runs, or also edit and deploy flows, which runs code."""
 
     READ = "read"
     OPERATE = "operate"
+    DEPLOY = "deploy"
+
+    def includes(self, needed: Role) -> bool:
+        return self is needed or needed in INCLUDED.get(self, ())
+
+
+INCLUDED = {Role.OPERATE: (Role.READ,), Role.DEPLOY: (Role.READ, Role.OPERATE)}
 
 
 class Caller(Record, frozen=True):
@@ -51,7 +58,9 @@ def admit(headers: Mapping[str, str], find: Callable[[str], Caller | None], expo
     """Identify the caller. `find` looks up tokens. `exposed`: other machines can connect. Raises TokenWanted."""
     host = host_in(headers)
     if not exposed and is_loopback(host) and not any(name in headers for name in OF_PROXIES):
-        return LOCAL
+        token = token_in(headers.get("authorization", ""))
+        caller = find(token) if token else None
+        return caller if caller is not None and caller.role is Role.DEPLOY else LOCAL
     caller = find(token_in(headers.get("authorization", "")))
     if caller is None:
         fix = "Create one with: rainband token create. In a browser, enter it as the password, with any user name"
@@ -92,7 +101,10 @@ def check_role(caller: Caller, role: Role, headers: Mapping[str, str]) -> None:
     """Raises NotAllowed if `caller` lacks `role`, and UsageError for a change that is not JSON."""
     if role is Role.READ:
         return
-    if caller.role is not Role.OPERATE:
+    if role is Role.DEPLOY and caller.role is not Role.DEPLOY:
+        fix = "Open the address that rainband edit has printed, or create one with: rainband token create --role deploy"
+        raise NotAllowed("flows need a token with the role deploy", fix)
+    if not caller.role.includes(role):
         fix = "Create another one with: rainband token create --role operate"
         raise NotAllowed(f"the token {caller.name!r} may only read", fix)
     if headers.get("content-type", "").partition(";")[0].strip().lower() != JSON:

@@ -74,7 +74,7 @@ def _operation(endpoint: Endpoint) -> dict[str, Any]:
     found: dict[str, Any] = {
         "summary": endpoint.summary,
         "operationId": "_".join([endpoint.method.lower(), *re.findall(r"\w+", endpoint.path)]),
-        "security": [{}, {"token": [role.value for role in Role if role in (endpoint.role, Role.OPERATE)]}],
+        "security": [{}, {"token": [role.value for role in Role if role.includes(endpoint.role)]}],
         "x-role": endpoint.role.value,
     }
     if endpoint.method == "GET":

@@ -12,7 +12,7 @@ export class Actions {
     this.asked = null;
     this.failed = "";
     this.allowed = false;
-    ask("/api/me").then((me) => { this.allowed = me.role === "operate"; draw(); }, () => {});
+    ask("/api/me").then((me) => { this.allowed = ["operate", "deploy"].includes(me.role); draw(); }, () => {});
   }
 
   view(now, plan) {

@@ -11,7 +11,7 @@ export class VersionsPage {
     this.path = `/api/topologies/${encodeURIComponent(name)}`;
     const show = (found) => { Object.assign(this, found); draw(); };
     this.close = poll(`${this.path}/versions`, 2, ({ versions }) => show({ versions, failed: null }), (failed) => show({ failed }));
-    ask("/api/me").then((me) => show({ allowed: me.role === "operate" }), () => {});
+    ask("/api/me").then((me) => show({ allowed: ["operate", "deploy"].includes(me.role) }), () => {});
   }
 
   view() {

@@ -72,3 +72,16 @@ def test_only_those_who_operate_change_something_and_only_with_json() -> None:
         check_role(READER, Role.OPERATE, {"content-type": "application/json"})
     with pytest.raises(UsageError, match="must contain JSON"):
         check_role(LOCAL, Role.OPERATE, {"content-type": "text/plain"})
+
+
+def test_only_a_token_gives_the_role_deploy_even_on_loopback() -> None:
+    tokens = {"editor": Caller("editor", Role.DEPLOY), "right": READER}
+    as_json = {"content-type": "application/json"}
+    for token in ("", "wrong", "right"):
+        caller = admit({"host": "localhost", "authorization": f"Bearer {token}"}, tokens.get, exposed=False)
+        assert caller == LOCAL
+        with pytest.raises(NotAllowed, match="role deploy"):
+            check_role(caller, Role.DEPLOY, as_json)
+    editor = admit({"host": "localhost", "authorization": "Bearer editor"}, tokens.get, exposed=False)
+    for role in (Role.READ, Role.OPERATE, Role.DEPLOY):
+        check_role(editor, role, as_json)
