@@ -61,7 +61,7 @@ def option_names(table: Table) -> list[str]:
     connector = CONNECTORS[table.connector]
     classes = [_class("sources", connector.spout), _class("sinks", connector.sink), _format_class(table)]
     names = {name for kind in classes if kind for name in inspect.signature(kind).parameters}
-    return sorted(names.union(OWN_OPTIONS, READING_OPTIONS, ["op_field"]).difference(FROM_COLUMNS))
+    return sorted(names.union(OWN_OPTIONS, READING_OPTIONS, ["op_field", "state_name"]).difference(FROM_COLUMNS))
 
 
 def own_option(table: Table, name: str) -> Any:

@@ -75,6 +75,12 @@ class Table:
     truncation: Mapping[str, Any] | None = None
     hidden: tuple[str, ...] = ()
     ttl: int = 0
+    sample: Any = None  # an Arrow table that a preview reads instead of the connector
+
+    @property
+    def state_name(self) -> str:
+        """What its components and their state are named after. The option keeps that when the table is renamed."""
+        return str(self.options.get("state_name") or self.name)
 
     def as_in_source(self) -> Table:
         fields = dict(self.renamed)

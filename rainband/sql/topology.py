@@ -63,7 +63,7 @@ class Assembly:
         """The rows of the script's SELECT come from the bolt `name`, or go to `show`, which then has that name."""
         for output in self.script.outputs:
             sink, table = output.sink or show, output.table
-            self.query = name if table is None else component_name(table.name)
+            self.query = name if table is None else component_name(table.state_name)
             self.is_keyed = bool(table and table.key)
             recipe = "\n".join(sorted(output.rows.recipe))
             self.digest = f"expressions {sha256(recipe.encode()).hexdigest()[:8]}" if recipe else "any"
@@ -165,7 +165,7 @@ class Assembly:
     def _add_table(self, table: Table) -> str:
         columns = ", ".join([f"{column} {kind}" for column, kind in table.columns.items()])
         reads = f"reads {'finite' if table.ends else 'endless'} {table.connector} input: {columns}"
-        name = self._describe(component_name(PurePath(table.name).name), reads, "state: its positions")
+        name = self._describe(component_name(PurePath(table.state_name).name), reads, "state: its positions")
         # While a batch waits for a function that seems broken, a later one may show that it works.
         pending = PENDING_ENDLESS if self.script.functions or not table.ends else 1
         config = {"topology.max.spout.pending": max(self.parallelism, pending)}
@@ -175,7 +175,7 @@ class Assembly:
             table = replace(table, options={**BESIDE_OTHERS, **table.options})
         spout = TableSpout(table, self.script.functions)
         self.builder.set_spout(name, spout, own_option(table, "parallelism"), config=config)
-        if name != component_name(table.name) or table.options.get("path") == table.name:
+        if name != component_name(table.state_name) or table.options.get("path") == table.name:
             self.builder.mark_automatic_name(name)  # it has a number, or the query names a file instead of a table
         return name
 

@@ -83,7 +83,7 @@ def _latest(rows: Relation, table: Table) -> Relation:
         new = f"(SELECT * EXCLUDE ({SEQUENCE}) FROM {batch} WHERE {SEQUENCE} IN {last} AND {WEIGHT} > 0)"
         old = f"(SELECT * FROM {scan(SUMMARY, columns)} SEMI JOIN {batch} USING ({listed(keys)}))"
         fold = f"SELECT * FROM {netted(together(new, negated(old)), columns)}"
-    meaning = f"the current rows of {table.name}" + (f", for {seconds(table.ttl)}" if table.ttl else "")
+    meaning = f"the current rows of {table.state_name}" + (f", for {seconds(table.ttl)}" if table.ttl else "")
     grows = "" if table.ttl or table.ends else f"every distinct {', '.join(keys)}"
     side = Side(columns, tuple(keys or table.times))
     return revised(Revision("latest", meaning, (side,), grows, columns, fold, is_numbered=bool(keys)), [rows], columns)

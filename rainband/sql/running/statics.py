@@ -43,7 +43,7 @@ class Statics:
     def load(self, statics: Sequence[Static]) -> None:
         """Raises RainbandError."""
         tables = dict.fromkeys([table for static in statics for table in static.tables])
-        rows = {table: combined(list(self._read(table))) for table in tables}
+        rows = {table: combined(list(self._read(table))) if table.sample is None else table.sample for table in tables}
         for table in tables:
             self._fill(table, rows[table])
         for static in statics:

@@ -40,3 +40,12 @@ def test_another_file_or_key_is_refused_with_advice_that_works(deploy):
 def test_a_table_with_a_name_may_read_another_file(deploy):
     table = "CREATE TABLE t (who TEXT, shop TEXT) WITH (connector = 'file', path = '{}');" + COUNT.format("who", "t")
     assert [deploy(table.format(path)) for path in ("a.csv", "b.csv")] == [[("ann", 1)], [("ben", 1)]]
+
+
+def test_a_renamed_table_keeps_its_position_and_state_under_its_state_name(deploy):
+    table = "CREATE TABLE {} (who TEXT PRIMARY KEY, shop TEXT) WITH (connector = 'file', path = 'a.csv', {});"
+    marks = "delete_if = {'shop': 'closed'}"
+    assert deploy(table.format("t", marks) + COUNT.format("who", "t")) == [("ann", 1)]
+    with pytest.raises(Refused, match="there is no spout 't' now"):
+        deploy(table.format("u", marks) + COUNT.format("who", "u"))
+    assert deploy(table.format("u", f"{marks}, state_name = 't'") + COUNT.format("who", "u")) == []
