@@ -33,7 +33,7 @@ from rainband.cli.submit import (
 )
 from rainband.clock import Clock, SystemClock
 from rainband.config.options import FIXED_SIZE
-from rainband.errors import NotReached, TopologyNotFound, UserCodeFailed
+from rainband.errors import NotReached, TopologyNotFound, UsageError, UserCodeFailed
 
 if TYPE_CHECKING:
     from rainband.local.cluster import LocalCluster, LocalRunning
@@ -53,6 +53,7 @@ SAVE_S = 2.0  # less than the time that ExitDeadline grants
 @options.workers_option
 @click.option("--processes", is_flag=True, help="Run real daemons and workers on loopback, not one process.")
 @click.option("--state", metavar="DIR", help="Keep state and positions here, and continue from them next time.")
+@click.option("--bounded", is_flag=True, help="Read each source up to where it ends now, commit nothing, and exit.")
 @state_options
 @requirements_options
 @options.secrets_option
@@ -80,6 +81,7 @@ def local_command(
     verbose: bool,
     for_s: float | None = None,
     storm: StormTarget | None = None,
+    bounded: bool = False,
 ) -> int:
     """Run the topology NAME (default: topology) of FILE here, until every spout has finished and nothing is pending.
 
@@ -91,10 +93,15 @@ def local_command(
     FILE may also be a topology of a streamparse project, or a Flux file (.yaml).
 
     With --state, the next run continues after Ctrl-C or a crash. Its code may differ, as with submit --replace.
+
+    With --bounded, all windows close at the end of the input, and sinks write as usual.
     """
     from rainband import LocalCluster
     from rainband.worker.worker import GC_THRESHOLDS
 
+    if bounded and state is not None:
+        problem = "--bounded closes all windows, so a later run from the same --state would give second results"
+        raise UsageError(problem, "Leave out one of the two")
     clock = SystemClock()
     if is_for_a_time := for_s is not None and (timeout_s is None or for_s <= timeout_s):
         timeout_s = for_s
@@ -102,7 +109,9 @@ def local_command(
         stack.enter_context(silence_user_code(as_json))
         pinned = install_requirements(target, requirements, wheels, submitting=False)
         topology = load_target(target, arguments, topology_settings(config_file, settings, workers), None, storm)
-        topology = with_requirements(topology, pinned)
+        topology = with_requirements(topology.bounded() if bounded else topology, pinned)
+        if bounded:
+            print_note(describe_sinks(topology))
         if not as_json:
             print_warnings(topology)
         log_to_stderr(verbose=False)  # after loading the file, which may configure logging itself
@@ -180,6 +189,14 @@ def describe_start(topology: Topology, state: Path) -> str:
     again = [name for name in again if not getattr(topology.components[name], "delivery_guarantee", "")]
     repeats = [f"spout {name} starts over, because it has no position()" for name in again]
     return "; ".join([f"{topology.name} continues from {state}", *repeats])
+
+
+def describe_sinks(topology: Topology) -> str:
+    """A bounded run changes nothing at its sources, but people must know that its sinks write."""
+    sinks = [(name, each) for name, each in topology.plan.components.items() if each.sink_key is not None]
+    named = ", ".join([f"{name} ({each.type_name.rpartition(':')[2]})" for name, each in sinks])
+    writers = f"these sinks write as usual: {named}" if sinks else "it has no sinks"
+    return f"{topology.name} reads each source up to where it ends now; {writers}"
 
 
 def save_last_rows(cluster: LocalCluster, running: LocalRunning) -> None:

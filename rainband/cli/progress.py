@@ -17,7 +17,7 @@ WIDTH = 30
 def has_end(topology: Topology) -> bool:
     """Whether all its spouts read sources that end."""
     spouts = [topology.components[name] for name, each in topology.plan.components.items() if each.kind == "spout"]
-    return all(hasattr(spout, "make_source") and spout.make_source().ends for spout in spouts)
+    return all(hasattr(spout, "source_to_read") and spout.source_to_read().ends for spout in spouts)
 
 
 def with_bar(statistics: Statistics, text: str) -> str:

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from typing import Any
 from zlib import crc32
 
-from rainband import RainbandError, TopologyContext
+from rainband import RainbandError, TopologyContext, UsageError
 from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Decoded
 from rainband.formats.kinds import Format
@@ -132,6 +132,18 @@ class Source:
         It is called when the topology is built, and shown to people. So it must not connect, or contain passwords.
         """
         return {}
+
+    def stop_at_end(self) -> None:
+        """Called on a copy, before `start`, for a bounded run. Then each reader must end where its partition ends now.
+
+        `commit` is never called in such a run, and nothing else may change the system either. Raise UsageError if that
+        is not possible. It must not connect.
+        """
+        if not self.ends:
+            if self.replays:
+                raise UsageError("its source does not know where it ends", f"Define {type(self).__name__}.stop_at_end")
+            problem = "its source has no end, and does not keep what was read"
+            raise UsageError(problem, "Write its rows to files first, and read those")
 
     def start(self, context: SourceContext) -> None:
         """Called first. If this raises, the topology does not start."""

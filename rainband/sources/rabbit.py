@@ -84,6 +84,10 @@ class RabbitSource(MessageSource):
     def reads_from(self) -> dict[str, str | list[str]]:
         return {**self.address.place(), "queue": self.queue}
 
+    def stop_at_end(self) -> None:
+        problem = "a queue cannot be read without acknowledging its messages"
+        raise UsageError(problem, "Write its rows to files first, and read those")
+
     def start(self, context: SourceContext) -> None:
         super().start(context)
         self.address.check(context.task)

@@ -78,6 +78,10 @@ class RedisSource(MessageSource):
     def reads_from(self) -> dict[str, str | list[str]]:
         return {**self.address.place(), "stream": self.streams}
 
+    def stop_at_end(self) -> None:
+        self.ends = True
+        self.stops: dict[str, str] = {}  # the last id of each stream
+
     def start(self, context: SourceContext) -> None:
         super().start(context)
         self.address.check(context.task)
@@ -133,6 +137,8 @@ class StreamReader(Reader):
                 source.awaited.add(stream)
                 raise self.redis.server.failure(f"there is no stream {stream!r}. Correct its name, or add an entry")
             self.position = position or self._first_position()
+            if source.ends:
+                source.stops.setdefault(stream, Extent.of(*self.redis.run(self.info)).last)
         except Exception:
             self.close()
             raise
@@ -146,6 +152,7 @@ class StreamReader(Reader):
         extent, entries = Extent.of(info), new[0][1] if new else []
         found = Marks(*[mark_of(each[0]) if each else "" for each in marked])
         if last == self.source.begin and order(extent.last) < order(last):  # its start has not come yet
+            self.ended = self.source.ends
             return ()
         if (change := kinship(known, found, last, extent)) is not Kinship.SAME:
             self._follow(change, extent)
@@ -162,6 +169,10 @@ class StreamReader(Reader):
         newest = mark_of(entries[-1]) if entries else found.newest
         first = extent.first_mark or known.first
         self.position = (end, count, known.oldest or first, first, newest if id_in(newest) == end else "")
+        if self.source.ends:
+            stop = order(self.source.stops[stream])
+            self.ended = len(entries) < limit or order(end) >= stop
+            entries = [entry for entry in entries if order(entry[0].decode()) <= stop] if self.ended else entries
         if not entries:
             return ()
         ids, records = zip(*entries, strict=True)

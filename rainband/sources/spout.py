@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any
+from copy import copy
+from typing import Any, Self
 
 from rainband import EventTime, Feed, ReliableSpout, TopologyContext, UsageError
 from rainband.formats import Format
 from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Fields, Row
+from rainband.sources.bounding import BoundedSource
 from rainband.sources.contract import Source, SourceContext
 from rainband.sources.dating import Dating
 from rainband.sources.partitions import Partitions
@@ -32,6 +34,8 @@ class SourceSpout(ReliableSpout):
     __model: type[Any] | None = None
     __format: Format | None = None
     __guessed = False
+    __is_bounded = False
+    __rows_max: int | None = None
 
     def __init__(
         self,
@@ -66,6 +70,21 @@ class SourceSpout(ReliableSpout):
             raise UsageError(f"{type(self).__name__} got {self.__source!r:.80}", "Pass an instance of a Source")
         return self.__source
 
+    def source_to_read(self) -> Source:
+        """The result of `make_source`, as this spout reads it: whole, or bounded."""
+        source = self.make_source()
+        return BoundedSource(source, self.__rows_max) if self.__is_bounded else source
+
+    def bounded(self, rows_max: int | None = None) -> Self:
+        """A copy that reads up to where its source ends now, or at most `rows_max` records per task, and finishes.
+
+        It commits, acknowledges and creates nothing. Raises UsageError if the source cannot be read so.
+        """
+        spout = copy(self)
+        spout.__is_bounded, spout.__rows_max = True, rows_max
+        spout.source_to_read()
+        return spout
+
     def source_model(self) -> type[Any] | None:
         """The class that it was given as `of`."""
         return self.__model
@@ -91,7 +110,7 @@ class SourceSpout(ReliableSpout):
         return self.__partitions.feed
 
     def open(self, context: TopologyContext) -> None:
-        source = self.make_source()
+        source = self.source_to_read()
         source.context = self.source_context(context)
         self.__partitions = Partitions(source, context, Dating(self.event_time, context.fields()))
         source.context.now = self.engine_feed().now

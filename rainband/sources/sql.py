@@ -100,6 +100,9 @@ class QuerySource(Source):
         place = place_of(self.url, self.secret)
         return {"system": "a database", **place, "table": tables, "growing column": self.growing[:1] or ["none"]}
 
+    def stop_at_end(self) -> None:
+        self.ends = True
+
     def start(self, context: SourceContext) -> None:
         super().start(context)
         self.engine().dispose()
@@ -114,7 +117,7 @@ class QuerySource(Source):
         return [f"by {self.growing[0]}" if self.growing else "once"]
 
     def open(self, partition: str, position: Any) -> Reader:
-        return (GrowingReader if self.growing else OnceReader)(self, position)
+        return (OnceReader if self.ends else GrowingReader)(self, position)
 
     def decode_again(self, raw: Any, state: Any) -> Decoded:
         return self.context.decoder.mappings([raw])[0]
@@ -157,6 +160,12 @@ class QueryReader(Reader):
         self.source.context.decoder.fields.check_columns("the query", self.names)
         return result
 
+    def subquery(self) -> Any:
+        """The query, with the columns of `growing`."""
+        is_text = type(self.source.query) is str
+        query = self.query.columns(*map(self.sql.column, self.source.growing)) if is_text else self.query
+        return query.subquery("query")
+
     def block(self, rows: Sequence[Any], origin: Any) -> Block:
         names, decoder = self.names, self.source.context.decoder
         return Block(
@@ -180,7 +189,7 @@ class OnceReader(QueryReader):
                 for setting in BEFORE_STREAMING.get(self.engine.name, ()):
                     connection.exec_driver_sql(setting)
                 self.dialect.begin(connection)
-                query = self.dialect.whole(connection, self.query, self.source.context.task.report_error)
+                query = self._statement(connection)
                 connection.execution_options(yield_per=PAGE_ROWS)
                 self.result = self.resources.enter_context(self.run(connection, query))
                 if count and last not in self._digests(connection, list(islice(self.result, count - 1, count))):
@@ -192,6 +201,13 @@ class OnceReader(QueryReader):
             return ()
         self.position = (count + len(rows), _digest(rows[-1]))
         return self.block(rows, lambda index: f"row {count + index + 1} of the query")
+
+    def _statement(self, connection: Any) -> Any:
+        if not self.source.growing:
+            return self.dialect.whole(connection, self.query, self.source.context.task.report_error)
+        rows = self.subquery()  # a bounded run gets the rows that polling would find now, in the same order
+        columns = [rows.c[name] for name in self.source.growing]
+        return self.dialect.select(connection, rows).where(*[each.is_not(None) for each in columns]).order_by(*columns)
 
     def _digests(self, connection: Any, rows: list[Any]) -> list[bytes]:
         return list(map(_digest, [*self.dialect.values(rows), *self.dialect.formerly(connection, rows)]))
@@ -239,9 +255,7 @@ class GrowingReader(QueryReader):
     def _fetch(self) -> None:
         with self.asking(), self.engine.connect() as connection:
             self.dialect.begin(connection)
-            growing = self.source.growing
-            query = self.query.columns(*map(self.sql.column, growing)) if type(self.source.query) is str else self.query
-            self.rows = query.subquery("query")
+            self.rows = self.subquery()
             self.selected = self.dialect.select(connection, self.rows)
             if self.position and len(self.position) == 2:
                 self._convert_position(connection)

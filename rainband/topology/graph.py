@@ -13,6 +13,7 @@ from rainband.config.settings import Config, select_scopes, validated
 from rainband.errors import InvalidTopology, UsageError, did_you_mean
 from rainband.groupings.specs import CustomGrouping
 from rainband.topology import snapshot
+from rainband.topology.bounding import bounded_spout
 from rainband.topology.declared import Declaration, DeclaredComponent, Snapshot
 from rainband.topology.drawing import svg_of
 from rainband.topology.plan import Plan
@@ -127,6 +128,22 @@ class Topology:
             raise InvalidTopology(problems)
         components = tuple([replaced.get(d.id, d) for d in self._declaration.components])
         return Topology(replace(self._declaration, components=components), self.project)
+
+    def bounded(self, rows_max: int | None = None) -> Topology:
+        """A copy of this topology whose sources read up to where their input ends now, and then finish.
+
+        They commit, acknowledge and create nothing. With `rows_max`, each task of a source reads at most so many
+        records. Sinks write as usual. Raises InvalidTopology, which names each spout that cannot be read so.
+        """
+        components, problems = [], []
+        for declared in self._declaration.components:
+            try:
+                components.append(bounded_spout(declared, rows_max) if declared.kind == "spout" else declared)
+            except InvalidTopology as error:
+                problems.append(str(error))
+        if problems:
+            raise InvalidTopology(problems)
+        return Topology(replace(self._declaration, components=tuple(components)), self.project)
 
     def _repr_svg_(self) -> str:
         return svg_of(self.plan)

@@ -210,6 +210,17 @@ def _emits_untracked_only(kind: type) -> bool:
     return bool(given) and all(isinstance(value, ast.Constant) and value.value is None for value in given)
 
 
+def never_finishes(kind: type) -> bool:
+    """Whether no method of a spout's class mentions `finish`."""
+    owners = [owner for owner in kind.__mro__ if owner.__module__ != components.__name__]
+    members = [inspect.unwrap(value) for owner in owners for value in vars(owner).values() if inspect.isfunction(value)]
+    return not any(_mentions(member.__code__, "finish") for member in members if inspect.isfunction(member))
+
+
+def _mentions(code: CodeType, name: str) -> bool:
+    return name in code.co_names or any(_mentions(each, name) for each in code.co_consts if isinstance(each, CodeType))
+
+
 def _message_ids(tree: ast.AST) -> Iterator[ast.expr]:
     for node in ast.walk(tree):
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr.startswith("emit"):

@@ -11,7 +11,7 @@ from confluent_kafka.admin import AdminClient
 from google.protobuf.descriptor_pb2 import EnumValueDescriptorProto
 from servers.kafka import CLUSTER, KafkaBroker
 
-from kit.connectors import until
+from kit.connectors import read_bounded, until
 from kit.reading import keeping, kept
 from kit.registry import Registry
 from rainband import LocalCluster
@@ -85,6 +85,20 @@ def test_it_takes_over_from_a_group_and_commits(broker, cluster):
         running = cluster.submit(keeping(topic.spout(group="shop", start="committed")))
         assert numbers_after(running, 2) == [3, 4]
         running.wait_until(lambda _: other.committed([TopicPartition(topic.name, 0)], 60)[0].offset == 5, 60)
+
+
+def test_a_bounded_run_ends_at_the_present_offsets_and_commits_nothing(broker):
+    topic = Topic(broker, partitions=3)
+    producer = Producer({**topic.settings, "transactional.id": topic.name})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce(topic.name, '{"n": -1}', partition=1)  # this partition ends with a marker, and the last is empty
+    producer.commit_transaction(60)
+    topic.send(range(3000), partition=0)
+    spout = topic.spout(group=topic.name, settings={"enable.auto.commit": True})
+    assert sorted(read_bounded(spout, lambda: topic.send([9999] * 30))) == [(n,) for n in range(-1, 3000)]
+    with closing(Consumer({**topic.settings, "group.id": topic.name})) as other:
+        assert committed_offsets(other, [TopicPartition(topic.name, 0)], 60)[0].offset < 0
 
 
 def test_deleted_messages_and_recreated_topics_are_reported(broker, cluster, tmp_path):

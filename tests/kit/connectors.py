@@ -8,7 +8,7 @@ from functools import partial
 from kit.needs import started
 from kit.notes import notes
 from kit.patience import PATIENCE
-from kit.reading import keeping
+from kit.reading import keeping, kept
 from rainband import LocalCluster, TopologyBuilder, TopologyContext
 
 WAIT_S = 50 * PATIENCE
@@ -118,3 +118,13 @@ def check_query(text, look):
     with LocalCluster() as cluster:
         running = cluster.submit(Query(text).topology(), config=QUICK)
         until(look, running.errors)
+
+
+def read_bounded(spout, meanwhile=lambda: None):
+    """The rows of a bounded run, as a list. `meanwhile` is called after its first row."""
+    with LocalCluster() as cluster:
+        running = cluster.submit(keeping(spout, config={"topology.max.spout.pending": 1}).bounded())
+        until(lambda: (now := running.statistics()).emitted or now.drained, running.errors)
+        meanwhile()
+        until(lambda: running.statistics().drained, running.errors)
+        return kept(running)

@@ -72,6 +72,8 @@ class FileSource(Source):
     """`find` gives the files, and `shown` names them for people. `settle_s` is that of FileSpout."""
 
     sequential = True
+    is_bounded = False
+    may_grow = False  # in a bounded run of followed files, whose last line may be incomplete
 
     def __init__(
         self,
@@ -92,6 +94,9 @@ class FileSource(Source):
         self.opened: dict[FileReader, None] = {}  # the one that was read longest ago comes first
         self.records_read, self.bytes_read = 1, 100.0  # for the lag, which begins with a guess
 
+    def stop_at_end(self) -> None:
+        self.may_grow, self.ends, self.is_bounded, self.opened = not self.ends, True, True, {}
+
     def start(self, context: SourceContext) -> None:
         super().start(context)
         self.files = self.find(context)
@@ -107,8 +112,10 @@ class FileSource(Source):
                 self.tracker.add(name, Position(*position))
 
     def partitions(self) -> list[str]:
-        matching, self.listed_at = self.files.matching(followed=not self.ends), self.context.now()
-        if self.ends and not matching and not self.tracker.used:
+        matching, self.listed_at = self.files.matching(followed=self.may_grow or not self.ends), self.context.now()
+        if self.may_grow and not matching:
+            self.context.task.report_notice(f"no file matches {self.shown}")
+        elif self.ends and not matching and not self.tracker.used:
             raise UsageError(f"no file matches {self.shown} on this worker", "Correct the path, or pass follow=True")
         self.follow_s = max(REMOTE_FOLLOW_S if self.blocking else FOLLOW_S, len(matching) / LISTED_PER_S)
         with suppress(FileNotFoundError):  # a rotation is under way, so look again next time
@@ -141,7 +148,10 @@ class FileSource(Source):
 
     def content_of(self, entry: Entry) -> Content:
         is_text = not isinstance(self.format_of(entry), TABLES)
-        return Content(self.files.open(entry), entry.path, is_text, self.options.encoding)
+        content = Content(self.files.open(entry), entry.path, is_text, self.options.encoding)
+        if self.is_bounded and is_text and entry.size > 0 and content.file.seekable():
+            content.size_max = entry.size
+        return content
 
     def head_of(self, entry: Entry) -> bytes:
         with closing(self.content_of(entry)) as content, suppress(Damaged):
@@ -221,7 +231,7 @@ class FileReader(Reader):
         source, file = self.source, self.file
         try:
             records = self._open(entry)
-            final = source.ends or source.files.are_whole or bool(records.content.compression)
+            final = (source.ends and not source.may_grow) or source.files.are_whole or bool(records.content.compression)
             block = records.take(entry.path, limit, final)
             if block is None and not final and self._has_last_record(records, entry):
                 block = records.take(entry.path, limit, True)
@@ -238,7 +248,7 @@ class FileReader(Reader):
             return self._give_up(entry, error)
         if block is None:
             self._reach_end(records, entry)
-            if final or source.blocking or isinstance(records, TableRecords):
+            if final or source.ends or source.blocking or isinstance(records, TableRecords):
                 self.close()
             return None
         file.position = Position(
@@ -254,7 +264,12 @@ class FileReader(Reader):
         """Whether a followed file ends with a record that is complete, although it has no line break."""
         if not isinstance(records, TextRecords) or not records.unfinished():
             return False
-        return records.is_whole_object() or (self.source.settle_s is not None and self._is_quiet(entry, inf))
+        settle_s = self.source.settle_s
+        if records.is_whole_object() or settle_s is None:
+            return records.is_whole_object()
+        if self.source.may_grow:  # there is no second listing to compare with
+            return datetime.now(UTC).timestamp() - entry.changed_at >= settle_s
+        return self._is_quiet(entry, inf)
 
     def _reach_end(self, records: Records, entry: Entry) -> None:
         source, tell = self.source, self.source.context.task.report_notice
@@ -265,7 +280,11 @@ class FileReader(Reader):
                 self.exhausted = entry  # but not in its position, since the row is lost if the file is removed
             self.stalled = entry
             return
-        if source.ends and isinstance(source.files, LocalFiles) and source.files.again(entry).size != entry.size:
+        if source.may_grow:
+            if records.unfinished():
+                notice = f"the last row of {entry.path} is left out, because it has no line break or an open quote"
+                tell(f"{notice}. If such files are complete, {SETTLE_FIX}")
+        elif source.ends and isinstance(source.files, LocalFiles) and source.files.again(entry).size != entry.size:
             notice = f"{entry.path} was still being written, so its end may be missing or cut off"
             tell(f"{notice}. Read it when it is complete, or pass follow=True")
         self._exhaust(entry)

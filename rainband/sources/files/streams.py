@@ -49,6 +49,7 @@ class Content:
         self.encoding = encoding
         self.start = self.offset = 0
         self.head = b""
+        self.size_max: int | None = None  # of a file without compression: what it has gained since is not read
         self._stack = ExitStack()
         self._stack.callback(file.close)
         self._read: Any = None
@@ -98,6 +99,8 @@ class Content:
             return b""
         try:
             self._read = self._read or self._unpacking()
+            if self.size_max is not None and not self.compression:
+                size = max(0, min(size, self.size_max - self.file.tell()))
             return self._read(size) or b""
         except Exception as error:
             if not self.compression or not is_damage(error):

@@ -23,6 +23,7 @@ DEFAULTS = {
     "log_level": 0,  # the watcher reports errors
 }
 FIXED = {"auto.offset.reset": "error", "enable.partition.eof": True}  # or gaps and ends would pass unnoticed
+WITHOUT_TRACE = {"enable.auto.commit": False, "allow.auto.create.topics": False}
 # librdkafka tells only in the text of its error that a partition has lost messages, and where the rest ends.
 TRUNCATION = "log truncation detected"
 COMMON_END = re.compile(TRUNCATION + r" at .* broker end offset is (\d+)")
@@ -58,11 +59,15 @@ class KafkaSource(Source):
         self.clusters: set[str] = set()  # in which its positions were taken
         self.has_fetched = self.was_cut_off = False  # both about the present consumer
         self.taken = 0  # batches, by any reader
+        self.stops: dict[str, int] = {}  # in a bounded run, the offset at which each partition ends
 
     def reads_from(self) -> dict[str, str | list[str]]:
         servers = str(self.settings.get("bootstrap.servers") or "").lower().replace(",", " ").split()
         pattern = self.wanted.pattern.pattern if self.wanted.pattern is not None else ""
         return {"system": "Kafka", "topic": self.wanted.topics, "pattern": pattern, "server": servers}
+
+    def stop_at_end(self) -> None:
+        self.ends = True
 
     def start(self, context: SourceContext) -> None:
         try:
@@ -73,6 +78,7 @@ class KafkaSource(Source):
         self.kafka: Any = confluent_kafka
         task = context.task
         self.settings = DEFAULTS | self.settings | context.settings_in(self.secret) | FIXED
+        self.settings |= WITHOUT_TRACE if self.ends else {}
         self.settings["group.id"] = self.group or self.settings.get("group.id", f"{task.topology}-{task.component}")
         self.consumer = self._new_consumer()
         self.watcher = Watcher(self.settings, self.wanted, self.begun, self.is_own)
@@ -92,6 +98,8 @@ class KafkaSource(Source):
         self.check_cluster()
         if watcher.problem:
             raise ConnectionError(watcher.problem)
+        if self.ends and not self.stops:
+            self.stops = {name: extent.high for name, extent in watcher.extents.items()}
         return names
 
     def check_cluster(self) -> str:
@@ -184,6 +192,8 @@ class KafkaReader(Reader):
         source = self.source
         if not self.messages and self.check():
             source.fetch(self, limit)
+        if source.ends:
+            self._stop_at(source.stops[self.name], limit)
         taken, self.messages = self.messages[:limit], self.messages[limit:]
         is_at_end = self.end is not None and not self.messages
         self.has_unread = not is_at_end or bool(source.watcher.problem)
@@ -197,7 +207,9 @@ class KafkaReader(Reader):
 
     def lag(self) -> int | None:
         extent = self.source.watcher.extents.get(self.name)
-        return None if extent is None else max(0, extent.high - max(self.at.offset, extent.low))
+        if extent is None:
+            return None
+        return max(0, self.source.stops.get(self.name, extent.high) - max(self.at.offset, extent.low))
 
     def commit(self, position: Any) -> None:
         if self.source.group:
@@ -258,6 +270,16 @@ class KafkaReader(Reader):
                 self.refusal = error.str() if error.code() == kafka.KafkaError._AUTO_OFFSET_RESET else ""
                 self.error = None if self.refusal else ConnectionError(f"{self.name}: {error.str()}")
                 return
+
+    def _stop_at(self, stop: int, limit: int) -> None:
+        """Leave out the messages from the offset `stop` on, and end with the read that takes the last one before it."""
+        if self.messages and self.messages[-1].offset() + 1 >= stop:
+            self.messages, self.end = [each for each in self.messages if each.offset() < stop], stop
+        if (self.end is not None or self.at.offset >= stop) and len(self.messages) <= limit:
+            self.ended = True
+            self.unassign()
+        elif self.source.watcher.problem and not self.messages:  # the partitions are not listed again
+            raise ConnectionError(self.source.watcher.problem)
 
     def _position_in(self, extent: Extent) -> Position:
         """Where to go on. It reports what is gone."""

@@ -13,12 +13,17 @@ ROWS_AT_ONCE = 10_000
 
 
 class Snapshot:
-    """`catalog` has a connection of its own. Each table is read from behind a key, or whole if that is empty."""
+    """`catalog` has a connection of its own. Each table is read from behind a key, or whole if that is empty.
+
+    `name` is that of an exported snapshot, or "" for the present moment.
+    """
 
     def __init__(self, catalog: Catalog, lsn: int, name: str, tables: Iterable[tuple[Table, Cells]]) -> None:
         self.connection = connection = catalog.connection
         self.lsn = lsn
-        connection.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT '{name}'")
+        connection.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        if name:
+            connection.execute(f"SET TRANSACTION SNAPSHOT '{name}'")
         self.transaction = Transaction(lsn, catalog.rows("SELECT now()")[0][0].timestamp())
         self.relations: deque[Relation] = deque()
         self.estimated_rows = 0

@@ -93,6 +93,12 @@ class ChangeSource(MessageSource):
         tables = [table.removeprefix("public.") for table in self.tables]
         return {**self.address.place(), "table": tables, "slot": self.slot}
 
+    def stop_at_end(self) -> None:
+        if not self.snapshot:
+            fix = "With snapshot=True, it gives the rows that the tables have now"
+            raise UsageError("changes cannot be read without advancing a replication slot", fix)
+        self.ends = True
+
     def start(self, context: SourceContext) -> None:
         super().start(context)
         self.address.check(context.task)
@@ -107,9 +113,10 @@ class ChangeSource(MessageSource):
             self.fetch_unchanged = not all(each.sink_key and each.writes_columns for each in sinks)
 
     def open(self, partition: str, position: Any) -> Reader:
-        from rainband.sources.postgres.reader import ChangeReader  # which imports psycopg
+        from rainband.sources.postgres.present import PresentReader  # these import psycopg
+        from rainband.sources.postgres.reader import ChangeReader
 
-        return ChangeReader(self, position)
+        return (PresentReader if self.ends else ChangeReader)(self, position)
 
     def block_of(self, changes: list[Change]) -> Block:
         block = self.block(changes, changes, lambda each: f"{each.relation.name} at {lsn_text(each.transaction.lsn)}")

@@ -134,7 +134,7 @@ class TableSource(Source):
         self.readers: set[TableReader] = set()
         self.decoded_at = self.reminded_at = -inf
         self.has_reported = False
-        self.inner: Source = table.spout.make_source()
+        self.inner: Source = table.spout.source_to_read()
         for name in ("ends", "follow_s", "blocking", "sequential", "replays", "delivery_guarantee"):
             setattr(self, name, getattr(self.inner, name))
 
@@ -224,6 +224,11 @@ class TableSpout(SourceSpout):
 
     def make_source(self) -> TableSource:
         return TableSource(self.table, self.functions)
+
+    def bounded(self, rows_max: int | None = None) -> TableSpout:
+        spout = copy(self)
+        spout.table = replace(self.table, spout=self.table.spout.bounded(rows_max))
+        return spout
 
 
 def _for_single_records(task: TopologyContext) -> TopologyContext:

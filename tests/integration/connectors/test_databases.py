@@ -10,7 +10,7 @@ from servers import free_port
 from servers.daemon import PASSWORD
 from servers.postgres import LogicalPostgres
 
-from kit.connectors import check_failing, check_query, piped, reading, serving, survive, until
+from kit.connectors import check_failing, check_query, piped, read_bounded, reading, serving, survive, until
 from kit.notes import Note, notes
 from kit.sinks import writing
 from rainband import LocalCluster, TopologyBuilder, UsageError
@@ -81,6 +81,16 @@ def test_conformance_over_tls_with_few_rights(db):
     query = "SELECT id::int8, text, date '2026-01-01' + id / 10 AS day FROM notes WHERE 'a :b' LIKE '%:b' ORDER BY id;"
     for growing in ((), "day"):
         check_source(SqlSpout(query, secret="db", of=Note, growing=growing), notes(0, 30), bad=1, secrets=secrets)
+
+
+def test_a_bounded_run_reads_the_present_rows_without_a_slot(db):
+    db.add(notes(0, 50))
+    changes = PostgresChanges("notes", url=db.url, of=Note)
+    assert read_bounded(changes, lambda: db.add(notes(50, 60))) == [(*row, "snapshot") for row in notes(0, 50)]
+    assert db.run("SELECT 1 FROM pg_replication_slots") == []
+    assert db.run("SELECT 1 FROM pg_publication_tables") == []
+    query = SqlSpout("TABLE notes", url=db.url, of=Note, growing="id")
+    assert read_bounded(query, lambda: db.add(notes(60, 70))) == notes(0, 60)
 
 
 @pytest.mark.parametrize("kind", ["changes", "query"])

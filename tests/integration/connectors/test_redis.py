@@ -8,7 +8,7 @@ from msgspec import UNSET
 from servers import free_port
 from servers.brokers import Redis
 
-from kit.connectors import check_failing, check_query, piped, reading, serving, survive
+from kit.connectors import check_failing, check_query, piped, read_bounded, reading, serving, survive
 from kit.notes import Note, notes
 from kit.sinks import prepared, tuples, writing
 from rainband import Batch
@@ -37,6 +37,13 @@ def add(client, rows, stream="in"):
 
 def entries(client):
     return [(int(fields["id"]), fields["text"]) for _, fields in client.xrange("out")]
+
+
+def test_a_bounded_run_ends_at_the_present_last_entry(server, client):
+    add(client, notes(0, 50))
+    spout = RedisStreamSpout("in", url=server.url, of=Note)
+    assert read_bounded(spout, lambda: add(client, notes(50, 60))) == notes(0, 50)
+    assert read_bounded(RedisStreamSpout("in", url=server.url, of=Note, start="latest")) == []
 
 
 def test_conformance_over_tls(server, client):

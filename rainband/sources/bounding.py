@@ -1,0 +1,66 @@
+"""Wraps a source for a run that reads up to where the input ends now, and leaves no trace there."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable, Sequence
+from copy import copy
+from typing import Any
+
+from rainband.sources.contract import Block, Reader, Source, SourceContext
+
+
+class BoundedSource(Source):
+    """Never commits. `left` counts the records that this task may still read. Raises UsageError."""
+
+    ends = True
+
+    def __init__(self, source: Source, rows_max: int | None) -> None:
+        self.inner = copy(source)
+        self.inner.stop_at_end()
+        self.left = sys.maxsize if rows_max is None else rows_max
+        self.blocking, self.sequential, self.replays = source.blocking, source.sequential, source.replays
+
+    def start(self, context: SourceContext) -> None:
+        self.context = self.inner.context = context
+        self.inner.start(context)
+
+    def resume(self, positions: Any) -> None:
+        self.inner.resume(positions)
+
+    def partitions(self) -> Iterable[str] | None:
+        return self.inner.partitions()
+
+    def task_of(self, partition: str, tasks: int) -> int:
+        return self.inner.task_of(partition, tasks)
+
+    def open(self, partition: str, position: Any) -> Reader:
+        return BoundedReader(self, self.inner.open(partition, position))
+
+    def decode_again(self, raw: Any, state: Any) -> Any:
+        return self.inner.decode_again(raw, state)
+
+    def close(self) -> None:
+        self.inner.close()
+
+
+class BoundedReader(Reader):
+    def __init__(self, source: BoundedSource, inner: Reader) -> None:
+        self.source = source
+        self.inner = inner
+        self.position = inner.position
+
+    def read(self, limit: int) -> Sequence[Any] | Block:
+        source, inner = self.source, self.inner
+        records = inner.read(min(limit, source.left)) or () if source.left > 0 and not inner.ended else ()
+        source.left -= len(records)
+        self.position, self.ended = inner.position, inner.ended or source.left <= 0
+        self.has_unread = not self.ended  # a slow server must not let event time go on without its rows
+        return records
+
+    def lag(self) -> int | None:
+        lag = self.inner.lag()
+        return None if lag is None else max(0, min(lag, self.source.left))
+
+    def close(self) -> None:
+        self.inner.close()
