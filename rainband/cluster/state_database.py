@@ -284,3 +284,11 @@ class DatabaseTable:
             some = values[start : start + count]
             changes += writer.execute(statement.format(",".join([marks] * (len(some) // width))), some).rowcount
         return changes
+
+
+def move_database(old_path: Path, new_path: Path) -> None:
+    """Rename a database that nobody has open, if there is one. After a crash, call it again. Raises OSError."""
+    if old_path.exists():
+        for suffix in ("-wal", ""):
+            with contextlib.suppress(FileNotFoundError):
+                Path(f"{old_path}{suffix}").replace(f"{new_path}{suffix}")

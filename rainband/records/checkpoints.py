@@ -27,6 +27,10 @@ class DiskPart(Record, frozen=True):
     chain_bytes: int
 
 
+class Selection(Record, frozen=True):
+    """The records of a file that one worker needs."""
+
+
 class CheckpointPart(Record, frozen=True):
     """The state of one worker's tasks. Each of the `files` contains what has changed since the one before it.
 
@@ -49,6 +53,7 @@ class CheckpointPart(Record, frozen=True):
     tallies: dict[str, Tally] = {}
     disk: DiskPart | None = None
     is_stuck: bool = False  # a task here is out, so its tuples stay in flight
+    total_bytes: int = 0  # about the size of all its files
 
 
 class CheckpointSummary(Record, frozen=True):
@@ -74,6 +79,7 @@ class Checkpoint(Record, frozen=True):
 
     `before` is the newest checkpoint that shares no file with this one. It is used when a file is damaged.
     `tallies` count all rows that were given up before this moment, by component.
+    `taken_from` is the id of the topology that a savepoint was taken from, whose hosts may still have its files.
     `rescaled_from` is only set in what earlier releases have stored.
     A topology without state leaves no files. Its savepoint has the encoded `spout_positions` and dead letters, by task.
     """
@@ -89,6 +95,7 @@ class Checkpoint(Record, frozen=True):
     tallies: dict[str, Tally] = {}
     rescaled_from: str = ""
     spout_positions: dict[int, bytes] = {}
+    taken_from: str = ""
 
     @property
     def is_still(self) -> bool:

@@ -65,6 +65,8 @@ class WorkerCheckpoints:
         self.waits_for_disk = False  # the database of the state does not have the last checkpoint yet
         self.other_work = 0  # changes of state that no task has counted
         self.is_damaged = False
+        self.uploading: frozenset[str] = frozenset()  # see CheckpointDone
+        self.is_copied = False
         self.failed_writes = 0  # in a row
         self.write_error = ""  # set once several writes in a row have failed
         self.work_at_cut = self.work_covered = -1
@@ -266,6 +268,7 @@ class WorkerCheckpoints:
             self.tallies,
             is_stuck=self.is_stuck,
             disk=self.chain.disk,
+            total_bytes=self.chain.total_bytes,
         )
 
     def confirm(self, number: int, now: float) -> None:
@@ -278,5 +281,5 @@ class WorkerCheckpoints:
             local_task.confirm(number)
         if number == self.number:
             self.work_covered = self.work_at_cut
-            self.files.keep_only(self.chain.prefix, self.chain.confirm())
+            self.files.keep_only(self.chain.prefix, self.chain.confirm() | self.uploading)
             self.on_confirmed()

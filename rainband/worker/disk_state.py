@@ -79,7 +79,7 @@ class DiskState:
             raise self.database.read_error
         self.passes += 1
         was_saving, self.is_saving = self.is_saving, self.checkpoints.assignment.status in SAVING
-        if self.is_saving and not was_saving:
+        if self.is_saving and not was_saving and not self.checkpoints.is_copied:
             self.chain.check(self.checkpoints.files.read)
         is_stored = self.unstored is not None and self._store(self.unstored, now)
         expires = not self.budget.holds_back and sum([expiry.expire_some() for expiry in self.tables.expiries]) > 0

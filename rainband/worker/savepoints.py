@@ -105,12 +105,23 @@ def decode_position(data: bytes, pickle_types: frozenset[str]) -> Any:
     return parts[0] if len(parts) == 1 else merged_positions(parts)
 
 
-def check_savepoint(savepoint: Checkpoint, read: Callable[[str], bytes], plan: Plan) -> None:
-    """Load a savepoint with the code in this process, and keep nothing. Raises Refused if data would be lost."""
+def check_savepoint(
+    savepoint: Checkpoint,
+    read: Callable[[str], bytes],
+    plan: Plan,
+    checked: Container[str] = (),
+    is_early: bool = False,
+) -> bool:
+    """Load a savepoint with the code in this process, and keep nothing. Raises Refused if data would be lost.
+
+    Returns whether no value was left out. The files in `checked` have passed an earlier call. If it `is_early`, the
+    topology still runs, so tuples that wait are of no concern.
+    """
     moves, losses = Moves(Claims(savepoint, plan)), Losses()
     cannot = f"{plan.name} cannot continue from this savepoint"
     try:
-        for record in moves.claimed(saved_records(savepoint, read, ()), losses):
+        records = (one for one in saved_records(savepoint, read, ()) if not (is_early and one[1] in WHOLE))
+        for record in moves.claimed(records, losses):
             if record[1] in WHOLE:  # finding the task of each key would take long, and cannot fail
                 list(moves.moved(record))
         losses.check()
@@ -121,6 +132,7 @@ def check_savepoint(savepoint: Checkpoint, read: Callable[[str], bytes], plan: P
             raise Refused(f"{cannot}: {loss}", loss.fix)
     for name, count in moves.stranded.items():
         raise Refused(f"{cannot}: no bolt takes over {count:,} row(s) that wait in '{name}'", how_to_fix(name))
+    return not losses.found
 
 
 class Moves:

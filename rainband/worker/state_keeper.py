@@ -108,6 +108,11 @@ class StateKeeper:
             return now
         return now + WRITING_LOOK_S if checkpoints.is_writing else inf
 
+    def note_copy(self, uploading: tuple[str, ...], is_copied: bool) -> None:
+        """Take note of what a CheckpointDone says about the copy for a savepoint."""
+        if self.checkpoints is not None:
+            self.checkpoints.uploading, self.checkpoints.is_copied = frozenset(uploading), is_copied
+
     def confirm(self, number: int, now: float) -> None:
         """Confirm checkpoint `number`, which is complete in all workers."""
         if self.checkpoints is not None:

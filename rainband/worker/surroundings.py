@@ -50,6 +50,7 @@ class Surroundings:
     state_files: StateFiles | None = None
     every_try_counts: bool = False
     read_blob: Callable[[str], bytes] = _no_blob
+    blob_path: Callable[[str], Path] | None = None  # the same file on this host's disk, until the state is restored
     still_restoring: Callable[[], object] = lambda: None
     state_directory: Path | None = None
     burst: int = 1  # how many calls of a spout may happen at one moment of a virtual clock

@@ -36,6 +36,11 @@ class FileChain:
         """The name of the file that is being written. Its other pieces add a dot and more to it."""
         return f"{self.prefix}{self.generation}-{self.number}"
 
+    @property
+    def total_bytes(self) -> int:
+        """About the size of all its files."""
+        return self.bytes_whole + self.bytes_since if self.disk is None else self.disk.chain_bytes
+
     def begin(self, number: int) -> bool:
         """Begin the file of checkpoint `number`. Returns whether it must have all rows."""
         is_new_series = series(number) != series(self.number)
