@@ -46,6 +46,6 @@ def test_a_renamed_table_keeps_its_position_and_state_under_its_state_name(deplo
     table = "CREATE TABLE {} (who TEXT PRIMARY KEY, shop TEXT) WITH (connector = 'file', path = 'a.csv', {});"
     marks = "delete_if = {'shop': 'closed'}"
     assert deploy(table.format("t", marks) + COUNT.format("who", "t")) == [("ann", 1)]
-    with pytest.raises(Refused, match="there is no spout 't' now"):
+    with pytest.raises(Refused, match="--drop-state"):
         deploy(table.format("u", marks) + COUNT.format("who", "u"))
     assert deploy(table.format("u", f"{marks}, state_name = 't'") + COUNT.format("who", "u")) == []
