@@ -11,6 +11,7 @@ import pytest
 
 from rainband import Bolt, InvalidTopology, Spout, TopologyBuilder, complete_topology
 from rainband.topology.plan import Plan
+from rainband.topology.validate import plan_of
 
 HERE = Path(__file__).parent
 listings = pytest.mark.parametrize("listing", sorted(HERE.glob("releases/*/surface.txt")), ids=lambda p: p.parent.name)
@@ -83,12 +84,14 @@ def routing(config=None):
 
 
 @pytest.mark.parametrize(("version", "tasks"), [(1, [5, 1, 3, 0, 7, 3, 7]), (2, [5, 4, 6, 5, 0, 2, 7])])
-def test_in_a_stored_plan_keys_go_where_its_release_sent_them(version, tasks):
-    topology, replace = routing(), msgspec.structs.replace
-    components = topology.plan.components
-    components = {**components, "where": replace(components["where"], key_groups=512, has_fixed_groups=False)}
-    topology.plan = replace(topology.plan, components=components, hash_version=version, format=1)
-    assert dict(complete_topology(topology).emitted("where")) == dict(zip(KEYS, tasks, strict=True))
+def test_in_a_stored_plan_keys_go_where_its_release_sent_them(version, tasks, monkeypatch):
+    def as_stored(declaration):
+        plan, replace = plan_of(declaration), msgspec.structs.replace
+        where = replace(plan.components["where"], key_groups=512, has_fixed_groups=False)
+        return replace(plan, components={**plan.components, "where": where}, hash_version=version, format=1)
+
+    monkeypatch.setattr("rainband.topology.graph.plan_of", as_stored)
+    assert dict(complete_topology(routing()).emitted("where")) == dict(zip(KEYS, tasks, strict=True))
 
 
 @pytest.mark.parametrize("number", ["format", "hash_version"])
