@@ -9,7 +9,7 @@ Invariants
 - fields: key group = stable hash mod G, and key_groups.py has its task. Only the values matter: not the names of the
   fields, the emitting task, or which tasks are blocked.
 - shuffle: while no target is blocked, the counts per target differ by at most one. Blocked targets are skipped, unless
-  all are blocked.
+  all are blocked. The worker may set other shares, and a preference for its own targets.
 - partial key: a key has two candidates (one if there is only one task). all: every index once. global: index 0.
 - The same seed and the same calls give the same results. Nothing depends on a clock or on hidden randomness.
 

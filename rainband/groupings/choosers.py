@@ -74,6 +74,63 @@ class Chooser:
             self.blocked_count += 1 if blocked else -1
 
 
+class WeightedTurns:
+    """Goes round some targets, each of which takes only its part of its turns. `owed` adds up what it has not got yet.
+    """
+
+    def __init__(self, n: int) -> None:
+        self.indexes: list[int] = []
+        self.parts: list[float] = []
+        self.owed: list[float] = [0.0] * n
+        self.at: i64 = 0
+
+    def renew(self, indexes: list[int], parts: list[float]) -> None:
+        most = max([parts[index] for index in indexes], default=1.0)
+        self.indexes = indexes
+        self.parts = [] if all(parts[index] == most for index in indexes) else [part / most for part in parts]
+
+    def take(self) -> int:
+        while True:
+            self.at = self.at + 1 if self.at + 1 < len(self.indexes) else 0
+            index = self.indexes[self.at]
+            if not self.parts:
+                return index
+            self.owed[index] += self.parts[index]
+            if self.owed[index] >= 1.0:
+                self.owed[index] -= 1.0
+                return index
+
+
+class Preference:
+    """Where the next tuples of a shuffle go, as long as some are `left`. All senders of an edge in a worker share it.
+
+    Targets here and elsewhere take turns apart, so that the usual choice does not look at all the others.
+    """
+
+    def __init__(self, n: int) -> None:
+        self.left: i64 = 0
+        self.near = WeightedTurns(n)
+        self.far = WeightedTurns(n)
+        self.leaving = 0.0  # the part of the tuples that goes to other workers
+        self.owed = 0.0
+
+    def renew(self, parts: list[float], local: list[int], tuples: int) -> None:
+        """Divide the next `tuples` by `parts`, which add up to one. `local` has the indexes in this worker."""
+        remote = [index for index, part in enumerate(parts) if part > 0.0 and index not in local]
+        self.near.renew(local, parts)
+        self.far.renew(remote, parts)
+        self.leaving = sum([parts[index] for index in remote]) if local else 1.0
+        self.left = tuples
+
+    def take(self) -> int:
+        self.left -= 1
+        self.owed += self.leaving
+        if self.owed < 1.0:
+            return self.near.take()
+        self.owed -= 1.0
+        return self.far.take()
+
+
 class Shuffle(Chooser):
     """Round robin over a random permutation of `targets` (default: all n), skipping blocked ones.
 
@@ -81,6 +138,7 @@ class Shuffle(Chooser):
     recently. With round robin, a target that has stopped would also get tuples, and its queue would grow without limit.
 
     With `shares`, a target takes only that part of its turns. `owed` adds up what it has not got yet.
+    A `preference` comes first, unless its target is blocked. Its owner reads the rate from `chosen`.
     """
 
     def __init__(self, n: int, seed: int, targets: Sequence[int] = ()) -> None:
@@ -91,6 +149,8 @@ class Shuffle(Chooser):
         self.newest = self.order[0]
         self.shares: list[float] = []
         self.owed: list[float] = []
+        self.preference: Preference | None = None
+        self.chosen: i64 = 0
 
     def set_shares(self, shares: list[float]) -> None:
         """Give the targets tuples in this proportion."""
@@ -106,6 +166,12 @@ class Shuffle(Chooser):
         Chooser.set_blocked(self, index, blocked)
 
     def choose(self, values: tuple[object, ...]) -> int:
+        self.chosen += 1
+        preference = self.preference
+        if preference is not None and preference.left > 0:
+            index = preference.take()
+            if self.blocked_count == 0 or not self.blocked[index]:
+                return index
         shares = self.shares
         if shares:
             self._skip_to_owed(shares)

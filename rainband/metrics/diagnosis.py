@@ -14,6 +14,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from msgspec import structs
+
 from rainband.metrics.terms import USUAL_TERMS, ComponentTerms, Terms
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import (
@@ -40,6 +42,7 @@ STARVED = 0.4  # of the time without a processor, although there is work
 QUEUE_S = 1.0  # of work that waits for a busy task: it does not keep up
 SOME_WORK = 0.1  # of the time: a task that is busy for less does not fill its worker
 LAG_S = 10.0  # of rows that wait in a source: the topology does not keep up
+CHEAP_S = 0.0002  # per call: beside a longer one, it does not matter whether the tuple came from another worker
 UNEVEN = 10  # the slowest hundredth of calls, as a multiple of the usual one: then both are shown
 UNDIVIDED = "Its grouping or topology.max.task.parallelism keeps it from more tasks. Change that, or make it faster."
 
@@ -79,8 +82,25 @@ def diagnose(statistics: Statistics, has_budget: bool = False, terms: Terms = US
     first, *others = sorted(parts, key=lambda name: parts[name], reverse=True)
     if parts[first] < MOST * sum(parts.values()) and _hot_task(statistics, first) is None:
         shares = {name: parts[name] / sum(parts.values()) for name in (first, others[0])}
-        return _few_workers(statistics, loads, shares, terms)
-    return _slow_source(spouts[first]) if first in spouts else _slow_bolt(statistics, first, loads, terms)
+        return _with_crossing(_few_workers(statistics, loads, shares, terms), statistics, terms)
+    found = _slow_source(spouts[first]) if first in spouts else _slow_bolt(statistics, first, loads, terms)
+    return _with_crossing(found, statistics, terms)
+
+
+def _with_crossing(found: Diagnosis, statistics: Statistics, terms: Terms) -> Diagnosis:
+    """Add to the cure of full loops that more tasks of a spout would keep its tuples in their workers, if so."""
+    places: dict[str, set[tuple[str, int]]] = {name: set() for name in statistics.components}
+    for task in statistics.tasks:
+        places[task.component].add((task.host, task.port))
+    for name, spout in statistics.components.items():
+        known = terms.of(name)
+        for bolt in known.shuffles_to if spout.kind == "spout" else ():
+            workers = len(places[bolt])
+            if spout.tasks < workers <= known.most_tasks and statistics.components[bolt].latency.p50_s < CHEAP_S:
+                advice = f"If `{name}` can divide its input, {workers} tasks of it keep its tuples in their workers"
+                command = f"rainband rebalance {statistics.name} -e {name}={workers}"
+                return structs.replace(found, cure=f"{advice} ({command}). {found.cure}")
+    return found
 
 
 def full_places(statistics: Statistics) -> set[tuple[str, int]]:

@@ -21,6 +21,7 @@ class ComponentTerms:
     divides: bool = True
     most_tasks: int = sys.maxsize  # that a rebalance accepts
     batch_s: float = 0.0
+    shuffles_to: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

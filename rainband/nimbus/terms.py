@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, cast
 
 from rainband.config.options import DEFAULTS
-from rainband.groupings.specs import ALL, GLOBAL
+from rainband.groupings.specs import ALL, GLOBAL, SPREADING_KINDS
 from rainband.metrics.terms import ComponentTerms, Terms
 from rainband.nimbus.rescaling import keeps_keys_together, most_tasks
 from rainband.topology.plan import ComponentPlan, Plan
@@ -16,6 +16,11 @@ BATCH_TIMEOUT = "topology.batch.timeout.ms"
 def terms_of(plan: Plan) -> Terms:
     """The terms of all its components, with the defaults of the settings that it does not have."""
     config: dict[str, Any] = {**DEFAULTS, **plan.config}
+    shuffled: dict[str, list[str]] = {}
+    for bolt in plan.components.values():
+        for source in bolt.inputs:
+            if source.kind in SPREADING_KINDS:
+                shuffled.setdefault(source.component, []).append(bolt.id)
     components = {
         name: ComponentTerms(
             below=plan.downstream(name),
@@ -25,6 +30,7 @@ def terms_of(plan: Plan) -> Terms:
             divides=is_spread(component) and component.executors < tasks_allowed(plan, component),
             most_tasks=tasks_allowed(plan, component),
             batch_s=cast(float, (config | component.config)[BATCH_TIMEOUT]) / 1000,
+            shuffles_to=tuple(shuffled.get(name, ())),
         )
         for name, component in plan.components.items()
     }

@@ -3,6 +3,7 @@
 Back-pressure alone does not do that: a slow task collects all pending trees long before its inbox is full, and then
 sets the pace of all. So each worker estimates for how long the queues of its tasks last, and tells those that shuffle
 to them. A task whose queue lasts much longer than the shortest gets a smaller share, until it has caught up.
+The same reports carry the rates by which locality.py keeps tuples in their worker.
 """
 
 from __future__ import annotations
@@ -13,12 +14,13 @@ import msgspec
 
 from rainband.errors import WireError
 from rainband.groupings.choosers import Shuffle
-from rainband.groupings.specs import SPREADING_KINDS
+from rainband.groupings.specs import LOCAL_OR_SHUFFLE, SPREADING_KINDS
 from rainband.messaging.frames import LOAD
 from rainband.messaging.links import Links
 from rainband.topology.plan import Plan
 from rainband.worker.flow.targets import Edge, Target
 from rainband.worker.tasks.bolts import BoltTask
+from rainband.worker.tasks.locality import ShuffledStream
 
 LOOK_S: Final = 0.04
 TOLERATED_S: Final = 0.025  # of work in a queue, beyond twice the shortest
@@ -28,8 +30,9 @@ RECOVERY: Final = 1.15  # of a share, at each look. A jump would flood a slow ta
 SHARE_MIN: Final = 1e-4
 
 Loads = dict[int, tuple[float, float]]  # (queue_s, cost_s) by task
+Rates = dict[int, float]  # tuples per second, by the number of a ShuffledStream
 encode: Final = msgspec.msgpack.Encoder().encode
-decode: Final = msgspec.msgpack.Decoder(Loads).decode
+decode: Final = msgspec.msgpack.Decoder(tuple[Loads, Rates]).decode
 
 
 class LoadMeter:
@@ -65,6 +68,7 @@ class ShuffledBolt:
         self.targets = targets
         self.senders = senders
         self.shares = [1.0] * len(targets)
+        self.streams: dict[int, ShuffledStream] = {}
 
     def adjust(self) -> None:
         """Compute the next shares from the loads, and give them to the choosers in this worker."""
@@ -85,6 +89,8 @@ class ShuffledBolt:
             for chooser in edge.choosers:
                 assert isinstance(chooser, Shuffle)
                 chooser.set_shares(shares)
+        for stream in self.streams.values():
+            stream.prefer(shares)
 
 
 class ShuffleLoads:
@@ -96,23 +102,36 @@ class ShuffleLoads:
         self.meters: dict[int, LoadMeter] = {}
         self.bolts: list[ShuffledBolt] = []
         self.look_at = 0.0
-        for name, component in plan.components.items():
+        for name, component in sorted(plan.components.items()):
             sources = [source.component for source in component.inputs if source.kind in SPREADING_KINDS]
             if sources and component.tasks > 1:
                 senders = [targets[task] for source in sources for task in plan.tasks[source]]
-                self.bolts.append(ShuffledBolt([targets[task] for task in plan.tasks[name]], senders))
+                bolt = ShuffledBolt([targets[task] for task in plan.tasks[name]], senders)
+                self.bolts.append(bolt)
+                for source in component.inputs:
+                    senders = [targets[task] for task in plan.tasks[source.component]]
+                    if source.kind in SPREADING_KINDS and source.kind != LOCAL_OR_SHUFFLE and len(senders) > 1:
+                        stream = ShuffledStream((source.component, source.stream), senders, bolt.targets)
+                        bolt.streams[sum([len(one.streams) for one in self.bolts])] = stream
 
     def look(self, now: float) -> None:
         """Measure the tasks here, report what has changed, and adjust the shares."""
         if now < self.look_at:
             return
         self.look_at = now + LOOK_S
+        rates: dict[str, Rates] = {}
         for bolt in self.bolts:
             changed = {one.task: (one.queue_s, one.cost_s) for one in bolt.targets if self.measure(one, now)}
             if changed:
                 for address in sorted({one.outbox.address for one in bolt.senders if one.outbox is not None}):
-                    self.links.link(address).send(LOAD, encode(changed))
+                    self.links.link(address).send(LOAD, encode((changed, {})))
             bolt.adjust()
+            for number, stream in bolt.streams.items():
+                if rate := stream.measure(now, bolt.shares):
+                    for address in stream.peers:
+                        rates.setdefault(address, {})[number] = rate
+        for address in sorted(rates):
+            self.links.link(address).send(LOAD, encode(({}, rates[address])))
 
     def measure(self, target: Target, now: float) -> bool:
         """Update the load of a task if it runs here. Returns whether it has changed."""
@@ -133,9 +152,14 @@ class ShuffleLoads:
     def hear(self, address: str, payload: bytes) -> None:
         """Take the report of another worker. Raises WireError."""
         try:
-            loads: Loads = decode(payload)
+            report: tuple[Loads, Rates] = decode(payload)
         except (msgspec.DecodeError, ValueError) as error:
             raise WireError(f"bad loads: {error}") from None
+        loads, rates = report
+        for bolt in self.bolts:
+            for number, stream in bolt.streams.items():
+                if number in rates:
+                    stream.hear(address, rates[number], self.look_at - LOOK_S, bolt.shares)
         for task, (queue_s, cost_s) in loads.items():
             target = self.targets.get(task)
             if target is not None and target.outbox is not None and target.outbox.address == address:

@@ -7,6 +7,7 @@ from random import Random
 from kit.parallel import Parallel, compute, now, wait
 from rainband.local.cluster import LocalCluster
 from rainband.metrics.diagnosis import diagnose
+from rainband.nimbus.terms import terms_of
 from rainband.records.heartbeats import StateSize
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import (
@@ -170,6 +171,26 @@ def test_a_bolt_with_state_is_not_told_to_leave_its_loop() -> None:
     tasks, loads = (TaskStatistics(1, "count", "h", 1, busy=0.9),), (WorkerLoad("h", 1, loop=0.9, cpu=0.1),)
     found = diagnose(Statistics("shop", window_s=5.0, components=components, tasks=tasks, worker_loads=loads))
     assert found.cure.endswith("in an async or blocking bolt before or after it.")
+
+
+def test_a_spout_that_shuffles_to_other_workers_is_told_to_run_in_each() -> None:
+    builder = TopologyBuilder("shop")
+    builder.set_spout("rows", Broken())
+    builder.set_bolt("parse", Step(0.0), parallelism=2).shuffle_grouping("rows")
+    terms = terms_of(builder.create_topology().plan)
+
+    def cure(spout_tasks):
+        components = {
+            "rows": ComponentStatistics("rows", kind="spout", tasks=spout_tasks, blocked=0.9),
+            "parse": ComponentStatistics("parse", kind="bolt", tasks=2),
+        }
+        tasks = tuple(TaskStatistics(port, "parse", "h", port, busy=0.9) for port in (1, 2))
+        loads = (WorkerLoad("h", 1, loop=0.9, cpu=0.9),)
+        seen = Statistics("shop", window_s=5.0, components=components, tasks=tasks, worker_loads=loads)
+        return diagnose(seen, terms=terms).cure
+
+    assert "2 tasks of it keep its tuples in their workers (rainband rebalance shop -e rows=2)" in cure(1)
+    assert "rows=2" not in cure(2)
 
 
 def test_a_bolt_that_waits_for_its_memory_budget_is_named() -> None:
