@@ -23,6 +23,7 @@ COMPARISONS = {
     "local-checks": "benchmarks.local_checks",
     "sql": "benchmarks.nexmark.sql_costs",
     "sql-changes": "benchmarks.nexmark.sql_changes",
+    "sql-changes-flink": "benchmarks.nexmark.changes_beside_flink",
     "sql-memory": "benchmarks.nexmark.sql_memory",
     "sql-trickle": "benchmarks.nexmark.sql_trickle",
     "streams": "benchmarks.streams.measure",

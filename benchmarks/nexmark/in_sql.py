@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 
 from benchmarks.nexmark.bids import Sum
-from rainband import Topology
+from rainband import Bolt, Topology, Tuple
 from rainband.sql import Query
 
 _TEXT = Path(__file__).with_name("queries.sql").read_text()
@@ -24,6 +25,16 @@ TABLES = {
     "auctions": "id BIGINT, seller BIGINT",
 }
 TIME = "date_time BIGINT, moment AS epoch_ms(date_time), WATERMARK FOR moment AS moment - INTERVAL 3 SECOND"
+
+
+class LastRow(Bolt):
+    """Writes each row over the one before, as JSON."""
+
+    def __init__(self, path: str) -> None:
+        self.path = Path(path)
+
+    def execute(self, tup: Tuple) -> None:
+        self.path.write_text(json.dumps(tup.values))
 
 
 def topology(directory: str, source: str, query: int, options: str = "") -> Topology:
