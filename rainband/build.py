@@ -42,6 +42,8 @@ HOT = (
     "rainband/state/operator.py",
     "rainband/windows/operator.py",
     "rainband/joins/operator.py",
+    "rainband/patterns/attempts.py",
+    "rainband/patterns/operator.py",
     "rainband/streams/links.py",
     "rainband/streams/operators.py",
     "rainband/streams/panes.py",

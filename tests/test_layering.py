@@ -32,7 +32,7 @@ LAYERS = (
     ("worker", "supervisor", "nimbus", "client"),
     ("local", "testing"),
     ("formats", "connections"),
-    ("windows", "joins", "sinks", "sources"),
+    ("windows", "joins", "patterns", "sinks", "sources"),
     ("sql",),
     ("streams",),
     ("", "storm"),  # the names users import
@@ -42,7 +42,7 @@ LAYERS = (
 )
 RANK = {room: rank for rank, line in enumerate(LAYERS) for room in line}
 # Written as a user would: they know the names users import and the formats, and no other room.
-LIBRARIES = {"connections", "formats", "sql", "streams", "windows", "joins", "sinks", "sources"}
+LIBRARIES = {"connections", "formats", "sql", "streams", "windows", "joins", "patterns", "sinks", "sources"}
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary
 
 # Each folder of the worker may import those before it; "" are the files beside the folders.

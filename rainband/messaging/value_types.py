@@ -27,7 +27,8 @@ COPY_BYTES_MAX = 65_536
 DIMENSIONS_MAX = 32
 DTYPE = re.compile(r"[<>|=](?:[biufcSUV][0-9]{1,9}|[mM]8(?:\[[0-9A-Za-z/]{1,16}\])?)")
 DUNDER = re.compile(r"__.*__")
-OWN_MODULES = ("rainband.streams.elements",)  # with classes of values; a worker with only sinks has not imported them
+# These have classes of values, and a worker with only sinks has not imported them.
+OWN_MODULES = ("rainband.streams.elements", "rainband.patterns.match")
 
 ENUM = "enum"
 FLAG = "flag"

@@ -30,6 +30,8 @@ class Operator:
         self.waits = True
         """Whether it has timers or reads the clock. Then the clocks below it wait for it."""
         self.needs_lateness = True
+        self.takes_tuples_in_order = False
+        """If True, its kind of bolt may set `in_order`. Then `receive` gets the tuples in order of event time."""
         self.interval_s: float | None = None
         """If set, `on_interval` is called at this interval of real time."""
 

@@ -23,6 +23,7 @@ class Scope:
         timers: Timers,
         send_late: Callable[[Tuple, str], None],
         select: Callable[[Tuple], None],
+        send_dead_letter: Callable[[Tuple, str], None],
     ) -> None:
         self._call = call
         self._tables = tables
@@ -38,6 +39,8 @@ class Scope:
         """Set this to the name of a user's callback before calling it, so that it can be out by itself."""
         self.send_late = send_late
         """`send_late(tup, reason)` sends the tuple to the stream `late`."""
+        self.send_dead_letter = send_dead_letter
+        """`send_dead_letter(tup, reason)` makes the tuple a dead letter, without failing the call."""
         self.select = select
         """`select(tup)` gives the call the key and the time of one tuple of its batch."""
         self.cancel_timer = timers.cancel

@@ -7,6 +7,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from rainband import Tuple
 from rainband.models import family_of, field_names
+from rainband.patterns import Match
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -114,4 +115,6 @@ def with_parts(element: Any, convert: Callable[[Any], Any]) -> Any:
         return kind(map(convert, element))
     if kind is dict:
         return {name: convert(part) for name, part in element.items()}
+    if kind is Match:
+        return Match(element.key, element.start, element.end, convert(element.elements))
     return kind(*map(convert, element)) if kind is Windowed or kind is Joined else element

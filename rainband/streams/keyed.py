@@ -7,10 +7,12 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, Never, TypeVar, Unpack, overload
 
 from rainband import InvalidTopology, Last, Sessions
+from rainband.patterns import Match, Pattern
 from rainband.streams import stateful
 from rainband.streams.aggregates import Aggregate, BuiltIn, Custom, appended
 from rainband.streams.elements import PAIR, Joined, Top, Windowed, fields_of
 from rainband.streams.functions import function_of, name_of, needs_loop
+from rainband.streams.matching import Matching
 from rainband.streams.steps import Head, Placement, Shape, Step
 from rainband.windows import Aligned
 
@@ -109,6 +111,27 @@ class KeyedStream(Generic[K, V]):
         if not isinstance(kind, (Aligned, Sessions, Last)):
             raise InvalidTopology(f"window() was given {kind!r:.80}", "Pass a kind of window, such as Tumbling(60)")
         return WindowedStream(self, kind, lateness_s)
+
+    def match(
+        self,
+        pattern: Pattern,
+        /,
+        within_s: float,
+        lateness_s: float | None = None,
+        *,
+        overlap: bool = False,
+        max_attempts: int = 1000,
+        **options: Unpack[Placement],
+    ) -> Stream[Match[K, V]]:
+        """Each match of the pattern among the elements of a key, in event time, that lasts at most `within_s`.
+
+        A match ends the other attempts of its key, unless they may `overlap`. A key has at most `max_attempts`.
+        """
+        if not isinstance(pattern, Pattern):
+            raise InvalidTopology(f"match() was given {pattern!r:.80}", "Pass a Pattern, from rainband.patterns")
+        bolt = Matching(pattern, within_s, lateness_s, overlap=overlap, max_attempts=max_attempts)
+        shape = Shape(Match, fields_of(Match), is_packed=self._key_by.shape.is_packed)
+        return self._then("match", bolt, shape, options)
 
     def join(
         self,

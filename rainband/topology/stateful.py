@@ -82,7 +82,7 @@ def problems_of_bolt(bolt: StatefulBolt) -> Iterator[str]:
             fix = "set_timer and on_timer" if name == "tick" else "execute, which gets one tuple at a time"
             yield f"a StatefulBolt has no {name}(): use {fix}"
     operator = operator_of(bolt)
-    if operator is not None and (overrides(bolt, "on_timer") or bolt.in_order):
+    if operator is not None and (overrides(bolt, "on_timer") or (bolt.in_order and not operator.takes_tuples_in_order)):
         yield f"{'on_timer' if overrides(bolt, 'on_timer') else 'in_order'} cannot be used in windows and joins"
     lateness_s = bolt.lateness_s
     if lateness_s is None:

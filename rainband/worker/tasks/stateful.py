@@ -87,7 +87,7 @@ class StatefulTask(TransactionTask):
         self.call = emitter.call
         self.tables = tables
         self.timers = timers
-        self.scope = Scope(self.call, tables, timers, self.send_late, self.select)
+        self.scope = Scope(self.call, tables, timers, self.send_late, self.select, self.send_dead_letter)
         self.broadcasts = broadcasts
         self.dated = any(table.ttl_s != END for table in tables.values())
         self.on_timer: Callable[[float, Any], object] | None = None
@@ -311,6 +311,9 @@ class StatefulTask(TransactionTask):
     def send_late(self, tup: Tuple, reason: str) -> None:
         """Send a tuple that arrived too late to the stream `late`."""
         self.add_letter(letter_of(tup, reason, late_by_s=max(0.0, self.clock_to_save - tup.time)))
+
+    def send_dead_letter(self, tup: Tuple, reason: str) -> None:
+        self.add_letter(letter_of(tup, reason))
 
     def run_or_wait(self, work: object, key: object) -> None:
         if self.retries.behind and key in self.retries.behind:

@@ -1,0 +1,11 @@
+"""Patterns: sequences of elements of one key, in event time. They use only the public API of stateful bolts.
+
+`pattern.py` is what users write, `attempts.py` decides what an element does to an attempt, and `operator.py` keeps the
+attempts of each key.
+"""
+
+from rainband.patterns.bolt import PatternBolt
+from rainband.patterns.match import Match
+from rainband.patterns.pattern import Pattern
+
+__all__ = ["Match", "Pattern", "PatternBolt"]

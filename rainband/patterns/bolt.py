@@ -1,0 +1,58 @@
+"""`PatternBolt` finds a pattern among the tuples of each key."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from rainband import ListState, StatefulBolt, Tuple
+from rainband.patterns.match import Match
+from rainband.patterns.operator import PatternOperator
+from rainband.patterns.pattern import Pattern
+
+
+class PatternBolt(StatefulBolt, operator=PatternOperator):
+    """Calls `match` for each match of `pattern`. Pass the settings, or set them as attributes of a subclass.
+
+    Conditions get tuples, in order of event time. The key of a match is a tuple only if it has several fields.
+    """
+
+    pattern: Pattern
+    within_s: float
+    """The most seconds from the first element of a match to its last, inclusive."""
+    overlap: bool = False
+    """If True, a match does not end the other attempts of its key."""
+    max_attempts: int = 1000
+    """How many attempts one key may have. An element that would begin one more is a dead letter."""
+
+    outputs: Any = ("key", "start", "end", "elements")
+    in_order = True
+    _attempts = ListState[Any]()
+
+    def __init__(
+        self,
+        pattern: Pattern | None = None,
+        within_s: float | None = None,
+        lateness_s: float | None = None,
+        *,
+        overlap: bool | None = None,
+        max_attempts: int | None = None,
+    ) -> None:
+        given = {"pattern": pattern, "within_s": within_s, "lateness_s": lateness_s}
+        given |= {"overlap": overlap, "max_attempts": max_attempts}
+        vars(self).update({name: value for name, value in given.items() if value is not None})
+
+    def match(self, match: Match[Any, Any]) -> None:
+        """Called once for each match. What it emits has the event time `match.end`.
+
+        By default it emits the key, start, end and elements of the match, with each tuple as a dict.
+        """
+        elements = {name: list(map(_plain, found)) for name, found in match.elements.items()}
+        self.emit([match.key, match.start, match.end, elements])
+
+    def element_of(self, tup: Tuple) -> Any:
+        """What conditions and matches get for a tuple. By default that is the tuple itself."""
+        return tup
+
+
+def _plain(element: Any) -> Any:
+    return dict(zip(element.fields, element.values, strict=True)) if isinstance(element, Tuple) else element

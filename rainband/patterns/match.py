@@ -1,0 +1,32 @@
+"""`Match`, the result of a pattern."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+@dataclass
+class Match(Generic[K, V]):
+    """The elements of one `key` that a pattern has taken, from the event time `start` to `end`.
+
+    `match["failures"]` is the list of elements of the step with that name. `elements` has all these lists by name.
+    """
+
+    key: K
+    start: float
+    end: float
+    elements: dict[str, list[V]]
+
+    __iter__ = None  # or Python would iterate by asking for match[0]
+
+    def __getitem__(self, name: str) -> list[V]:
+        if name not in self.elements:
+            raise KeyError(f"the pattern has no step {name!r:.80}, only {list(self.elements)}")
+        return self.elements[name]
+
+    def __contains__(self, name: object) -> bool:
+        return name in self.elements

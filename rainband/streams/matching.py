@@ -1,0 +1,20 @@
+"""The bolt that runs `match`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from rainband import Tuple
+from rainband.patterns import Match, PatternBolt
+from rainband.streams.bolts import Steps
+
+
+class Matching(Steps, PatternBolt):
+    def functions(self) -> list[Any]:
+        return [condition for step in self.pattern.steps for condition in (step.condition, *step.forbidden)]
+
+    def element_of(self, tup: Tuple) -> Any:
+        return self.chain.read(tup)
+
+    def match(self, match: Match[Any, Any]) -> None:
+        self.chain.push(match)
