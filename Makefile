@@ -169,7 +169,7 @@ simulate-bugs: .venv/tools $(INSTALLED)
 
 # Storm is built by Maven and runs on Java 17; the other peers come into environments of their own under .bench.
 bench-peers: $(INSTALLED)
-	$(BENCH) peers --rounds $(or $(ROUNDS),5) $(ARGS)
+	$(BENCH) peers --rounds $(or $(ROUNDS),3) $(ARGS)
 
 # ARGS names one benchmark, see `make bench ARGS=--help`; without it all run and docs/benchmarks.md is written.
 bench: .venv/tools $(INSTALLED)

@@ -8,7 +8,7 @@
   `trees` and `generator`: what runs in processes of its own.
 - `topologies/`: what they submit, written as a user would write it; its directory is the project that travels.
 - `compare`: rainband and the engines in `peers/` in turn, which import nothing of this. `uncompiled`: the plain files.
-- `report`, `pages`, `charts`: all of that into docs/benchmarks.md.
+- `report`, `pages`, `charts`: one run of them into docs/benchmarks.md, whose text is in `page.md`.
 
 A benchmark checks what it counted against the truth; one whose counts are wrong raises `WrongCount` and fails.
 """

@@ -6,6 +6,7 @@ Starting takes most of the time of a short run, so a figure is the difference be
 from __future__ import annotations
 
 import json
+import statistics
 import tempfile
 import time
 from collections import Counter, defaultdict
@@ -130,3 +131,10 @@ def nexmark(query: int, engine: str) -> Result:
     window = Window(long.seconds - short.seconds, count, None, long.cpu_s - short.cpu_s)
     version = VERSION if engine == "rainband" else pyflink_peer.VERSION
     return row(f"nexmark-{query}", engine, version, 1, window, {"bids": count})
+
+
+def compare(rounds: int) -> Result:
+    """CPU microseconds per bid of query 7, written as Python bolts here and as SQL in Flink."""
+    costs = [[nexmark(7, engine)["cpu_s_per_million"] for engine in ("rainband", "sql")] for _ in range(rounds)]
+    ours, theirs = map(statistics.median, zip(*costs, strict=True))
+    return {"bolts_us": ours, "flink_us": theirs, "rounds": costs}

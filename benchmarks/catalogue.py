@@ -38,7 +38,6 @@ BENCHMARKS: dict[str, Benchmark] = {
     "size": Benchmark(throughput.size, workers=2, seconds=5.0),
     "columns": Benchmark(throughput.columns, workers=2, seconds=5.0),
     "pending": Benchmark(throughput.pending, seconds=5.0),
-    "workers": Benchmark(throughput.workers, workers=16, seconds=5.0),
     "tasks": Benchmark(throughput.tasks, workers=2, seconds=5.0),
     "idle": Benchmark(memory.idle, seconds=5.0),
     "trees": Benchmark(memory.trees, supervisors=0),

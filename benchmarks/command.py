@@ -31,7 +31,9 @@ COMPARISONS = {
     "kafka-job": "benchmarks.kafka_job.measure",
     "large-state": "benchmarks.large_state",
     "streamparse": "benchmarks.streamparse_job.measure",
-    "sharing": "benchmarks.sharing",
+    "scaling": "benchmarks.scaling",
+    "peers": "benchmarks.compare",
+    "bolts-beside-flink": "benchmarks.beside_flink",
     "sources": "benchmarks.sources",
 }
 
@@ -41,9 +43,7 @@ def main(argv: Sequence[str]) -> int:
     given = flags().parse_args(argv)
     unwind_on_sigterm()
     if given.name == "all":
-        return report.all_of_ours(given.seconds, given.only)
-    if given.name == "peers":
-        return report.all_peers(given.rounds, given.seconds, given.only, given.pending, given.flink)
+        return report.measure_all(given.rounds, given.only)
     try:
         if given.name in COMPARISONS:
             sizes = {name: size for name in ("keys", "budget_mb") if (size := getattr(given, name)) is not None}
@@ -72,20 +72,17 @@ def settings(given: argparse.Namespace) -> dict[str, Any]:
 def flags() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m benchmarks",
-        description="Measure rainband. 'all' runs every benchmark and 'peers' the comparison with other engines; both "
-        "write docs/benchmarks.md.",
+        description="Measure rainband. 'all' runs what docs/benchmarks.md shows, and writes that page.",
     )
-    parser.add_argument("name", choices=[*BENCHMARKS, *COMPARISONS, "all", "peers"])
+    parser.add_argument("name", choices=[*BENCHMARKS, *COMPARISONS, "all"])
     parser.add_argument("--workers", type=int)
     parser.add_argument("--acking", action=argparse.BooleanOptionalAction, default=True)
     parser.add_argument("--seconds", type=float, help="length of each measuring window")
     parser.add_argument("--warm-up", type=float, dest="warm_up_s", metavar="SECONDS")
     parser.add_argument("--uncompiled", action="store_true", help="measure the plain Python files")
     parser.add_argument("--json", action="store_true", help="one line; else indented")
-    parser.add_argument("--only", default="", metavar="TEXT", help="all, peers: those whose name contains it")
-    parser.add_argument("--rounds", type=int, default=5, help="peers and comparisons: how often each runs")
-    parser.add_argument("--pending", type=int, help="peers: Storm's limit of pending trees, instead of a search for it")
+    parser.add_argument("--only", default="", metavar="TEXT", help="all: those whose name contains it")
+    parser.add_argument("--rounds", type=int, default=3, help="all, and comparisons: how often each runs")
     parser.add_argument("--keys", type=int, help="large-state: how many keys")
     parser.add_argument("--budget-mb", type=int, help="large-state: topology.state.memory.mb")
-    parser.add_argument("--flink", action="store_true", help="peers: Flink and PyFlink too")
     return parser

@@ -1,135 +1,65 @@
-"""docs/benchmarks.md and its charts, out of the results of `make bench` and `make bench-peers`.
-
-The results themselves are kept beside the charts as own.json and peers.json, so that either part can be measured anew
-without the other. Only the marked parts of the page are replaced.
-"""
+"""`make bench`: one run of all benchmarks that docs/benchmarks.md shows, kept in one file, and the page made of it."""
 
 from __future__ import annotations
 
 import datetime
 import json
 import platform
+import subprocess
 import sys
-from collections.abc import Mapping, Sequence
-from dataclasses import asdict
+import time
 from pathlib import Path
 from typing import Any
 
 from benchmarks import pages
-from benchmarks.catalogue import measure
-from benchmarks.compare import Score, compete, contenders, flink
-from benchmarks.results import Result, WrongCount, versions
-from rainband.errors import RainbandError
+from benchmarks.catalogue import BENCHMARKS
+from benchmarks.results import versions
 
 DOCS = Path(__file__).resolve().parent.parent / "docs"
-RESULTS = DOCS / "benchmarks"
+RESULTS = DOCS / "benchmarks" / "results.json"
 
-# What `make bench` runs: a name for the page, the benchmark, and what differs from its own choice.
-OWN: tuple[tuple[str, str, Mapping[str, Any]], ...] = (
-    ("word-count, 1 worker", "word-count", {}),
-    ("word-count, 2 workers", "word-count", {"workers": 2}),
-    ("word-count, 1 worker, no acking", "word-count", {"acking": False}),
-    ("word-count, 2 workers, no acking", "word-count", {"workers": 2, "acking": False}),
-    ("word-count by execute_batch, 1 worker", "word-count-batch", {}),
-    ("word-count by execute_batch, 2 workers", "word-count-batch", {"workers": 2}),
-    ("state, 1 worker", "state", {}),
-    ("state, 2 workers", "state", {"workers": 2}),
-    ("checkpoints", "checkpoints", {}),
-    ("windows, 1 worker", "windows", {}),
-    ("windows, 2 workers", "windows", {"workers": 2}),
-    ("chain, 1 worker", "chain", {}),
-    ("chain, 2 workers", "chain", {"workers": 2}),
-    ("fan-out, 1 worker", "fan-out", {}),
-    ("fan-out, 2 workers", "fan-out", {"workers": 2}),
-    ("fan-in, 1 worker", "fan-in", {}),
-    ("fan-in, 2 workers", "fan-in", {"workers": 2}),
-    ("skew, 1 worker", "skew", {}),
-    ("skew, 2 workers", "skew", {"workers": 2}),
-    ("one-by-one, 1 worker", "one-by-one", {}),
-    ("one-by-one, 2 workers", "one-by-one", {"workers": 2}),
-    ("latency, 1 worker", "latency", {}),
-    ("latency, 2 workers", "latency", {"workers": 2}),
-    ("size", "size", {}),
-    ("columns", "columns", {}),
-    ("pending", "pending", {}),
-    ("tasks", "tasks", {}),
-    ("workers", "workers", {}),
-    ("idle", "idle", {}),
-    ("trees", "trees", {}),
-    ("overload", "overload", {}),
-    ("start, 1 worker", "start", {}),
-    ("start, 2 workers", "start", {"workers": 2}),
-    ("test", "test", {}),
-    ("cli", "cli", {}),
-    ("page", "page", {}),
-    ("scheduler", "scheduler", {}),
-    ("nimbus", "nimbus", {}),
-)
+# The name of each result in page.md, and the arguments that measure it.
+RUN = {
+    "scaling": "scaling",
+    "peers": "peers",
+    "kafka": "kafka-job",
+}
 
 
-def all_of_ours(seconds: float | None, only: str) -> int:
-    """Run what `only` is part of the name of, keep the results, write the page. 1 if any was wrong."""
-    kept = load("own.json")
-    results: dict[str, Result] = dict(kept.get("results", {}))
-    runs: dict[str, Any] = dict(kept.get("runs", {}))
-    run = {"command": command("bench", seconds, only), "machine": machine()}
-    wrong = 0
-    for title, name, settings in OWN:
-        if only not in title:
-            continue
-        chosen = dict(settings) if seconds is None else {**settings, "seconds": seconds}
-        try:
-            results[title] = measure(name, **chosen)
-            runs[title] = run
-        except (WrongCount, TimeoutError, RainbandError) as error:
-            wrong += 1
-            results.pop(title, None)
-            print(f"{title}: {type(error).__name__}: {error}", file=sys.stderr, flush=True)
-            continue
-        print(f"{title}: {json.dumps(brief(results[title]))}", file=sys.stderr, flush=True)
-    store("own.json", {"runs": {title: runs[title] for title in results}, "results": results})
-    write_page()
-    return 1 if wrong else 0
+def measure_all(rounds: int, only: str) -> int:
+    """Run what `only` is part of the name of, keep the results, and write the page. Returns 1 if one failed.
 
-
-def all_peers(rounds: int, seconds: float | None, only: str, pending: int | None, with_flink: bool) -> int:
-    """The comparison; keep the scores, write the page. 1 if anybody miscounted or failed in any round.
-
-    A contest that is run at all is run anew: what is compared with each other is of one run on one machine.
+    Earlier results are kept only if they are of the same day, machine and rounds, so that a run can be continued.
     """
-    everybody = [*contenders(), *(flink() if with_flink else [])]
-    chosen = [contender for contender in everybody if only in contender.key]
-    length = 10.0 if seconds is None else seconds
-    scores = compete(chosen, rounds, length, pending)
-    before = load("peers.json")
-    run = {
-        "command": command("bench-peers", seconds, only, rounds, pending, with_flink),
-        "machine": machine(),
-        "rounds": rounds,
-        "seconds": length,
-    }
-    anew = {score.contest for score in scores}
-    kept = [score for score in before.get("scores", []) if score["contest"] not in anew]
-    runs = {**before.get("runs", {}), **dict.fromkeys(sorted(anew), run)}
-    store("peers.json", {"runs": runs, "scores": [*map(asdict, scores), *kept]})
-    write_page()
-    return 1 if any(score.problems for score in scores) else 0
+    results = json.loads(RESULTS.read_text()) if RESULTS.exists() else {}
+    here = {**machine(), "rounds": rounds}
+    if results.get("machine") != here:
+        results = {"machine": here}
+    for name, command in RUN.items():
+        if only in name:
+            began = time.monotonic()
+            try:
+                results[name] = measure(command.split(), rounds)
+            except subprocess.CalledProcessError:
+                results.pop(name, None)
+            print(f"{name}: {time.monotonic() - began:.0f} s", file=sys.stderr)
+            RESULTS.write_text(json.dumps(results, indent=1) + "\n")
+    if missing := [name for name in RUN if name not in results]:
+        print(f"error: the page lacks {', '.join(missing)}. Measure each with: all --only NAME", file=sys.stderr)
+        return 1
+    write_page(results)
+    return 0
 
 
-def brief(found: Result) -> Result:
-    return {key: value for key, value in found.items() if key not in ("versions", "python", "lost", "duplicated")}
+def measure(arguments: list[str], rounds: int) -> Any:
+    """A comparison makes its rounds itself. Any other benchmark is repeated, and gives a list."""
 
+    def once() -> Any:
+        command = [sys.executable, "-P", "-m", "benchmarks", *arguments, "--rounds", str(rounds), "--json"]
+        found = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+        return {key: value for key, value in found.items() if key != "versions"}
 
-def command(
-    target: str, seconds: float | None, only: str, rounds: int | None = None, pending: int | None = None,
-    with_flink: bool = False,
-) -> str:  # fmt: skip
-    words = ["make", target, *([f"ROUNDS={rounds}"] if rounds is not None else [])]
-    given = ["all"] if target == "bench" else ["--flink"] if with_flink else []
-    given += [f"--seconds {seconds:g}"] if seconds is not None else []
-    given += [f"--pending {pending}"] if pending is not None else []
-    given += [f"--only '{only}'"] if only else []
-    return " ".join(words) + (f" ARGS=\"{' '.join(given)}\"" if given not in ([], ["all"]) else "")
+    return [once() for _ in range(rounds)] if arguments[0] in BENCHMARKS else once()
 
 
 def machine() -> dict[str, str]:
@@ -149,22 +79,7 @@ def machine() -> dict[str, str]:
     }
 
 
-def load(name: str) -> dict[str, Any]:
-    path = RESULTS / name
-    found: dict[str, Any] = json.loads(path.read_text()) if path.exists() else {}
-    return found
-
-
-def store(name: str, value: object) -> None:
-    RESULTS.mkdir(parents=True, exist_ok=True)
-    (RESULTS / name).write_text(json.dumps(value, indent=1) + "\n")
-
-
-def write_page() -> None:
-    """The page and the charts from what is kept."""
-    own, peers = load("own.json"), load("peers.json")
-    scores: Sequence[Score] = [Score(**score) for score in peers.get("scores", [])]
-    for name, drawing in pages.charts(scores).items():
-        (RESULTS / name).write_text(drawing)
-    path = DOCS / "benchmarks.md"
-    path.write_text(pages.page(path.read_text(), own, peers, scores))
+def write_page(results: dict[str, Any]) -> None:
+    for name, drawing in pages.charts(results).items():
+        RESULTS.with_name(name).write_text(drawing)
+    (DOCS / "benchmarks.md").write_text(pages.page(pages.TEMPLATE.read_text(), results))

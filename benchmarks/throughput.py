@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 
 from benchmarks.harness import Cluster, Outcome, Wish
 from benchmarks.peers.corpus import corpus, lines_file
@@ -16,18 +15,20 @@ TASK_ROUNDS = 3
 PENDING = (1, 1000, 1_000_000)
 
 
-def word_count(cluster: Cluster, wish: Wish, *, door: str = "each", name: str = "word-count") -> Result:
-    """Words counted: 1 spout, 2 split, 2 count. `door`: "each" calls execute, "batch" execute_batch."""
-    outcome = cluster.run("words.py", [wish.flag, str(lines_file()), door], wish)
+def word_count(
+    cluster: Cluster, wish: Wish, *, door: str = "each", name: str = "word-count", spouts: int = 1, bolts: int = 2
+) -> Result:
+    """Words counted, with `bolts` tasks that split and count. `door`: "each" calls execute, "batch" execute_batch."""
+    outcome = cluster.run("words.py", [wish.flag, str(lines_file()), door, str(spouts), str(bolts)], wish)
     lost, duplicated = miscounted(outcome)
     window = outcome.window
     per = window.executed["count"] / window.executed["split"]
     return row(name, outcome, "count", wish, lost=lost, duplicated=duplicated, per=per)
 
 
-def chain(cluster: Cluster, wish: Wish, *, config: Mapping[str, object] | None = None) -> Result:
+def chain(cluster: Cluster, wish: Wish, *, config: Mapping[str, object] | None = None, tasks: int = 1) -> Result:
     """Tuples that reach the last of const -> id -> null."""
-    outcome = cluster.run("chain.py", [wish.flag], wish, config=config)
+    outcome = cluster.run("chain.py", [wish.flag, str(tasks)], wish, config=config)
     return into("null", "chain", outcome, "const", wish)
 
 
@@ -112,17 +113,6 @@ def pending(cluster: Cluster, wish: Wish) -> Result:
     return found | {"name": "pending", "pending": runs}
 
 
-def workers(cluster: Cluster, wish: Wish) -> Result:
-    """The word count on 1, 2, 4 ... workers, up to those asked for."""
-    runs = []
-    count = 1
-    while count <= wish.workers:
-        found = word_count(cluster, replace(wish, workers=count), name="workers")
-        runs.append({"workers": count} | part(found, "rss_mb_max"))
-        count *= 2
-    return found | {"workers_tried": runs}
-
-
 def part(found: Result, *more: str) -> Result:
     """The figures of one of several runs."""
     return {name: found[name] for name in ("tuples_per_s", "latency_ms", "cpu_s_per_million", *more)}
@@ -138,11 +128,11 @@ def words_of(lines: int) -> int:
 def miscounted(outcome: Outcome) -> tuple[int, int]:
     """Words counted too seldom and too often, against a plain count of the lines that were emitted."""
     lines = corpus().lines
-    emitted = outcome.sum("lines", "emitted")
-    rounds, rest = divmod(emitted, len(lines))
+    passes = [divmod(totals["emitted"], len(lines)) for totals in outcome.of("lines")]
     wrong: dict[str, int] = {}
-    add_words(wrong, lines, rounds)
-    add_words(wrong, lines[:rest], 1)
+    add_words(wrong, lines, sum(rounds for rounds, _ in passes))
+    for _, rest in passes:
+        add_words(wrong, lines[:rest], 1)
     for totals in outcome.of("count"):
         for word, count in totals["counts"].items():
             wrong[word] = wrong.get(word, 0) - count

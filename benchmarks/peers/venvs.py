@@ -14,7 +14,7 @@ def python_with(package: str, version: str, *others: str) -> Path:
     wanted = " ".join([f"{package}=={version}", *others])
     home = cache_dir("venvs") / f"{package}-{version}-py{sys.version_info[0]}{sys.version_info[1]}"
     python, stamp = home / "bin" / "python", home / "installed"
-    if stamp.exists() and stamp.read_text() == wanted:
+    if stamp.exists() and set(wanted.split()) <= set(stamp.read_text().split()):
         return python
     subprocess.run([sys.executable, "-m", "venv", "--clear", str(home)], check=True)
     subprocess.run([str(python), "-m", "pip", "install", "--quiet", *wanted.split()], check=True, stdout=sys.stderr)

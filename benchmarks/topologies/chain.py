@@ -35,9 +35,9 @@ class Id(Bolt):
         self.emit([tup[0]])
 
 
-def topology(directory: str, acking: str) -> Topology:
+def topology(directory: str, acking: str, tasks: str = "1") -> Topology:
     builder = TopologyBuilder("chain")
-    builder.set_spout("const", Const(directory, acking == "yes"))
-    builder.set_bolt("id", Id()).shuffle_grouping("const")
-    builder.set_bolt("null", probe.Sink(directory)).shuffle_grouping("id")
+    builder.set_spout("const", Const(directory, acking == "yes"), parallelism=int(tasks))
+    builder.set_bolt("id", Id(), parallelism=int(tasks)).shuffle_grouping("const")
+    builder.set_bolt("null", probe.Sink(directory), parallelism=int(tasks)).shuffle_grouping("id")
     return builder.create_topology()

@@ -147,13 +147,13 @@ def by_second(directory: str, path: str) -> Topology:
     return builder.create_topology()
 
 
-def topology(directory: str, acking: str, path: str, door: str) -> Topology:
+def topology(directory: str, acking: str, path: str, door: str, spouts: str = "1", bolts: str = "2") -> Topology:
     """`door`: "each" for emit and execute, "batch" for emit_many and execute_batch, "state" to count with state."""
     builder = TopologyBuilder("word-count")
     lines = LinesBatch if door == "batch" else Lines
-    builder.set_spout("lines", lines(directory, acking == "yes", path))
+    builder.set_spout("lines", lines(directory, acking == "yes", path), parallelism=int(spouts))
     split = SplitBatch() if door == "batch" else Split()
     count = {"batch": CountBatch(directory), "state": CountState()}.get(door, Count(directory))
-    builder.set_bolt("split", split, parallelism=2).shuffle_grouping("lines")
-    builder.set_bolt("count", count, parallelism=2).fields_grouping("split", ["word"])
+    builder.set_bolt("split", split, parallelism=int(bolts)).shuffle_grouping("lines")
+    builder.set_bolt("count", count, parallelism=int(bolts)).fields_grouping("split", ["word"])
     return builder.create_topology()
