@@ -1,8 +1,9 @@
 """The steps of a deploy whose code has been uploaded. Until the last one, the old version can simply continue.
 
     load the new code on the cluster        the old version runs
+    copy its state, and load that           only if it is large: see nimbus/early_copies.py
     take a savepoint of the old version     its spouts pause
-    load the savepoint with the new code
+    load the rest with the new code
     submit                                  Nimbus ends the old version, keeps it for a rollback, and starts the new one
 """
 
@@ -18,9 +19,9 @@ from msgspec.structs import replace
 
 from rainband.client.blobs import Control, expect
 from rainband.client.savepoints import POLL_MAX_S, Adjustments, take_over_state
-from rainband.errors import NotUploaded, Refused, SavepointOutdated
+from rainband.errors import NotUploaded, Refused, SavepointOutdated, TopologyNotFound, TopologyUnreadable, WireError
 from rainband.records.checkpoints import Checkpoint
-from rainband.records.deploys import CheckLoad, GetVersions, KeptVersion, LoadChecked, Versions
+from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, KeptVersion, LoadChecked, Versions
 from rainband.records.requests import Done, Submit, TakeSavepoint
 from rainband.topology.plan import Plan
 
@@ -55,6 +56,7 @@ def _hand_over(control: Control, request: Submit, adjustments: Adjustments, paus
         if token:
             control.call(TakeSavepoint(request.name, token))  # keeps the spouts paused
 
+    checked = _copy_early(control, request, adjustments, pause) if request.replace and not request.with_state else ()
     with contextlib.ExitStack() as stack:
         if request.replace:
             # A return to earlier state must also work when the present state is beyond saving.
@@ -62,15 +64,30 @@ def _hand_over(control: Control, request: Submit, adjustments: Adjustments, paus
                 savepoint, token = stack.enter_context(take_over_state(control, request.name, request.wait_s, pause))
         if savepoint is not None and not request.with_state:
             savepoint = adjustments.apply(savepoint)
-            check_load(control, request.plan, savepoint, wait)
+            check_load(control, request.plan, savepoint, wait, checked)
         elif request.replace and not request.with_state:
             dropped, renamed = adjustments.checked()
             request = replace(request, dropped=dropped, renamed=renamed)
         return expect(control.call(replace(request, start_from=savepoint, savepoint=token)), Done)
 
 
-def check_load(control: Control, plan: bytes, savepoint: Checkpoint | None, wait: Callable[[], None]) -> None:
-    request = CheckLoad(secrets.token_hex(16), plan, savepoint)
+def _copy_early(
+    control: Control, submit: Submit, adjustments: Adjustments, pause: Callable[[float], None]
+) -> tuple[str, ...]:
+    """Returns the files that the new code has loaded."""
+    request = CopyEarly(submit.name, secrets.token_hex(16), submit.plan, *adjustments.checked())
+    # There may be nothing to replace, and a Nimbus of an earlier release does not know this request.
+    with contextlib.suppress(TopologyNotFound, TopologyUnreadable, WireError):
+        while not (answer := expect(control.call(request), CopiedEarly)).done:
+            pause(POLL_MAX_S)
+        return answer.checked
+    return ()
+
+
+def check_load(
+    control: Control, plan: bytes, savepoint: Checkpoint | None, wait: Callable[[], None], checked: tuple[str, ...] = ()
+) -> None:
+    request = CheckLoad(secrets.token_hex(16), plan, savepoint, checked)
     while not expect(control.call(request), LoadChecked).done:
         wait()
 

@@ -205,7 +205,7 @@ class Running:
         Spouts pause until nothing is pending, for at most `wait_s` seconds (default: the message timeout). A bolt task
         that moves to another worker starts there with `prepare` and its state, but loses its other attributes. Returns
         when the new assignment runs. Raises NotReached if that takes more than `timeout_s` seconds (default: the wait
-        and 45 s), and UsageError if an argument is not a number.
+        and 45 s, after large state has been copied), and UsageError if an argument is not a number.
 
         A component gets more tasks if it has fewer than executors. Then all workers restart, from a savepoint or from
         the positions of the spouts. Raises Refused if that is impossible, and the topology continues as it was.
@@ -215,7 +215,10 @@ class Running:
             Rebalance(self.name, check_seconds(wait_s), check_whole_number("workers", workers), executors)
         )
         if timeout_s is None:
-            timeout_s = (self.summary().due_s or 0.0) + REBALANCE_S
+            control = RetryingControl(self._control)
+            while (summary := Running(self.name, control).summary()).is_copying:  # as long as the state is large
+                self._pause(POLL_MAX_S)
+            timeout_s = (summary.due_s or 0.0) + REBALANCE_S
         after = self._wait(is_rebalanced, timeout_s, "it was not rebalanced")
         if any(component.tasks < executors.get(name, 0) for name, component in after.components.items()):
             raise Refused(f"{self.name} {after.scaling or 'keeps its tasks'}")

@@ -14,7 +14,7 @@ from rainband.client.previews import expected_savepoint, outcomes
 from rainband.client.running import check_seconds, sleep
 from rainband.client.savepoints import POLL_MAX_S, UNCHANGED, Adjustments, upload_start_savepoint
 from rainband.errors import NotCopied, NotUploaded, Refused, TopologyExists
-from rainband.records.deploys import CheckLoad, Outcome
+from rainband.records.deploys import CheckLoad, CopyEarly, Outcome
 from rainband.records.requests import Done, Request, Response, Submit
 from rainband.topology.graph import Topology
 
@@ -103,6 +103,6 @@ class UploadingControl:
         return self._call_once(request)
 
     def _call_once(self, request: Request) -> Response:
-        if isinstance(request, Submit | CheckLoad) and not is_uploaded(self.control, self.digest):
+        if isinstance(request, Submit | CheckLoad | CopyEarly) and not is_uploaded(self.control, self.digest):
             upload(self.control, self.digest, self.bundle, self.progress)
         return self.control.call(request)

@@ -10,6 +10,7 @@ import contextlib
 import hashlib
 import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Protocol
 
@@ -19,6 +20,7 @@ from rainband.errors import NotUploaded, StoreError, UsageError
 DIGEST = re.compile(r"[0-9a-f]{64}\Z")
 BLOB_BYTES_MAX = 512 << 20
 PIECE_BYTES_MAX = 4 << 20
+PIECE_BYTES = 1 << 20
 INCOMING_MAX = 64
 
 
@@ -233,3 +235,17 @@ def unknown_blob(digest: str) -> StoreError:
 
 def too_many_uploads() -> StoreError:
     return StoreError(f"{INCOMING_MAX} uploads are already running", "Try again in a minute")
+
+
+def bundle_pieces(blobs: Blobs, digest: str) -> Iterator[tuple[int, bytes, bool]]:
+    """The pieces of a blob, as (offset, data, whether it is the last). Raises StoreError."""
+    offset, size = 0, 1
+    while offset < size:
+        data, size = blobs.read(digest, offset, PIECE_BYTES)
+        yield offset, data, offset + len(data) >= size
+        offset += len(data)
+
+
+def read_bundle(blobs: Blobs, digest: str) -> bytes:
+    """The whole content of a blob. Raises StoreError."""
+    return b"".join(data for _, data, _ in bundle_pieces(blobs, digest))

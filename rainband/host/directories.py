@@ -7,7 +7,7 @@
         plan.msgpack                      written last: a home with a plan is complete
         assignment.msgpack                the newest assignment known here
         state/                            checkpoints that the workers here have written
-        savepoint/                        files of the savepoint with which the topology began
+        savepoint-<port>/                 files of a savepoint, until that worker has restored its state
         sent/                             links to the checkpoint files that went into savepoints
         rows-<port>.sqlite                the state of that worker, if it does not keep all of it in memory
         positions.sqlite                  how far the spouts on this host have read
@@ -17,6 +17,7 @@
         executing-<port>                  with state: the rows that this worker executes, if the last one crashed
         suspects-<port>                   the rows that a worker was executing when it crashed
     <topologies>/.check-<random>/         a home in which new code is only loaded, with the request and its result
+    <topologies>/.warm-<id>-<port>/       the state of that topology which a future worker on that port will need
 
 The supervisor creates and removes homes. A worker whose home is gone stops.
 """
@@ -42,6 +43,7 @@ POSITIONS = "positions.sqlite"
 STATE = "state"
 SAVEPOINT = "savepoint"
 SENT = "sent"
+WARM = ".warm-"
 ENDED = "ended"
 GENERATION = "generation"
 EXECUTING = "executing"
@@ -74,6 +76,14 @@ def home_of(topologies: Path, topology_id: str) -> Path:
     if not is_id(topology_id):
         raise Refused(f"{topology_id[:80]!r} is not a valid topology id")
     return topologies / topology_id
+
+
+def database_path(directory: Path, port: int) -> Path:
+    return directory / f"rows-{port}.sqlite"
+
+
+def warm_directory(topologies: Path, topology_id: str, port: int) -> Path:
+    return topologies / f"{WARM}{home_of(topologies, topology_id).name}-{port}"
 
 
 def write_file(path: Path, data: bytes) -> None:

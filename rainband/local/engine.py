@@ -19,6 +19,7 @@ import msgspec
 from rainband.client.blobs import PIECE_BYTES
 from rainband.client.deploys import rollback_target
 from rainband.clock import Clock
+from rainband.cluster.blobs import read_bundle
 from rainband.cluster.positions import MemoryPositions, PositionStore
 from rainband.config.resources import (
     OFFERED,
@@ -29,7 +30,6 @@ from rainband.local.storage import MemoryStorage
 from rainband.local.supervisor import NEVER, LocalSupervisor
 from rainband.messaging.memory_network import MemoryHub
 from rainband.messaging.rpc import error_of
-from rainband.nimbus.bundle_replication import read_bundle
 from rainband.nimbus.core import NimbusCore
 from rainband.records.deploys import CheckLoad
 from rainband.records.heartbeats import HeartbeatReply, WorkerState
@@ -314,6 +314,7 @@ class Engine:
             is_sampled = run_options.check_values == "sample" and not run_options.record
             kind = SamplingInstruments if is_sampled else RecordingInstruments
             probe = kind(submitted.recorder, CALL_S if run_options.virtual else 0.0, self.loop)
+        self.storage.take_over(assignment, slot.port)
         if slot.supervisor not in submitted.positions:
             submitted.positions[slot.supervisor] = self.storage.positions(submitted.topology.name)
         return Worker(

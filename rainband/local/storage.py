@@ -27,14 +27,16 @@ from rainband.cluster.blobs import Blobs, DirectoryBlobs, MemoryBlobs
 from rainband.cluster.memory_store import MemoryStore
 from rainband.cluster.positions import MemoryPositions, PositionStore
 from rainband.cluster.sqlite_store import sync_directory
+from rainband.cluster.state_database import move_database
 from rainband.cluster.state_files import HostStateFiles
 from rainband.cluster.store import Change, Put
 from rainband.errors import StoreError, state_not_writable
-from rainband.host.directories import write_file
+from rainband.host.directories import database_path, write_file
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.nimbus.handover import carried
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.letters import letters_key
+from rainband.records.placement import Assignment
 from rainband.state.claims import Claims, savepoint_of_positions
 from rainband.state.files import LETTERS, MemoryStateFiles, StateFiles
 from rainband.supervisor.disk import take_lock
@@ -66,6 +68,13 @@ class MemoryStorage(MemoryStore):
             return MemoryStateFiles()
         directory = self.directories[topology_id] = Path(tempfile.mkdtemp(prefix="rainband-state-"))
         return MemoryStateFiles() if self.virtual else marked_files(directory)
+
+    def take_over(self, assignment: Assignment, port: int) -> None:
+        """Give a worker the database that its predecessor on this port has left."""
+        start, home = assignment.checkpoint, self.directories.get(assignment.topology_id)
+        before = self.directories.get(start.taken_from) if start is not None else None
+        if before is not None and home is not None and not database_path(home, port).exists():
+            move_database(database_path(before, port), database_path(home, port))
 
     def positions(self, name: str) -> MemoryPositions | PositionStore:
         """The place for the positions of a topology on one host."""

@@ -18,7 +18,8 @@ from rainband.nimbus.given_up import tallies_at
 from rainband.nimbus.registry import SupervisorRegistry
 from rainband.nimbus.scheduler import Schedule, flow_of, place, workers_wanted
 from rainband.records.checkpoints import Checkpoint
-from rainband.records.placement import Assignment, Placement, Slot
+from rainband.records.placement import Assignment, Executor, Placement, Slot
+from rainband.topology.plan import Plan
 
 
 def with_schedule(
@@ -67,12 +68,25 @@ def with_schedule(
     return replace(entry, row=row, assignment=new)
 
 
-def place_executors(entry: TopologyEntry, usable: Set[Slot], *, rebalance: bool) -> Schedule:
-    """Place the executors of a topology on `usable` slots. Spouts prefer to stay: see `place`."""
-    spouts = {name for name, component in entry.plan.components.items() if component.kind == "spout"}
+def place_executors(
+    entry: TopologyEntry, where: Mapping[Executor, Slot], usable: Set[Slot], *, rebalance: bool
+) -> Schedule:
+    """Place executors that are `where` on `usable` slots. Spouts and those with state prefer to stay: see `place`."""
+    staying = {name for name, one in entry.plan.components.items() if one.kind == "spout" or one.states}
     executors, workers = entry.plan.executors(), entry.plan.workers
     flow = flow_of({name: [one.component for one in found.inputs] for name, found in entry.plan.components.items()})
-    return place(executors, workers, entry.where, usable, rebalance=rebalance, reluctant=spouts, flow=flow)
+    return place(executors, workers, where, usable, rebalance=rebalance, reluctant=staying, flow=flow)
+
+
+def inherited_slots(old: TopologyEntry, plan: Plan, renamed: Mapping[str, str]) -> dict[Executor, Slot]:
+    """For each executor of a successor, where its first task has run: the task of that component with that index."""
+    slots = {
+        (renamed.get(executor.component, executor.component), task - old.plan.tasks[executor.component].start): slot
+        for executor, slot in old.where.items()
+        for task in range(executor.first, executor.last + 1)
+    }
+    found = {one: slots.get((one.component, one.first - plan.tasks[one.component].start)) for one in plan.executors()}
+    return {executor: slot for executor, slot in found.items() if slot is not None}
 
 
 def place_pinned(entry: TopologyEntry, usable: Set[Slot]) -> Schedule:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from rainband.clock import Clock
-from rainband.cluster.blobs import BLOB_BYTES_MAX, Blobs
+from rainband.cluster.blobs import BLOB_BYTES_MAX, PIECE_BYTES, Blobs, bundle_pieces, read_bundle
 from rainband.cluster.remote_bundles import RemoteBundles
 from rainband.cluster.store import Store
 from rainband.errors import NotCopied, RainbandError, StoreError
@@ -28,7 +28,6 @@ from rainband.records.requests import Download, Piece, Submit, Upload
 
 log = logging.getLogger("rainband.nimbus")
 
-PIECE_BYTES = 1 << 20
 PEER_S = 2.0
 UPKEEP_S = 15.0
 REASON_MAX = 500
@@ -288,20 +287,6 @@ def upload_bundle(peer: RpcClient, digest: str, blobs: Blobs) -> None:
         return
     for offset, data, last in bundle_pieces(blobs, digest):
         peer.call(Upload(digest, offset, data, last, here=True))
-
-
-def bundle_pieces(blobs: Blobs, digest: str) -> Iterator[tuple[int, bytes, bool]]:
-    """The pieces of a blob, as (offset, data, whether it is the last). Raises StoreError."""
-    offset, size = 0, 1
-    while offset < size:
-        data, size = blobs.read(digest, offset, PIECE_BYTES)
-        yield offset, data, offset + len(data) >= size
-        offset += len(data)
-
-
-def read_bundle(blobs: Blobs, digest: str) -> bytes:
-    """The whole content of a blob. Raises StoreError."""
-    return b"".join(data for _, data, _ in bundle_pieces(blobs, digest))
 
 
 def fetch_bundle(peer: RpcClient, digest: str) -> bytes:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Set
 
-from rainband.cluster.blobs import Blobs
+from rainband.cluster.blobs import Blobs, check_range, read_bundle
 from rainband.nimbus.entries import TopologyEntry
+from rainband.records.checkpoints import Selection
 from rainband.records.requests import Done, Download, Piece, Upload
+from rainband.state.shares import selected
 
 CLEAN_S = 60.0
 SEND_TURN_S = 10.0
+SHARES_KEPT = 16
 
 
 class UnreferencedBundles:
@@ -38,6 +41,7 @@ class BundleStore:
         self._expiry_s = expiry_s
         self._cleaned_at = now
         self._unnamed = UnreferencedBundles(expiry_s)
+        self._shares: list[tuple[str, Selection, bytes]] = []  # those that are being downloaded
 
     def has(self, digest: str) -> bool:
         return self._blobs.has(digest)
@@ -49,9 +53,22 @@ class BundleStore:
 
     def give(self, request: Download, now: float) -> Piece:
         """Read one piece. Raises StoreError if the bundle is not here. This restarts the time of an unused bundle."""
-        data, size = self._blobs.read(request.digest, request.offset, request.length)
+        if request.selection is None:
+            data, size = self._blobs.read(request.digest, request.offset, request.length)
+        else:
+            check_range(request.offset, request.length)
+            share = self._share(request.digest, request.selection)
+            data, size = share[request.offset : request.offset + request.length], len(share)
+            if request.offset + request.length < size:
+                self._shares = [*self._shares[1 - SHARES_KEPT :], (request.digest, request.selection, share)]
         self._unnamed.touch(request.digest, now)
         return Piece(data, size)
+
+    def _share(self, digest: str, selection: Selection) -> bytes:
+        for at, (known, selected_by, _) in enumerate(self._shares):
+            if (known, selected_by) == (digest, selection):
+                return self._shares.pop(at)[2]
+        return selected(read_bundle(self._blobs, digest), selection)
 
     def to_ask_for(
         self, supervisor: str, entries: Iterable[TopologyEntry], is_alive: Callable[[str], bool], now: float

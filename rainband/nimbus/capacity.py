@@ -11,7 +11,7 @@ from rainband.nimbus import assignments, packing, views
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.registry import SupervisorRegistry
 from rainband.nimbus.scheduler import Schedule
-from rainband.records.placement import Slot
+from rainband.records.placement import Executor, Slot
 
 
 @dataclass(frozen=True)
@@ -47,6 +47,14 @@ class Capacity:
         """A rebalance without the drained supervisors."""
         return self._place(entry, self.usable(entry, leaving=True), rebalance=True)
 
+    def in_place_of(self, old: TopologyEntry, new: TopologyEntry, renamed: Mapping[str, str]) -> Schedule:
+        """Leave the tasks of a successor where their state is. If the sizes change, even the load out as well."""
+        where = assignments.inherited_slots(old, new.plan, renamed)
+        sizes = {renamed.get(name, name): one.executors for name, one in old.plan.components.items()}
+        is_resized = any(sizes.get(name, one.executors) != one.executors for name, one in new.plan.components.items())
+        rebalance = is_resized or new.plan.workers != old.plan.workers
+        return self._place(new, self.usable(new), rebalance=rebalance, where=where)
+
     def after(self, entry: TopologyEntry, schedule: Schedule) -> Capacity:
         """What would be left after this move."""
         moved = assignments.with_schedule(entry, schedule, self.registry, {}, 0)
@@ -69,8 +77,11 @@ class Capacity:
             fix = "Ask for less, or start a supervisor with --resource NAME=AMOUNT. See: rainband list -v"
             raise Refused(f"{entry.name} does not fit: {shortage}", fix)
 
-    def _place(self, entry: TopologyEntry, usable: Set[Slot], *, rebalance: bool) -> Schedule:
-        even = assignments.place_executors(entry, usable, rebalance=rebalance)
+    def _place(
+        self, entry: TopologyEntry, usable: Set[Slot], *, rebalance: bool, where: Mapping[Executor, Slot] = {}
+    ) -> Schedule:
+        where = where or entry.where
+        even = assignments.place_executors(entry, where, usable, rebalance=rebalance)
         if not entry.plan.resources or not even.slots:
             return even
         needs = {executor: entry.plan.resources_of([executor]) for executor in even.slots}
@@ -78,7 +89,7 @@ class Capacity:
         free = {name: self._free(entry, name, asked, rebalance) for name in {slot.supervisor for slot in usable}}
         if packing.fits(needs, even.slots, free):
             return even
-        if packed := packing.pack(needs, workers, entry.where, usable, free):
+        if packed := packing.pack(needs, workers, where, usable, free):
             found = Schedule(packed, workers - len(set(packed.values())))
         else:
             found = Schedule({}, workers - len(entry.slots & usable), packing.shortage(needs, workers, free))

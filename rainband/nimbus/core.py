@@ -22,6 +22,7 @@ from rainband.nimbus import admission, assignments, ending, rescaling, savepoint
 from rainband.nimbus.bundle_store import BundleStore
 from rainband.nimbus.checkpoints import TopologyCheckpoints
 from rainband.nimbus.drains import Drains, leaving, read_drained
+from rainband.nimbus.early_copies import EarlyCopies
 from rainband.nimbus.entries import (
     COUNTER,
     Successor,
@@ -45,7 +46,7 @@ from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.nimbus.waits import Waits
 from rainband.nimbus.worker_questions import WorkerQuestions
 from rainband.records.checkpoints import Checkpoint
-from rainband.records.deploys import CheckLoad, GetVersions, LoadChecked
+from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, LoadChecked
 from rainband.records.drains import Drain
 from rainband.records.heartbeats import ErrorRecord, HeartbeatReply, SupervisorHeartbeat, WorkerHeartbeat
 from rainband.records.history import SavedTotals
@@ -121,15 +122,17 @@ class NimbusCore:
         topologies = KnownTopologies(by_id, self.damaged, store, self.epoch, self._registry, drained, each_error)
         self._topologies, self._entries, self._capacity = topologies, topologies.entries, topologies.capacity
         self._savepoints, self.news, self.troubles = topologies.savepoints, topologies.news, topologies.troubles
-        self._waits = Waits(topologies, float(self.config["nimbus.task.launch.secs"]), now)
+        self._load_checks = LoadChecks(topologies.to_notify.update)
+        self._copies = EarlyCopies(topologies, self._load_checks)
+        self._waits = Waits(topologies, self._copies, float(self.config["nimbus.task.launch.secs"]), now)
         write = partial(store.write, self.epoch)
         self._drains = Drains(drained, self._capacity, topologies.is_pinned, topologies.hosts_awaited, write, self.news)
         self.worker_questions = WorkerQuestions()
-        self._load_checks = LoadChecks(topologies.to_notify.update)
         self._watched_at = now
         self._handlers: dict[type, Callable[..., Response]] = {
             Submit: self._submit,
             CheckLoad: self._check_load,
+            CopyEarly: self._copy_early,
             GetVersions: lambda request, now, wall: versions.versions_of(topologies.find(request.name).entry),
             Kill: self._kill,
             Drain: self._drains.handle,
@@ -178,6 +181,7 @@ class NimbusCore:
             self.news.lost(supervisor, self._registry.liveness.lease_s)
             self._silence(supervisor)
         self._watch_launches(now)
+        self._copies.expire(now)
         self._waits.advance(now)
         # This comes after the waits above, which may have freed slots for other topologies.
         if self._registry.take_changed():
@@ -216,7 +220,7 @@ class NimbusCore:
         self._watched_at = now
         for entry in self._entries.values():
             statistics = self._topologies.by_id[entry.topology_id].statistics
-            launch_s = self.config["nimbus.task.launch.secs"] + savepoints.fetching_s(entry.assignment)
+            launch_s = self.config["nimbus.task.launch.secs"]
             for slot in statistics.overdue(entry.slots, now, launch_s):
                 enough = len(self._capacity.usable(entry) - {slot}) >= len(entry.slots)
                 if enough and not self._topologies.is_pinned(entry) and self._registry.liveness.alive(slot.supervisor):
@@ -294,8 +298,21 @@ class NimbusCore:
         row = TopologyRow(plan.name, "", 0, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, wall)
         self._capacity.check_new(TopologyEntry(row, plan))
         slots = self._topologies.schedule(TopologyEntry(row, plan), rebalance=False).slots.values()
-        able = {beat.supervisor for beat in self._registry.alive_heartbeats() if beat.load_results is not None}
-        return self._load_checks.ask(request, able & {slot.supervisor for slot in slots}, now)
+        return self._load_checks.ask(request, self._registry.able_to_load() & {slot.supervisor for slot in slots}, now)
+
+    def _copy_early(self, request: CopyEarly, now: float, wall: float) -> Response:
+        """What the plans alone refuse is refused here, before anything is copied or paused."""
+        entry = self._topologies.find(request.name).entry
+        last = self._topologies.last_checkpoint(entry)
+        if entry.phase is not Phase.RUNNING or last is None or last.plan:
+            return CopiedEarly(True)
+        if self._registry.awaits():
+            return CopiedEarly(False)
+        plan = admission.admit_topology(request.name, request.plan, {})
+        saved = Checkpoint(0, 0, last.parts, plan=entry.plan.encode(), dropped=request.dropped, renamed=request.renamed)
+        Claims(saved, plan).check_start()
+        row = TopologyRow(plan.name, "", 0, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, wall)
+        return self._copies.ask(entry, TopologyEntry(row, plan), request, now)
 
     def _replace(self, old: TopologyEntry, new: TopologyEntry, request: Submit, now: float) -> Response:
         """End `old`, then start `new`. Raises Refused if `new` could not continue. Then `old` keeps running."""
@@ -451,7 +468,9 @@ class NimbusCore:
         known = tuple(sorted([*wanted, *[i for i in beat.known if f"topology/{i}" in self.damaged]]))
         checks = self._load_checks.hear(beat, now)
         ended = tuple(sorted(beat.known.keys() - self._entries.keys() - {*known}))
-        return HeartbeatReply(changed, known, self.epoch, self._store.cluster_id, lacking, done, state, checks, ended)
+        copying = tuple(sorted(self._savepoints.early))
+        cluster_id = self._store.cluster_id
+        return HeartbeatReply(changed, known, self.epoch, cluster_id, lacking, done, state, checks, ended, copying)
 
     def _check_known_assignments(self, beat: SupervisorHeartbeat) -> None:
         """Rewrite assignments of which a supervisor has a later version."""

@@ -19,6 +19,7 @@ from rainband.errors import Refused, did_you_mean
 from rainband.nimbus.capacity import Capacity
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.event_log import EventLog
+from rainband.nimbus.lifecycle import Phase
 from rainband.nimbus.registry import SILENT_S
 from rainband.nimbus.savepoints import is_paused_to_copy
 from rainband.nimbus.views import workers_wanted_by
@@ -29,7 +30,6 @@ from rainband.records.placement import TopologyStatus
 KEY = "drained"
 LOOK_S = 1.0
 RETRY_S = 300.0  # each try pauses the spouts
-AT_REST = (TopologyStatus.ACTIVE, TopologyStatus.INACTIVE)
 
 Drained = dict[str, int | None]
 """By supervisor: the incarnation with which its drain ends, or None if it lasts until it is undone."""
@@ -98,11 +98,11 @@ class Drains:
             for topology_id, (before, at) in self._tried.items()
             if topology_id in entries and entries[topology_id].where == before.where and now < at + RETRY_S
         }
-        if any(is_paused_to_copy(entries[topology_id]) for topology_id in self._tried):
+        if any(entries[one].phase is Phase.COPYING or is_paused_to_copy(entries[one]) for one in self._tried):
             return None
         short = [one for one in entries.values() if self._is_pinned(one) and len(one.slots) < workers_wanted_by(one)]
         for entry in [*leaving(self._capacity), *short]:
-            if entry.row.status in AT_REST and not self._obstacle(entry):
+            if entry.phase is Phase.RUNNING and not self._obstacle(entry):
                 slots = set(self._capacity.elsewhere(entry).slots.values())
                 if len(slots) > (len(entry.slots) if entry.supervisors.isdisjoint(self._drained) else 0):
                     return entry
@@ -177,7 +177,9 @@ class Drains:
 
     def _has_failed(self, topology_id: str) -> bool:
         entry, tried = self._capacity.entries.get(topology_id), self._tried.get(topology_id)
-        return entry is not None and tried is not None and entry.row.status in AT_REST and entry.where == tried[0].where
+        if entry is None or tried is None:
+            return False
+        return entry.phase is Phase.RUNNING and entry.where == tried[0].where
 
 
 def leaving(capacity: Capacity) -> list[TopologyEntry]:

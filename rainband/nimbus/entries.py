@@ -75,6 +75,7 @@ class TopologyRow(Record, frozen=True):
     rollback_to: int = 0
     with_state: bool = False
     tallies: dict[str, Tally] = {}  # of earlier versions, unless they are in `start`
+    pause_s: float | None = None  # only while a rebalance copies its state: the wait that follows
 
 
 @dataclass(frozen=True)
@@ -136,6 +137,8 @@ class TopologyEntry:
             if row.moving:
                 return Phase.MOVING
             return Phase.REBALANCING if row.successor is None else Phase.RESCALING
+        if row.pause_s is not None:
+            return Phase.COPYING
         return Phase.SAVING if row.status is TopologyStatus.SAVING else Phase.RUNNING
 
     def step(self, event: TopologyEvent) -> tuple[TopologyStatus, TopologyAction]:
@@ -163,6 +166,8 @@ class TopologyEntry:
         """The status for people: WAITING for a topology without any slot, REPLACING for one that has a successor."""
         if self.phase is Phase.REPLACING:
             return TopologyStatus.REPLACING
+        if self.phase is Phase.COPYING:
+            return TopologyStatus.REBALANCING
         return TopologyStatus.WAITING if self.phase is Phase.RUNNING and self.assignment is None else self.row.status
 
 

@@ -4,8 +4,8 @@
     REBALANCING + ELAPSED -> MOVING, and place it again
     MOVING + ELAPSED -> RUNNING, with the status that it had before
 
-Every phase but RUNNING is a wait with paused spouts. It ends with ELAPSED, when everything that it waits for has
-happened or the time is over. `waits.py` knows when that is, and performs the actions.
+Every phase but RUNNING is a wait, and in all but COPYING the spouts pause. It ends with ELAPSED, when everything that
+it waits for has happened or the time is over. `waits.py` knows when that is, and performs the actions.
 
 The phase is not stored: `TopologyEntry.phase` derives it from the status and other fields of the row. WAITING is no
 phase, but is shown for a running topology without slots. Events that are not in the table are refused, and change
@@ -26,6 +26,7 @@ class Phase(StrEnum):
 
     RUNNING = "running"  # ACTIVE or INACTIVE
     SAVING = "saving"  # a client takes a savepoint
+    COPYING = "copying"  # much state is copied for a rebalance, while rows still flow
     REBALANCING = "rebalancing"  # tuples finish or state is copied, before the same tasks are placed again
     MOVING = "moving"  # workers learn the new placements, so that none refuses tuples from an unknown place
     RESCALING = "rescaling"  # it prepares to hand over to a successor with other numbers of tasks
@@ -41,6 +42,7 @@ class TopologyEvent(StrEnum):
     REBALANCE = "rebalance"
     KILL = "kill"
     SAVE = "save"
+    COPY = "copy"
     ELAPSED = "elapsed"
     CANCEL = "cancel"
 
@@ -50,6 +52,7 @@ class TopologyAction(StrEnum):
 
     NOTHING = "nothing"
     START_WAIT = "start_wait"
+    PAUSE = "pause"
     PLACE_AGAIN = "place_again"
     RESCALE = "rescale"
     HAND_OVER = "hand_over"
@@ -70,6 +73,10 @@ TABLE: dict[tuple[Phase, TopologyEvent], StatusChange] = {
     (Phase.RUNNING, TopologyEvent.DEACTIVATE): StatusChange(TopologyStatus.INACTIVE),
     (Phase.RUNNING, TopologyEvent.SAVE): StatusChange(TopologyStatus.SAVING, TopologyAction.START_WAIT),
     (Phase.RUNNING, TopologyEvent.REBALANCE): StatusChange(TopologyStatus.REBALANCING, TopologyAction.START_WAIT),
+    (Phase.RUNNING, TopologyEvent.COPY): StatusChange(None, TopologyAction.START_WAIT),
+    (Phase.COPYING, TopologyEvent.ACTIVATE): StatusChange(TopologyStatus.ACTIVE),
+    (Phase.COPYING, TopologyEvent.DEACTIVATE): StatusChange(TopologyStatus.INACTIVE),
+    (Phase.COPYING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.REBALANCING, TopologyAction.PAUSE),
     **{(phase, TopologyEvent.KILL): StatusChange(TopologyStatus.KILLED, TopologyAction.START_WAIT) for phase in Phase},
     (Phase.SAVING, TopologyEvent.ELAPSED): StatusChange(None),
     (Phase.REBALANCING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.REBALANCING, TopologyAction.PLACE_AGAIN),
@@ -83,6 +90,7 @@ BEING_REBALANCED = "is being rebalanced; wait until that is done, or kill it"
 WHY_NOT = {
     Phase.RUNNING: "is running",
     Phase.SAVING: "is being saved; wait until that is done, or kill it",
+    Phase.COPYING: BEING_REBALANCED,
     Phase.REBALANCING: BEING_REBALANCED,
     Phase.MOVING: BEING_REBALANCED,
     Phase.RESCALING: BEING_REBALANCED,

@@ -42,6 +42,14 @@ class LoadChecks:
                 raise Refused(result.problem, result.fix)
         return LoadChecked(wanted <= check.results.keys())
 
+    def is_whole(self, token: str) -> bool:
+        """Whether a supervisor has loaded each value of the state."""
+        return any(result.is_whole for result in self._pending[token].results.values())
+
+    def cancel(self, token: str) -> None:
+        if (check := self._pending.pop(token, None)) is not None:
+            self._notify(check.supervisors - check.results.keys())
+
     def hear(self, beat: SupervisorHeartbeat, now: float) -> tuple[CheckLoad, ...]:
         """Take a supervisor's results. Returns the checks that it still has to make."""
         self._pending = {token: one for token, one in self._pending.items() if now < one.asked_at + ABANDONED_S}

@@ -76,7 +76,7 @@ class Questions:
 
     def _summary(self, known: KnownTopology, now: float, wall: float) -> TopologySummary:
         entry, statistics = known.entry, known.statistics
-        due = known.due if entry.phase is not Phase.MOVING else None
+        due = known.due if entry.phase not in (Phase.COPYING, Phase.MOVING) else None
         return views.summary(
             entry,
             missing=known.missing,

@@ -142,6 +142,10 @@ class SupervisorRegistry:
         """The last heartbeat of each living supervisor, by name."""
         return [beat for name, beat in sorted(self._newest.items()) if self.liveness.alive(name)]
 
+    def able_to_load(self) -> set[str]:
+        """The living supervisors that answer load checks."""
+        return {beat.supervisor for beat in self.alive_heartbeats() if beat.load_results is not None}
+
     def newest(self, name: str) -> SupervisorHeartbeat | None:
         return self._newest.get(name)
 

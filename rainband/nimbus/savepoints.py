@@ -33,9 +33,6 @@ from rainband.records.requests import Done, Savepoint, StateCopied
 PAUSE_S = 30.0
 """How long the spouts stay paused after the client's last request for the savepoint."""
 
-FILE_S = 2.0
-"""How long it may take to fetch one file of a savepoint."""
-
 OUT_S = 2.0
 """How long the other tuples get to finish while a bolt is out."""
 
@@ -57,6 +54,8 @@ class SavepointUpload:
     digests: dict[str, str] = field(default_factory=dict)
     progress: dict[int, int] = field(default_factory=dict)  # `state_progress`, by incarnation
     trouble: str = ""  # why Nimbus could not store a file
+    progressed_at: float = 0.0  # when its checkpoint was chosen, or a file has arrived
+    has_damage: bool = False
 
     @property
     def is_complete(self) -> bool:
@@ -67,8 +66,8 @@ class SavepointUpload:
         return self.is_complete or (self.checkpoint is not None and self.checkpoint.generation == generation)
 
     def choose(self, checkpoint: Checkpoint, assignment: Assignment, now: float) -> None:
-        """Request the files of this checkpoint."""
-        self.checkpoint, self.digests, self.waits_until = checkpoint, {}, now + PAUSE_S
+        """Request the files of this checkpoint. Files never change, so those that have arrived still count."""
+        self.checkpoint, self.progressed_at, self.waits_until = checkpoint, now, now + PAUSE_S
         placements = assignment.placements_by_task()
         self.hosts = {
             name: placements[part.tasks[0]].slot.supervisor
@@ -77,17 +76,32 @@ class SavepointUpload:
             for name in part.files
         }
 
+    def savepoint(self, entry: TopologyEntry) -> Checkpoint | None:
+        """The chosen checkpoint as a savepoint, if all its files have arrived."""
+        if self.checkpoint is None or not self.is_complete:
+            return None
+        if self.checkpoint.plan:
+            return self.checkpoint
+        parts = tuple([
+            msgspec.structs.replace(part, files=tuple([self.digests[name] for name in part.files]))
+            for part in self.checkpoint.parts
+        ])
+        plan, topology_id = entry.plan.encode(), entry.topology_id
+        return msgspec.structs.replace(self.checkpoint, parts=parts, plan=plan, taken_from=topology_id)
+
 
 class Savepoints:
-    """The savepoints that are being taken, by topology id."""
+    """The savepoints that are being taken, by topology id. `early` are the uploads of `early_copies.py`."""
 
     def __init__(self) -> None:
         self._uploads: dict[str, SavepointUpload] = {}
+        self.early: dict[str, SavepointUpload] = {}
 
     def begin(self, topology_id: str, still_by: float, last: Checkpoint | None) -> None:
         """Prepare for a pause of the spouts. `last` is the newest checkpoint from before."""
         after = last.number if last is not None else 0
-        self._uploads[topology_id] = SavepointUpload(still_by, still_by + PAUSE_S, after)
+        digests = dict(self.early[topology_id].digests) if topology_id in self.early else {}
+        self._uploads[topology_id] = SavepointUpload(still_by, still_by + PAUSE_S, after, digests=digests)
 
     def answer(self, entry: TopologyEntry, last: Checkpoint | None, can_checkpoint: bool, now: float) -> Savepoint:
         """The savepoint, or an answer without one while it is being taken. Raises Refused if there is no progress.
@@ -114,7 +128,7 @@ class Savepoints:
 
     def not_stored(self, reason: str) -> None:
         """Record that an upload has failed. It does not say whose file it was, but all share one disk."""
-        for upload in self._uploads.values():
+        for _, upload in self._all():
             upload.trouble = reason
 
     def hear(self, beat: WorkerHeartbeat, now: float) -> None:
@@ -139,15 +153,7 @@ class Savepoints:
     def result(self, entry: TopologyEntry, now: float) -> Checkpoint | None:
         """The savepoint, if it is complete. Starts again if an earlier leader had started it."""
         upload = self._uploads.setdefault(entry.topology_id, SavepointUpload(now + PAUSE_S, now + 2 * PAUSE_S))
-        if upload.checkpoint is None or not upload.is_complete:
-            return None
-        if upload.checkpoint.plan:
-            return upload.checkpoint
-        parts = tuple([
-            msgspec.structs.replace(part, files=tuple([upload.digests[name] for name in part.files]))
-            for part in upload.checkpoint.parts
-        ])
-        return msgspec.structs.replace(upload.checkpoint, parts=parts, plan=entry.plan.encode())
+        return upload.savepoint(entry)
 
     def complete(
         self, topologies: Mapping[str, tuple[TopologyEntry, Checkpoint | None]], now: float
@@ -205,24 +211,28 @@ class Savepoints:
 
     def wanted(self, supervisor: str) -> dict[str, tuple[str, ...]]:
         """The files that this supervisor must still upload, by topology id."""
-        found = {
-            topology_id: tuple([
-                name for name, host in upload.hosts.items() if host == supervisor and name not in upload.digests
-            ])
-            for topology_id, upload in self._uploads.items()
-        }
-        return {topology_id: names for topology_id, names in found.items() if names}
+        found: dict[str, dict[str, None]] = {}
+        for topology_id, upload in self._all():
+            for name, host in upload.hosts.items():
+                if host == supervisor and name not in upload.digests:
+                    found.setdefault(topology_id, {})[name] = None
+        return {topology_id: tuple(names) for topology_id, names in found.items()}
 
     def copied(self, request: StateCopied, now: float) -> Done:
         """Record files that have been uploaded."""
-        if (upload := self._uploads.get(request.topology_id)) is not None:
-            upload.digests.update({name: digest for name, digest in request.digests.items() if name in upload.hosts})
-            upload.waits_until, upload.trouble = now + PAUSE_S, ""
+        for topology_id, upload in self._all():
+            if topology_id == request.topology_id:
+                upload.digests.update({name: found for name, found in request.digests.items() if name in upload.hosts})
+                upload.progressed_at, upload.waits_until, upload.trouble = now, now + PAUSE_S, ""
+                upload.has_damage |= request.is_damaged
         return Done(request.topology_id)
 
     def blobs(self) -> set[str]:
         """What has arrived of the savepoints. A large one may take longer than unused blobs are kept."""
-        return {digest for upload in self._uploads.values() for digest in upload.digests.values()}
+        return {digest for _, upload in self._all() for digest in upload.digests.values()}
+
+    def _all(self) -> list[tuple[str, SavepointUpload]]:
+        return [*self._uploads.items(), *self.early.items()]
 
     def forget(self, topology_id: str) -> None:
         self._uploads.pop(topology_id, None)
@@ -236,12 +246,6 @@ def check_state(entry: TopologyEntry, wait_s: float | None) -> float:
     if entry.assignment is None:
         raise Refused(f"{entry.name} is not running yet", "Wait until its workers run")
     return admission.check_wait(wait_s, admission.timeout_s(entry))
-
-
-def fetching_s(assignment: Assignment | None) -> float:
-    """How long a supervisor may need for the savepoint that its workers start from. Another would begin again."""
-    start = assignment.checkpoint if assignment is not None else None
-    return 0.0 if start is None else FILE_S * len(start.blobs)
 
 
 def is_paused_to_copy(entry: TopologyEntry) -> bool:

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from functools import partial
 
 from rainband.clock import Clock, SystemClock
+from rainband.cluster.blobs import PIECE_BYTES
 from rainband.cluster.election import ElectionStatus
 from rainband.cluster.history_store import HistoryStore
 from rainband.config.settings import Config
@@ -26,7 +27,6 @@ from rainband.messaging.rpc import RpcServer, error_of, failure_of
 from rainband.nimbus import event_log
 from rainband.nimbus.bundle_replication import (
     COPY_S,
-    PIECE_BYTES,
     BundleCopied,
     BundleFetched,
     BundleReplication,
@@ -53,6 +53,7 @@ from rainband.records.requests import (
     Rebalance,
     Request,
     Response,
+    StateCopied,
     Submit,
     Upload,
 )
@@ -303,6 +304,9 @@ class NimbusService:
                 return self._history.answer(request, self.clock.wall())
             response = self._nimbus.handle(request, now, self.clock.wall())
             self._log(request, response, self._nimbus, now)
+            if isinstance(request, StateCopied) and self._elsewhere():  # a submit would wait for that in the pause
+                for digest in request.digests.values():
+                    self._copy(digest)
             self._look_who_leads(self.clock.now())
             if not self.leads and isinstance(response, Failure) and response.code == StoreError.code:
                 return self._not_leader()  # the store refused our epoch, so nothing was changed

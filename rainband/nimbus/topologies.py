@@ -118,6 +118,14 @@ class KnownTopologies:
             return assignments.place_pinned(entry, self.capacity.usable(entry))
         return self.capacity.schedule(entry, rebalance=rebalance)
 
+    def schedule_after(self, old: TopologyEntry, new: TopologyEntry, renamed: Mapping[str, str]) -> Schedule:
+        """The schedule of `new`, which is the successor of `old`, or `old` itself after a rebalance."""
+        if new.topology_id == old.topology_id:
+            return self.schedule(new, rebalance=True)
+        if old.plan.has_state and new.plan.has_state:
+            return self.capacity.in_place_of(old, new, renamed)
+        return self.schedule(new, rebalance=False)
+
     def scheduled(self, entry: TopologyEntry, schedule: Schedule) -> TopologyEntry:
         known = self.by_id.get(entry.topology_id)
         reached = known.reported_positions if known is not None else {}
@@ -153,7 +161,10 @@ class KnownTopologies:
 
     def add(self, entry: TopologyEntry, *also: Change, instead_of: TopologyEntry | None = None) -> KnownTopology:
         """Place and store a new topology. The same write removes the one that it follows. Raises StoreError."""
-        schedule = self.schedule(entry, rebalance=False)
+        if instead_of is None:
+            schedule = self.schedule(entry, rebalance=False)
+        else:
+            schedule = self.schedule_after(instead_of, entry, entry.row.start.renamed if entry.row.start else {})
         entry = self.scheduled(entry, schedule)
         removal = changes(instead_of, None) if instead_of is not None else []
         self._store.write(self.epoch, [*removal, *changes(None, entry), *also])

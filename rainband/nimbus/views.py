@@ -20,6 +20,7 @@ from rainband.errors import (
     without_passwords,
 )
 from rainband.nimbus.entries import TopologyEntry, unreadable
+from rainband.nimbus.lifecycle import Phase
 from rainband.nimbus.registry import SupervisorRegistry
 from rainband.nimbus.scheduler import workers_wanted
 from rainband.records.requests import Done
@@ -106,6 +107,7 @@ def summary(
         workers_running=running,
         drained=drained,
         resources=entry.plan.resources_of(entry.plan.executors()),
+        is_copying=entry.phase is Phase.COPYING,
     )
 
 

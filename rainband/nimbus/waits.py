@@ -1,13 +1,14 @@
 """Begins the waits of topologies, decides when each is over, and performs the action of the table then. Pure.
 
     SAVING        until the client is done                     then the spouts continue
+    COPYING       until the early copy is done                 then the spouts pause for the rebalance
     REBALANCING   until nothing is pending or state is saved   then the tasks are placed again
     MOVING        until all workers know the placements        then the spouts continue
     RESCALING     like REBALANCING                             then the next step of `rescaling.py` follows
     REPLACING     until nothing is pending                     then the successor takes over
     KILLING       until nothing is pending                     then the topology is removed
 
-Every wait also ends when it is due.
+Every wait but COPYING also ends when it is due.
 """
 
 from __future__ import annotations
@@ -20,11 +21,13 @@ import msgspec
 from rainband.cluster.store import Change
 from rainband.errors import Refused
 from rainband.nimbus import admission, assignments, rescaling, versions, views
+from rainband.nimbus.early_copies import EarlyCopies
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.given_up import inherited
 from rainband.nimbus.handover import handed_on
 from rainband.nimbus.lifecycle import Phase, TopologyAction, TopologyEvent
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
+from rainband.records.deploys import CopyEarly
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import NOT_REBALANCED
 from rainband.records.tallies import summed
@@ -32,12 +35,14 @@ from rainband.topology.plan import Plan
 
 SAVE_WAITS_S = 5.0  # how often the rest of each wait is stored, for the next leader
 PLACE_AGAIN_S = 1.0  # how long to wait when a topology cannot be placed now
+COPY_LOOK_S = 0.1
 
 
 class Waits:
     """Waits that an earlier leader has started continue here. `launch_s` is the longest time in MOVING."""
 
-    def __init__(self, topologies: KnownTopologies, launch_s: float, now: float) -> None:
+    def __init__(self, topologies: KnownTopologies, copies: EarlyCopies, launch_s: float, now: float) -> None:
+        self._copies = copies
         self._topologies = topologies
         self._savepoints = topologies.savepoints
         self._launch_s = launch_s
@@ -51,9 +56,19 @@ class Waits:
         known = self._topologies.by_id[entry.topology_id]
         status, action = known.entry.step(event)
         assert action is TopologyAction.START_WAIT
+        moves_state = entry.plan.moves_state or (entry.plan.has_state and entry.row.successor is not None)
+        if event is TopologyEvent.REBALANCE and moves_state and self._copies.is_worth(entry):
+            status, _ = known.entry.step(TopologyEvent.COPY)
+            self._write(known, entry.with_row(status=status, remaining_s=PLACE_AGAIN_S, pause_s=wait_s), *also)
+            self._copies.forget(entry.topology_id)
+            known.due = now
+        else:
+            self._pause(known, entry.with_row(status=status), wait_s, now, *also)
+
+    def _pause(self, known: KnownTopology, entry: TopologyEntry, wait_s: float, now: float, *also: Change) -> None:
         if known.entry.assignment is None:
             wait_s = 0.0
-        self._write(known, entry.with_row(status=status, remaining_s=wait_s, moving=False), *also)
+        self._write(known, entry.with_row(remaining_s=wait_s, moving=False, pause_s=None), *also)
         known.due, known.heard_since = now + wait_s, {}
         if known.entry.awaits_savepoint:
             self._savepoints.begin(entry.topology_id, now + wait_s, self._topologies.last_checkpoint(entry))
@@ -114,6 +129,10 @@ class Waits:
         match action:
             case TopologyAction.NOTHING:
                 self._write(known, known.entry.with_row(status=status, remaining_s=None, moving=False))
+            case TopologyAction.PAUSE:
+                known.due = now + COPY_LOOK_S
+                if self._has_copied(known.entry, now):
+                    self._pause(known, known.entry.with_row(status=status), known.entry.row.pause_s or 0.0, now)
             case TopologyAction.PLACE_AGAIN:
                 self._place_again(known, status, now)
             case TopologyAction.RESCALE:
@@ -122,6 +141,15 @@ class Waits:
                 self._hand_over(known)
             case TopologyAction.REMOVE:
                 self._topologies.write(known.entry, None)
+
+    def _has_copied(self, entry: TopologyEntry, now: float) -> bool:
+        following, reshape = entry.row.successor, entry.row.reshape
+        if following is not None:
+            new = TopologyEntry(following.row, Plan.decode(following.plan))
+        else:
+            new = entry if reshape is None else replace(entry, plan=admission.apply_reshape(entry.plan, reshape))
+        request = CopyEarly(entry.name, "rebalance")
+        return not self._topologies.registry.awaits() and self._copies.ask(entry, new, request, now).done
 
     def _write(self, known: KnownTopology, new: TopologyEntry, *also: Change) -> None:
         """Store `new` with an assignment that tells the workers its status."""

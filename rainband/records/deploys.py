@@ -6,15 +6,49 @@ from rainband.records.checkpoints import Checkpoint
 from rainband.records.record import Record, Token
 
 
+class CopyEarly(Record, frozen=True, tag="copy_early"):
+    """Copy the state of the topology `name`, and load it with the code of the encoded `plan`, while its rows flow.
+
+    Repeat the request until the answer is `done`, and then take the savepoint. It is refused if the code cannot load
+    the state. `dropped` and `renamed` are those of the savepoint.
+    """
+
+    name: str
+    token: Token
+    plan: bytes = b""
+    dropped: tuple[str, ...] = ()
+    renamed: dict[str, str] = {}
+
+
+class CopiedEarly(Record, frozen=True, tag="copied_early"):
+    """`checked` are the digests of the files that the code has loaded."""
+
+    done: bool
+    checked: tuple[str, ...] = ()
+
+
+class WarmUp(Record, frozen=True):
+    """The worker that will have these `tasks` on `port`. `is_running`: the old version has a worker there."""
+
+    port: int
+    tasks: tuple[int, ...]
+    is_running: bool
+
+
 class CheckLoad(Record, frozen=True, tag="check_load"):
     """Have supervisors load the uploaded code of the encoded `plan`, and with it the state of `savepoint`.
 
-    Repeat the request until the answer is `done`. It is refused if something cannot be loaded.
+    Repeat the request until the answer is `done`. It is refused if something cannot be loaded. The files in
+    `checked` have passed before. `is_early`: the savepoint is an ordinary checkpoint of a topology that still runs.
+    With `warm_ups` nothing is checked, but these future workers get their share of the savepoint.
     """
 
     token: Token
     plan: bytes
     savepoint: Checkpoint | None = None
+    checked: tuple[str, ...] = ()
+    is_early: bool = False
+    warm_ups: tuple[WarmUp, ...] = ()
 
 
 class LoadChecked(Record, frozen=True, tag="load_checked"):
@@ -22,10 +56,11 @@ class LoadChecked(Record, frozen=True, tag="load_checked"):
 
 
 class LoadResult(Record, frozen=True):
-    """What one supervisor has found. Without a `problem`, everything loads."""
+    """What one supervisor has found. Without a `problem`, the code loads. `is_whole`: so does each value."""
 
     problem: str = ""
     fix: str = ""
+    is_whole: bool = False
 
 
 class Outcome(Record, frozen=True):

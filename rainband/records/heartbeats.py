@@ -255,6 +255,7 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     `checkpoints` has the newest complete checkpoint of each topology with state. `lacking` are digests of bundles that
     this Nimbus has lost and the supervisor may have. `state_wanted` are state files on this supervisor's host, by
     topology id, that belong to a savepoint. `ended` are the ids that the supervisor knows, but that no longer exist.
+    `copying` are the ids of all topologies whose state is being copied ahead of a pause.
     """
 
     assignments: tuple[Assignment, ...] = ()
@@ -266,6 +267,7 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     state_wanted: dict[str, tuple[str, ...]] = {}
     load_checks: tuple[CheckLoad, ...] = ()
     ended: tuple[str, ...] = ()
+    copying: tuple[str, ...] = ()
 
 
 class HeartbeatWanted(Record, frozen=True, tag="progress"):

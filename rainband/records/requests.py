@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Union
 
-from rainband.records.checkpoints import Checkpoint, CheckpointSummary
-from rainband.records.deploys import CheckLoad, GetVersions, LoadChecked, Versions
+from rainband.records.checkpoints import Checkpoint, CheckpointSummary, Selection
+from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, LoadChecked, Versions
 from rainband.records.drains import Drain, DrainProgress
 from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat
 from rainband.records.history import History
@@ -32,12 +32,16 @@ class Upload(Record, frozen=True, tag="upload"):
 
 
 class Download(Record, frozen=True, tag="download"):
-    """Ask for `length` bytes of a blob from `offset`. `here`: the Nimbus that receives this answers, leader or not."""
+    """Ask for `length` bytes of a blob from `offset`. `here`: the Nimbus that receives this answers, leader or not.
+
+    With a `selection`, the blob is a state file, and the request refers to a file with only those records.
+    """
 
     digest: str
     offset: int
     length: int
     here: bool = False
+    selection: Selection | None = None
 
 
 class Piece(Record, frozen=True, tag="piece"):
@@ -126,6 +130,7 @@ class StateCopied(Record, frozen=True, tag="state_copied"):
 
     topology_id: str
     digests: dict[str, str]
+    is_damaged: bool = False
 
 
 class ListTopologies(Record, frozen=True, tag="list"):
@@ -165,7 +170,7 @@ class GetCluster(Record, frozen=True, tag="get_cluster"):
 Request = Union[
     SupervisorHeartbeat, Upload, Download, Submit, Kill, Activate, Deactivate, Rebalance, Drain,
     ListTopologies, GetStatistics, GetErrors, GetTopology, GetAnswers, GetHistory,
-    GetCluster, TakeSavepoint, StateCopied, GetCheckpoints, GetLogs, FoundLogs, CheckLoad, GetVersions,
+    GetCluster, TakeSavepoint, StateCopied, GetCheckpoints, GetLogs, FoundLogs, CheckLoad, GetVersions, CopyEarly,
 ]
 
 
@@ -200,5 +205,5 @@ class Failure(Record, frozen=True, tag="failure"):
 
 Response = Union[
     Done, Failure, HeartbeatReply, Piece, Topologies, TopologySummary, Statistics, Errors, Answers, History,
-    ClusterSummary, Savepoint, Checkpoints, Logs, LoadChecked, Versions, DrainProgress,
+    ClusterSummary, Savepoint, Checkpoints, Logs, LoadChecked, Versions, DrainProgress, CopiedEarly,
 ]

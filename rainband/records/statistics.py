@@ -31,6 +31,7 @@ class TopologySummary(Record, frozen=True, tag="topology"):
     assignment: Assignment | None = None
     drained: bool = False
     resources: dict[str, float] = {}  # what all its executors ask for
+    is_copying: bool = False  # a rebalance copies its state, and has not paused its spouts yet
 
 
 class Topologies(Record, frozen=True, tag="topologies"):

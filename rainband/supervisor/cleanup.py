@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import logging
+import shutil
 import threading
 from collections.abc import Callable, Collection, Mapping
+from pathlib import Path
 
 from rainband.cluster.state_files import RemoteStateFiles
 from rainband.errors import RainbandError
-from rainband.host.directories import CONTROL, ENDED, read_plan
+from rainband.host.directories import CONTROL, ENDED, WARM, read_plan
 from rainband.supervisor.disk import SupervisorDisk
 
 LOGS_S = 60.0
+WARM_S = 60.0  # for a worker to take what was loaded for it, or for a new leader to continue the copy
 
 logger = logging.getLogger("rainband.supervisor")
 
@@ -27,16 +30,21 @@ class DirectoryCleanup:
         self._introduce = introduce
         self._logs_kept_s = logs_kept_s
         self._logs_at = 0.0
+        self._warm_at: dict[Path, float] = {}  # when each warm-up was last of use
         self._trouble = ""
 
-    def clean(self, needed: Collection[str], now: float, wall: float) -> None:
-        """Remove all files of topologies that are not `needed`. An error is logged once, and retried later."""
+    def clean(self, needed: Collection[str], now: float, wall: float, copying: Collection[str] = ()) -> None:
+        """Remove all files of topologies that are not `needed`, and warm-ups for those that are no longer `copying`.
+
+        An error is logged once, and retried later.
+        """
         try:
             self._restore()
             for topology_id in self._disk.homes():
                 if topology_id not in needed:
                     self._delete_shared_state(topology_id)
                     self._disk.remove_home(topology_id)
+            self._remove_warm_ups(copying, now)
             if now >= self._logs_at:
                 self._logs_at = now + LOGS_S
                 for topology_id in outdated(self._disk.logs_written(), needed, wall - self._logs_kept_s):
@@ -48,6 +56,15 @@ class DirectoryCleanup:
             if trouble != self._trouble:
                 logger.error("cannot clean up %s; workers keep running", trouble)
             self._trouble = trouble
+
+    def _remove_warm_ups(self, copying: Collection[str], now: float) -> None:
+        self._warm_at = {
+            path: now if path.name.removeprefix(WARM).rpartition("-")[0] in copying else self._warm_at.get(path, now)
+            for path in self._disk.topologies.glob(f"{WARM}*")
+        }
+        for path, used_at in self._warm_at.items():
+            if now >= used_at + WARM_S:
+                shutil.rmtree(path, ignore_errors=True)
 
     def _delete_shared_state(self, topology_id: str) -> None:
         """Each host does this when its own workers have stopped, so the last one also finds what was written last."""

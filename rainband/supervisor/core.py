@@ -206,6 +206,7 @@ class SupervisorCore:
         self.replaced_at = math.inf  # since when another supervisor has been using our id
         self.trouble = ""
         self.load_checks: tuple[CheckLoad, ...] = ()
+        self.copying: tuple[str, ...] = ()  # see HeartbeatReply
         self.death_notices: list[DeathNotice] = []
         self.recent_deaths: dict[int, tuple[str, PeerDied, float]] = {}
 
@@ -234,10 +235,14 @@ class SupervisorCore:
         return True
 
     def needed(self) -> set[str]:
-        """The topologies whose homes are needed. A worker that is stopping still reads its own."""
+        """The topologies whose homes are needed. A worker that is stopping still reads its own, and one that is
+        starting takes its state from that of its predecessor.
+        """
         slots = [view.slot for view in self.slots.values()]
         running = {name for slot in slots for name in (slot.topology, slot.wanted) if name is not None}
-        return running | set(self.memory.assignments)
+        starting = {slot.wanted for slot in slots if slot.state is not SlotPhase.RUNNING}
+        starts = [one.checkpoint for name, one in self.memory.assignments.items() if name in starting]
+        return running | set(self.memory.assignments) | {one.taken_from for one in starts if one and one.taken_from}
 
     # Heartbeats to Nimbus
 
@@ -280,6 +285,7 @@ class SupervisorCore:
         if reply.load_checks != self.load_checks:
             self.load_checks = reply.load_checks
             actions.append(WantLoadChecks(reply.load_checks))
+        self.copying = reply.copying
         first, self.heard = not self.heard, True
         before = (memory.cluster_id, memory.epoch)
         memory.cluster_id, memory.epoch = reply.cluster_id, reply.epoch
@@ -298,10 +304,14 @@ class SupervisorCore:
         may still wait for a checkpoint of that number which was never completed.
         """
         wanted = wanted_by_port(self.memory.assignments, self.memory.supervisor)
+        done = {
+            topology_id: CheckpointDone(number, reply.state_wanted.get(topology_id, ()), topology_id in reply.copying)
+            for topology_id, number in reply.checkpoints.items()
+        }
         return [
-            SendToWorker(port, CheckpointDone(reply.checkpoints[topology_id]))
+            SendToWorker(port, done[topology_id])
             for port, view in self.slots.items()
-            if (topology_id := view.slot.topology or "") in reply.checkpoints and topology_id == wanted.get(port)
+            if (topology_id := view.slot.topology or "") in done and topology_id == wanted.get(port)
         ]
 
     def unanswered(self, reason: str, replaced: bool, now: float) -> list[SupervisorAction]:

@@ -45,7 +45,7 @@ from rainband.supervisor.cleanup import DirectoryCleanup
 from rainband.supervisor.core import ReportTimes, SupervisorAction, SupervisorCore
 from rainband.supervisor.disk import SupervisorDisk, WorkerRecord
 from rainband.supervisor.load_checks import LoadChecker
-from rainband.supervisor.localizer import Localizer, lacks_savepoint
+from rainband.supervisor.localizer import Localizer
 from rainband.supervisor.log_search import LogSearch
 from rainband.supervisor.memory_left import memory_left
 from rainband.supervisor.nimbus_link import HeartbeatAnswered, HeartbeatUnanswered, NimbusLink, NimbusPush, patience_s
@@ -118,7 +118,7 @@ class Supervisor:
         self.log_search = LogSearch(disk.logs, disk.memory.supervisor, self.host, self.downloads.call)
         self.load_checker = LoadChecker(
             disk.memory.supervisor, disk.topologies, self.environment, self.limits.start_timeout_s,
-            self.downloads.call, self.control.wake,
+            self.downloads.call, self.control.wake, self.keys_file,
         )  # fmt: skip
 
     # What the slot controllers need from their supervisor
@@ -293,8 +293,6 @@ class Supervisor:
             case core.SaveAssignment(assignment=assignment):
                 if self.disk.home(assignment.topology_id).is_dir():
                     self._write_assignment(assignment)
-                    if assignment.checkpoint is not None and assignment.checkpoint.blobs:
-                        self.localizer.want_state(assignment.topology_id, assignment.checkpoint)
             case core.RemoveAssignment(topology_id=topology_id):
                 with contextlib.suppress(OSError):
                     (self.disk.home(topology_id) / directories.ASSIGNMENT).unlink(missing_ok=True)
@@ -328,11 +326,8 @@ class Supervisor:
         """Once a second, check the workers, and clean up unneeded homes and connections."""
         for controller in self.controllers.values():
             controller.check_worker(now)
-        for topology_id, assignment in self.disk.memory.assignments.items():
-            if (start := assignment.checkpoint) and lacks_savepoint(self.disk.topologies, topology_id, start):
-                self.localizer.want_state(topology_id, start)
         self.memory_left = memory_left() if self.disk.memory.assignments else None
-        self.cleanup.clean(self.core.needed(), now, self.wall())
+        self.cleanup.clean(self.core.needed(), now, self.wall(), self.core.copying)
         if self.network is not None:
             self.network.close_unused(self.core.addresses_elsewhere())
 

@@ -1,10 +1,12 @@
 """Finds out whether new code loads on this host, before the version that it replaces is stopped.
 
 Each check has a thread. It prepares a home as for workers, and starts a process there as a worker would be started.
+The same process also loads state: to check it, or to warm up the slots of future workers.
 """
 
 from __future__ import annotations
 
+import logging
 import secrets
 import select
 import shutil
@@ -17,13 +19,16 @@ import msgspec
 
 from rainband.errors import RainbandError
 from rainband.host.directories import LOAD_CHECK, LOAD_RESULT, write_file
+from rainband.host.downloads import Call
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.supervisor import environments, processes
-from rainband.supervisor.localizer import Call, prepare_home
+from rainband.supervisor.localizer import prepare_home
 
 MODULE = "rainband.worker.process.load_check"
 LOOK_S = 0.2
 OUTPUT_SHOWN = 300
+
+logger = logging.getLogger("rainband.supervisor")
 
 
 @dataclass
@@ -44,6 +49,7 @@ class LoadChecker:
     timeout_s: float
     call: Call
     wake: Callable[[], None]
+    keys_file: Path | None = None
     checks: dict[str, RunningCheck] = field(default_factory=dict)
 
     def want(self, requests: Sequence[CheckLoad]) -> None:
@@ -68,7 +74,7 @@ class LoadChecker:
         # With a dot, the cleanup leaves it alone, and the next supervisor removes it.
         home = self.topologies / f".check-{secrets.token_hex(8)}"
         try:
-            prepare_home(home, check.request.plan, check.request.savepoint, self.call)
+            prepare_home(home, check.request.plan, self.call)
             write_file(home / LOAD_CHECK, msgspec.msgpack.encode(check.request))
             result = self._load(home, check)
         except RainbandError as error:
@@ -79,6 +85,8 @@ class LoadChecker:
         if result.problem and check.request.savepoint is None:
             problem = f"the new version does not load on supervisor {self.supervisor}, so nothing was changed"
             result = LoadResult(f"{problem}: {result.problem}", result.fix)
+        if result.problem and check.request.warm_ups and not check.cancelled.is_set():
+            logger.warning("state could not be loaded ahead, so its workers take longer to start: %s", result.problem)
         check.result = result
         check.ended.set()
         self.wake()
@@ -86,7 +94,8 @@ class LoadChecker:
     def _load(self, home: Path, check: RunningCheck) -> LoadResult:
         savepoint, output = check.request.savepoint, home / "output.log"
         limit_s = self.timeout_s * (1 + len(savepoint.blobs if savepoint is not None else ()))
-        command, variables = environments.inside(home, processes.python_command(MODULE, str(home)), self.environment)
+        command = processes.python_command(MODULE, str(home), str(self.keys_file or ""))
+        command, variables = environments.inside(home, command, self.environment)
         process = processes.start_process(command, cwd=home, log=output, env=variables)
         poller = select.poll()
         poller.register(process.fileno(), select.POLLIN)

@@ -19,20 +19,17 @@ from pathlib import Path
 
 from rainband.cluster.state_files import RemoteStateFiles
 from rainband.errors import InvalidTopology, RainbandError, Refused, StoreError
-from rainband.host.directories import BUNDLE, PLAN, SAVEPOINT, STATE, home_of, read_plan, write_file
+from rainband.host.directories import BUNDLE, PLAN, STATE, home_of, read_plan, write_file
+from rainband.host.downloads import PIECE_BYTES, Call, download
+from rainband.host.sent_files import note_sent
 from rainband.packaging.bundle import is_opened, open_again, open_bundle
-from rainband.records.checkpoints import Checkpoint
-from rainband.records.requests import Download, GetTopology, Piece, Request, Response, StateCopied, Upload
+from rainband.records.requests import Download, GetTopology, StateCopied, Upload
 from rainband.records.statistics import TopologySummary
+from rainband.state.shares import check_piece
 from rainband.supervisor.environments import prepare_environment
-from rainband.supervisor.sent_files import note_sent, take_sent
 from rainband.topology.plan import Plan
 
-PIECE_BYTES = 512 * 1024
-BUNDLE_BYTES_MAX = 512 * 1024 * 1024
 IDLE_S = 10.0
-
-Call = Callable[[Request], Response]
 
 log = logging.getLogger("rainband.supervisor")
 
@@ -59,20 +56,12 @@ class OfferedState:
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class WantedState:
-    """The files of a savepoint to fetch, for a topology whose code is here."""
-
-    topology_id: str
-    digests: frozenset[str]
-
-
-Errand = WantedTopology | OfferedBundle | OfferedState | WantedState
+Errand = WantedTopology | OfferedBundle | OfferedState
 
 
 class Localizer:
     """`call` sends requests to Nimbus. `done(topology_id, reason)` is called on the localizer's thread. On success, the
-    reason is ''. For the files of a savepoint, it is called only on failure.
+    reason is ''.
 
     `idle` is called there too, after each `idle_s` without work, because an unused connection needs regular attention.
     """
@@ -103,10 +92,6 @@ class Localizer:
         """Send a bundle to Nimbus if it is here. There is no answer. If it does not arrive, Nimbus asks again."""
         self._offer(OfferedBundle(digest))
 
-    def want_state(self, topology_id: str, checkpoint: Checkpoint) -> None:
-        """Fetch the files of a savepoint, for which the workers wait."""
-        self._offer(WantedState(topology_id, checkpoint.blobs))
-
     def offer_state(self, topology_id: str, name: str) -> None:
         """Send a state file to Nimbus, which asks again if it did not arrive."""
         self._offer(OfferedState(topology_id, name))
@@ -134,8 +119,6 @@ class Localizer:
                     localize(self._topologies, todo.topology_id, self._call)
                 elif isinstance(todo, OfferedBundle):
                     upload_bundle(self._topologies, todo.digest, self._call)
-                elif isinstance(todo, WantedState):
-                    fetch_savepoint(home_of(self._topologies, todo.topology_id), todo.digests, self._call)
                 else:
                     upload_state(self._topologies, todo.topology_id, todo.name, self._call)
             except RainbandError as error:
@@ -146,21 +129,13 @@ class Localizer:
                 self._done(todo.topology_id, reason)
             else:
                 self._offered.discard(todo)
-                if reason and isinstance(todo, WantedState):
-                    self._done(todo.topology_id, reason)
-                elif reason:
+                if reason:
                     log.warning("%s failed: %s", todo, reason)
 
 
 def localized(topologies: Path, topology_id: str) -> bool:
     """Whether the home of a topology is complete."""
     return (home_of(topologies, topology_id) / PLAN).exists()
-
-
-def lacks_savepoint(topologies: Path, topology_id: str, start: Checkpoint) -> bool:
-    """Whether a complete home misses files that its workers start from, because their download was cut off."""
-    directory = home_of(topologies, topology_id) / SAVEPOINT
-    return localized(topologies, topology_id) and not all((directory / digest).exists() for digest in start.blobs)
 
 
 def localize(topologies: Path, topology_id: str, call: Call) -> None:
@@ -179,35 +154,18 @@ def localize(topologies: Path, topology_id: str, call: Call) -> None:
     answer = call(GetTopology(topology_id))
     if not isinstance(answer, TopologySummary) or not answer.plan:
         raise StoreError(f"Nimbus has no plan of {topology_id}")
-    prepare_home(home, answer.plan, answer.assignment.checkpoint if answer.assignment is not None else None, call)
+    prepare_home(home, answer.plan, call)
 
 
-def prepare_home(home: Path, encoded_plan: bytes, start: Checkpoint | None, call: Call) -> None:
-    """Bring everything into `home` that a worker or a load check needs. Raises a RainbandError or OSError."""
+def prepare_home(home: Path, encoded_plan: bytes, call: Call) -> None:
+    """Bring the code into `home`, for a worker or a load check. Raises a RainbandError or OSError."""
     plan = Plan.decode(encoded_plan)
-    data = download_bundle(plan.bundle, call)
+    data = download(plan.bundle, call)
     shutil.rmtree(home, ignore_errors=True)
     open_bundle(data, home)
     write_file(home / BUNDLE, data)
     prepare_environment(home, plan)
-    if start is not None:
-        fetch_savepoint(home, start.blobs, call)
     write_file(home / PLAN, encoded_plan)
-
-
-def fetch_savepoint(home: Path, digests: frozenset[str], call: Call) -> None:
-    """Fetch the files of the savepoint from which workers start, and delete earlier ones.
-
-    Raises a RainbandError or OSError.
-    """
-    directory = home / SAVEPOINT
-    directory.mkdir(mode=0o700, exist_ok=True)
-    take_sent(home.parent, digests - {path.name for path in directory.iterdir()}, directory)
-    there = {path.name for path in directory.iterdir()}
-    for digest in digests - there:
-        write_file(directory / digest, download_bundle(digest, call))
-    for name in there - digests:
-        (directory / name).unlink(missing_ok=True)
 
 
 def upload_bundle(topologies: Path, digest: str, call: Call) -> None:
@@ -237,10 +195,22 @@ def upload_state(topologies: Path, topology_id: str, name: str, call: Call) -> N
     else:
         raise Refused(f"{name[:200]} is not a state file of {topology_id}")
     digest = hashlib.sha256(data).hexdigest()
-    _upload(digest, data, call)
+    try:
+        call(Download(digest, 0, 0))  # after a deploy in place, Nimbus has most files already
+    except StoreError:
+        _upload(digest, data, call)
     if url is None:
         note_sent(home, digest, home / STATE / Path(name).name)
-    call(StateCopied(topology_id, {name: digest}))
+    call(StateCopied(topology_id, {name: digest}, _is_damaged(name, data)))
+
+
+def _is_damaged(name: str, data: bytes) -> bool:
+    try:
+        check_piece(name, data)
+    except StoreError as error:
+        log.warning("%s", error)
+        return True
+    return False
 
 
 def _upload(digest: str, data: bytes, call: Call) -> None:
@@ -256,7 +226,7 @@ def _put_back(home: Path, plan: Plan, opened_ns: int, call: Call) -> None:
     with contextlib.suppress(OSError):
         data = (home / BUNDLE).read_bytes()
     if hashlib.sha256(data).hexdigest() != plan.bundle:
-        data = download_bundle(plan.bundle, call)
+        data = download(plan.bundle, call)
         write_file(home / BUNDLE, data)
     open_again(data, home, opened_ns)
 
@@ -273,29 +243,3 @@ def _plan_in(home: Path) -> Plan | None:
         return read_plan(home)
     except InvalidTopology:
         return None
-
-
-def download_bundle(digest: str, call: Call) -> bytes:
-    """Download a blob, and try once more if it arrives damaged. Raises StoreError with its name."""
-    for _attempt in range(2):
-        data = _download(digest, call)
-        if hashlib.sha256(data).hexdigest() == digest:
-            return data
-    raise StoreError(f"blob {digest} is corrupt: its bytes do not have that SHA-256", "Submit the topology again")
-
-
-def _download(digest: str, call: Call) -> bytes:
-    parts: list[bytes] = []
-    offset, size = 0, 1
-    while offset < size:
-        piece = call(Download(digest, offset, PIECE_BYTES))
-        if not isinstance(piece, Piece):
-            raise StoreError(f"Nimbus did not send blob {digest}")
-        if piece.size == 0:
-            return b""
-        if not 0 < piece.size <= BUNDLE_BYTES_MAX or not piece.data:
-            raise Refused(f"blob {digest} has {piece.size} bytes; the limit is {BUNDLE_BYTES_MAX}")
-        size = piece.size
-        parts.append(piece.data)
-        offset += len(piece.data)
-    return b"".join(parts)

@@ -16,7 +16,7 @@ from rainband.worker.lifecycle import SpoutPositions
 from rainband.worker.tasks.instruments import Instruments
 
 
-def _no_blob(digest: str) -> bytes:
+def no_blob(digest: str) -> bytes:
     raise StoreError(f"there is no savepoint with the file {digest[:12]}")
 
 
@@ -49,7 +49,7 @@ class Surroundings:
     start: int = 0
     state_files: StateFiles | None = None
     every_try_counts: bool = False
-    read_blob: Callable[[str], bytes] = _no_blob
+    read_blob: Callable[[str], bytes] = no_blob
     blob_path: Callable[[str], Path] | None = None  # the same file on this host's disk, until the state is restored
     still_restoring: Callable[[], object] = lambda: None
     state_directory: Path | None = None

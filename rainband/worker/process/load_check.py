@@ -1,6 +1,6 @@
 """The process that loads new code and its state for a supervisor, and writes down whether it could.
 
-    python -m rainband.worker.process.load_check HOME
+    python -m rainband.worker.process.load_check HOME [KEYS]
 
 It calls no `open` or `prepare`, because the running version still owns the sources and sinks.
 """
@@ -14,18 +14,24 @@ from pathlib import Path
 import msgspec
 
 from rainband.errors import RainbandError
-from rainband.host.directories import LOAD_CHECK, LOAD_RESULT, SAVEPOINT, write_file
+from rainband.host.directories import LOAD_CHECK, LOAD_RESULT, write_file
 from rainband.packaging.bundle import load_component
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.topology.plan import Plan
 from rainband.worker.process.code import enter_code, new_instance
+from rainband.worker.process.savepoint_files import NimbusConnection, SavepointFiles
+from rainband.worker.process.warm_up import warm_up
 from rainband.worker.savepoints import check_savepoint
 
+NICENESS = 5  # the workers that still run come first
 
-def load_everything(home: Path) -> LoadResult:
+
+def load_everything(home: Path, nimbus: NimbusConnection) -> LoadResult:
     """Load each component and custom grouping, then the savepoint if there is one."""
     request = msgspec.msgpack.decode((home / LOAD_CHECK).read_bytes(), type=CheckLoad)
     plan = Plan.decode(request.plan)
+    if request.is_early or request.warm_ups:
+        os.nice(NICENESS)
     enter_code(home)
     for name, component in sorted(plan.components.items()):
         try:
@@ -35,16 +41,22 @@ def load_everything(home: Path) -> LoadResult:
                 load_component(home, digest)
         except RainbandError as error:
             return LoadResult(f"'{name}': {error.message}", error.fix)
-    if request.savepoint is not None:
-        try:
-            check_savepoint(request.savepoint, lambda digest: (home / SAVEPOINT / digest).read_bytes(), plan)
-        except RainbandError as error:
-            return LoadResult(error.message, error.fix)
-    return LoadResult()
+    if (savepoint := request.savepoint) is None:
+        return LoadResult()
+    try:
+        for future in request.warm_ups:
+            warm_up(home.parent, savepoint, plan, future, nimbus.call)
+        if request.warm_ups:
+            return LoadResult()
+        read = SavepointFiles(savepoint, {}, home.parent, home, nimbus.call).read
+        is_whole = check_savepoint(savepoint, read, plan, checked=set(request.checked), is_early=request.is_early)
+    except (RainbandError, OSError) as error:
+        return LoadResult(error.message, error.fix) if isinstance(error, RainbandError) else LoadResult(str(error))
+    return LoadResult(is_whole=is_whole)
 
 
-def main(home: Path) -> None:
-    write_file(home / LOAD_RESULT, msgspec.msgpack.encode(load_everything(home)))
+def main(home: Path, keys: Path | None = None) -> None:
+    write_file(home / LOAD_RESULT, msgspec.msgpack.encode(load_everything(home, NimbusConnection(home.parent, keys))))
     os._exit(0)  # user code may have started threads
 
 
@@ -52,4 +64,4 @@ if __name__ == "__main__":
     # A topology that was built in a script puts its classes into `__main__`, where they could hide ours.
     from rainband.worker.process import load_check
 
-    load_check.main(Path(sys.argv[1]))
+    load_check.main(Path(sys.argv[1]), Path(sys.argv[2]) if any(sys.argv[2:]) else None)

@@ -19,6 +19,7 @@ import atexit
 import faulthandler
 import logging
 import os
+import shutil
 import signal
 import sys
 import threading
@@ -32,9 +33,10 @@ from rainband.build import compiled
 from rainband.clock import SystemClock
 from rainband.cluster.positions import PositionStore
 from rainband.cluster.state_files import HostStateFiles, RemoteStateFiles
-from rainband.errors import RainbandError, Refused, StoreError, describe_error
+from rainband.errors import RainbandError, Refused, describe_error
 from rainband.groupings.specs import CustomGrouping
 from rainband.host.directories import (
+    ASSIGNMENT,
     POSITIONS,
     SAVEPOINT,
     STATE,
@@ -57,7 +59,9 @@ from rainband.packaging.bundle import load_component
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment
 from rainband.records.questions import AskProfile, AskStacks, SetLogLevel, StacksText
+from rainband.records.requests import Request, Response
 from rainband.state.files import StateFiles
+from rainband.state.shares import needed_files
 from rainband.topology.plan import Plan
 from rainband.topology.secrets import Secrets
 from rainband.worker.offloop.runners import AsyncCallRunner
@@ -70,12 +74,14 @@ from rainband.worker.process.orphan_check import OrphanCheck
 from rainband.worker.process.own_log import OwnLog
 from rainband.worker.process.positions import TolerantPositions
 from rainband.worker.process.profiler import Profiler
+from rainband.worker.process.savepoint_files import NimbusConnection, SavepointFiles
 from rainband.worker.process.supervisor_link import SupervisorLink
 from rainband.worker.process.thread_guard import ThreadGuard
+from rainband.worker.process.warm_up import take_over
 from rainband.worker.reporting.diagnostics import WorkerDiagnostics
 from rainband.worker.reporting.stacks import python_stacks
 from rainband.worker.shell import WorkerShell, waiting_for_generation
-from rainband.worker.surroundings import Surroundings
+from rainband.worker.surroundings import Surroundings, no_blob
 from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.worker import Worker
 
@@ -83,7 +89,6 @@ logger = logging.getLogger("rainband.worker")
 CHECK_S = 1.0  # how often to look at files and other things that seldom change
 SERVE_S = 0.01  # how often a busy loop reads what the supervisor has sent. An idle one does so in each pass
 GENERATION_S = 0.02
-FETCH_S = 20.0
 ANSWER_S = 2.0
 CRASH_REPORT_S = 10.0
 EXIT_S = 3.0
@@ -120,6 +125,9 @@ class WorkerProcess:
         self.is_heard = False  # the supervisor got the last heartbeat
         self.errors: tuple[ErrorRecord, ...] = ()
         self.executing: ExecutingRows | None = None
+        self.nimbus = NimbusConnection(self.home.parent, self.keys)
+        self.fetched = self.home / f"{SAVEPOINT}-{self.port}"
+        self.has_fetched = False
 
     @property
     def worker(self) -> Worker:
@@ -202,6 +210,8 @@ class WorkerProcess:
             # generation.
             begin_generation(self.home, self.port, assignment.generation)
 
+        files = self._savepoint_files(assignment)
+
         def load(component: str) -> object:
             # If the import kills the process, the error names this component.
             self.loading = component
@@ -229,7 +239,8 @@ class WorkerProcess:
                 pid=os.getpid(),
                 start=self.start_number,
                 state_files=self._state_files(assignment) if plan.has_state else None,
-                read_blob=self._read_blob,
+                read_blob=no_blob if files is None else files.read,
+                blob_path=None if files is None else files.path,
                 state_directory=self.home,
                 still_restoring=lambda: self.supervisor_link.send(StillRestoring()),
             ),
@@ -240,18 +251,26 @@ class WorkerProcess:
         self.loading = SYSTEM
         return worker
 
-    def _read_blob(self, digest: str) -> bytes:
-        """A file of the savepoint from which this generation starts. Waits while the supervisor is fetching it."""
-        path, until, fetched = self.home / SAVEPOINT / digest, self.clock.now() + FETCH_S, 0
-        while not path.exists() and self.clock.now() < until:
-            threading.Event().wait(GENERATION_S)  # the network would return at once, because messages are unread
-            if (count := len(list(path.parent.glob("*")))) != fetched:  # it may be the last of hundreds
-                until, fetched = self.clock.now() + FETCH_S, count
-                self.supervisor_link.send(StillRestoring())
-        try:
-            return path.read_bytes()
-        except OSError as error:
-            raise StoreError(f"the supervisor has not fetched the state file {digest[:12]}: {error.strerror}") from None
+    def _savepoint_files(self, assignment: Assignment) -> SavepointFiles | None:
+        """If this generation starts from a savepoint, take over what this slot has of it. The rest is fetched later."""
+        start = assignment.checkpoint
+        if start is None or not start.plan:
+            return None
+        take_over(self.home, self.port, start.taken_from, self.fetched)
+        tasks = [task for task, placement in assignment.placements_by_task().items() if placement.slot == self.slot]
+        self.has_fetched = True
+        shares = needed_files(start, self.plan, tasks)
+        return SavepointFiles(start, shares, self.home.parent, self.fetched, self._call_nimbus)
+
+    def _call_nimbus(self, request: Request) -> Response:
+        self.supervisor_link.send(StillRestoring())
+        return self.nimbus.call(request)
+
+    def _forget_savepoint(self) -> None:
+        """The restored state has its own links to the files that it needs."""
+        self.has_fetched = False
+        self.nimbus.close()
+        shutil.rmtree(self.fetched, ignore_errors=True)
 
     def _state_files(self, assignment: Assignment) -> StateFiles:
         url = self.plan.config.get("topology.state.url")
@@ -297,6 +316,8 @@ class WorkerProcess:
         if now >= self.check_at:
             self.check_at = now + CHECK_S
             self.log.check()
+            if self.has_fetched and self.worker.state is WorkerState.RUNNING:
+                self._forget_savepoint()
             self.log_levels.restore_due(now)
             for profile in self.profiler.take():
                 self.supervisor_link.send(profile)
@@ -370,7 +391,8 @@ class WorkerProcess:
         self.network.close()
         forget_executing(self.home, self.port)
         disk = self.worker.keeper.disk
-        if disk is not None and not self._still_wanted():  # other slots may keep the home
+        # Other slots may keep the home. But if the topology has ended here, its successor takes the database over.
+        if disk is not None and not self._still_wanted() and (self.home / ASSIGNMENT).exists():
             disk.database.discard()
         return code
 

@@ -18,6 +18,11 @@ running     deactivate INACTIVE    nothing
 running     rebalance  REBALANCING start_wait
 running     save       SAVING      start_wait
 running     kill       KILLED      start_wait
+running     copy       INACTIVE    start_wait
+copying     activate   ACTIVE      nothing
+copying     deactivate INACTIVE    nothing
+copying     kill       KILLED      start_wait
+copying     elapsed    REBALANCING pause
 saving      kill       KILLED      start_wait
 saving      elapsed    INACTIVE    nothing
 rebalancing kill       KILLED      start_wait
@@ -87,7 +92,10 @@ def test_every_history_ends_where_people_expect(successor) -> None:
                 break
             if event in (TopologyEvent.ACTIVATE, TopologyEvent.DEACTIVATE):
                 entry = entry.with_row(resume=status)
+            is_copying = event is TopologyEvent.COPY or (entry.phase is Phase.COPYING and status is entry.row.resume)
             entry = entry.with_row(status=status, moving=action is TopologyAction.PLACE_AGAIN)
-            assert (entry.phase is Phase.RUNNING) == (action is TopologyAction.NOTHING) == (status is entry.row.resume)
+            entry = entry.with_row(pause_s=1.0 if is_copying else None)
+            assert (entry.phase is Phase.RUNNING) == (action is TopologyAction.NOTHING and not is_copying)
+            assert (entry.phase in (Phase.RUNNING, Phase.COPYING)) == (status is entry.row.resume)
             killed = killed or event is TopologyEvent.KILL
             assert (status is TopologyStatus.KILLED) == killed

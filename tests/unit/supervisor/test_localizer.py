@@ -16,21 +16,16 @@ import pytest
 from rainband import Bolt, Spout, TopologyBuilder, Tuple
 from rainband.errors import RainbandError, StoreError
 from rainband.host.directories import read_plan
+from rainband.host.downloads import PIECE_BYTES, download
 from rainband.packaging.bundle import build_bundle
-from rainband.records.checkpoints import Checkpoint, CheckpointPart
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import Done, Download, GetTopology, Piece, Request, Response, Upload
 from rainband.records.statistics import TopologySummary
 from rainband.supervisor.localizer import (
-    PIECE_BYTES,
     Localizer,
-    download_bundle,
-    fetch_savepoint,
-    lacks_savepoint,
     localize,
     localized,
     upload_bundle,
-    upload_state,
 )
 from rainband.topology.plan import Plan
 
@@ -145,7 +140,7 @@ def test_a_bundle_that_a_power_cut_took_as_well_comes_from_nimbus(tmp_path: Path
 
 def test_large_blobs_come_in_pieces() -> None:
     data = bytes(range(256)) * (PIECE_BYTES // 100)
-    assert download_bundle(hashlib.sha256(data).hexdigest(), nimbus(data)) == data
+    assert download(hashlib.sha256(data).hexdigest(), nimbus(data)) == data
 
 
 def test_a_corrupt_blob_is_asked_for_once_more_and_never_used(tmp_path: Path) -> None:
@@ -167,13 +162,13 @@ def test_a_blob_damaged_on_its_way_is_taken_the_second_time() -> None:
     def call(request: Request) -> Response:
         return Piece(answers.pop(0), len(BUNDLE))
 
-    assert download_bundle(PLAN.bundle, call) == BUNDLE
+    assert download(PLAN.bundle, call) == BUNDLE
 
 
 @pytest.mark.parametrize("answer", [Done(), Piece(b"", 10), Piece(b"x", 0), Piece(b"x", 1 << 40)])
 def test_nonsense_is_refused(answer: Response) -> None:
     with pytest.raises(RainbandError):
-        download_bundle(PLAN.bundle, lambda request: answer)
+        download(PLAN.bundle, lambda request: answer)
 
 
 def test_the_thread_says_what_became_of_each(tmp_path: Path) -> None:
@@ -215,38 +210,3 @@ def test_a_bundle_goes_back_to_a_nimbus_that_lost_it(tmp_path: Path) -> None:
     (tmp_path / "t-1" / "bundle.zip").write_bytes(BUNDLE[:-1])
     upload_bundle(tmp_path, PLAN.bundle, call)
     assert sent == []
-
-
-def test_of_the_state_that_a_host_has_sent_it_fetches_only_what_is_gone_or_damaged(tmp_path):
-    old, new, fetched = tmp_path / "t-1-1" / "state", tmp_path / "t-2-2", []
-    blobs = {hashlib.sha256(data).hexdigest(): data for data in (b"kept", b"gone", b"damaged")}
-    localize(tmp_path, "t-1-1", nimbus())
-    old.mkdir()
-    new.mkdir()
-    for data in blobs.values():
-        (old / data.decode()).write_bytes(data)
-        upload_state(tmp_path, "t-1-1", str(old / data.decode()), lambda request: Done())
-    (old / "gone").unlink()
-    (old / "damaged").write_bytes(b"?")
-
-    def download(request):
-        fetched.append(blobs[request.digest])
-        return Piece(fetched[-1], len(fetched[-1]))
-
-    fetch_savepoint(new, frozenset(blobs), download)
-    shutil.rmtree(old.parent)
-    assert {path.name: path.read_bytes() for path in (new / "savepoint").iterdir()} == blobs
-    assert sorted(fetched) == [b"damaged", b"gone"]
-
-
-def test_a_savepoint_that_did_not_arrive_is_reported_and_still_missed(tmp_path: Path) -> None:
-    start = Checkpoint(1, 0, (CheckpointPart(1, 0, (1,), files=(hashlib.sha256(b"state").hexdigest(),)),), plan=b"plan")
-    localize(tmp_path, "t-1", nimbus())
-    said: queue.SimpleQueue[tuple[str, str]] = queue.SimpleQueue()
-    localizer = Localizer(tmp_path, lambda request: Done(""), lambda topology, reason: said.put((topology, reason)))
-    localizer.want_state("t-1", start)
-    assert "did not send" in said.get(timeout=10)[1]
-    localizer.close()
-    assert lacks_savepoint(tmp_path, "t-1", start)
-    fetch_savepoint(tmp_path / "t-1", start.blobs, lambda request: Piece(b"state", 5))
-    assert not lacks_savepoint(tmp_path, "t-1", start)

@@ -1,0 +1,33 @@
+"""Remembers the files that this host has sent for a savepoint, so that it need not fetch them back from Nimbus.
+
+They are symbolic links named by digest, which keep no file on the disk. Whatever fails here only causes a download.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+from pathlib import Path
+
+from rainband.host.directories import SENT, is_id
+
+
+def note_sent(home: Path, digest: str, file: Path) -> None:
+    with contextlib.suppress(OSError):
+        (home / SENT).mkdir(mode=0o700, exist_ok=True)
+        for link in (home / SENT).iterdir():
+            if link.name == digest or not link.exists():
+                link.unlink()
+        (home / SENT / digest).symlink_to(file.absolute())
+
+
+def find_sent(topologies: Path, topology_id: str, digest: str) -> Path | None:
+    """The file with this digest, if that topology has sent it from here, and it is unchanged."""
+    link = topologies / topology_id / SENT / digest
+    with contextlib.suppress(OSError):
+        if is_id(topology_id):
+            # It was read when it was sent. Reading all files again would take as long as the state is large.
+            is_untouched = link.stat().st_mtime_ns < link.lstat().st_mtime_ns
+            if is_untouched or hashlib.sha256(link.read_bytes()).hexdigest() == digest:
+                return link.resolve()
+    return None

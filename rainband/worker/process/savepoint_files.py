@@ -1,0 +1,108 @@
+"""Brings the files of a savepoint to the process that reads them: from this host if it has them, or else from Nimbus.
+
+Of a file from Nimbus, only the records that a worker needs are sent. Such a share is stored under a name that includes
+the selection, so that it is never taken for the whole file or for the share of other tasks.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import threading
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import msgspec
+
+from rainband.clock import SystemClock
+from rainband.errors import ClusterUnavailable, StoreError
+from rainband.host.directories import read_nimbus, write_file
+from rainband.host.downloads import download
+from rainband.host.sent_files import find_sent
+from rainband.messaging.keys import Keys
+from rainband.messaging.rpc import RpcClient
+from rainband.records.checkpoints import Checkpoint, Selection
+from rainband.records.requests import Request, Response
+
+FETCH_S = 20.0  # a new leader may have to be elected, and to get the file from another Nimbus
+RETRY_S = 0.5
+
+
+class NimbusConnection:
+    """Connects to the Nimbus of the homes in `topologies` when it is first called."""
+
+    def __init__(self, topologies: Path, keys: Path | None) -> None:
+        self._topologies = topologies
+        self._keys = keys
+        self._client: RpcClient | None = None
+
+    def call(self, request: Request) -> Response:
+        if self._client is None:
+            if (known := read_nimbus(self._topologies)) is None:
+                raise ClusterUnavailable("the supervisor has not written down where Nimbus is")
+            self._client = RpcClient(known[1], keys=Keys.load(self._keys) if self._keys else None)
+        return self._client.call(request)
+
+    def close(self) -> None:
+        if self._client is not None:
+            self._client.close()
+            self._client = None
+
+
+class SavepointFiles:
+    """`directory` has what was fetched before. `shares` says which records of a file are needed, if not all.
+
+    The methods raise StoreError.
+    """
+
+    def __init__(
+        self,
+        savepoint: Checkpoint,
+        shares: Mapping[str, Selection | None],
+        topologies: Path,
+        directory: Path,
+        call: Callable[[Request], Response],
+    ) -> None:
+        self._taken_from = savepoint.taken_from
+        self._shares = shares
+        self._topologies = topologies
+        self._directory = directory
+        self._call = call
+
+    def read(self, digest: str) -> bytes:
+        for path in (self._place(digest), find_sent(self._topologies, self._taken_from, digest)):
+            with contextlib.suppress(OSError):
+                if path is not None:
+                    return path.read_bytes()
+        return self._download(digest)
+
+    def path(self, digest: str) -> Path:
+        """The file in `directory`."""
+        path = self._place(digest)
+        try:
+            self._directory.mkdir(mode=0o700, exist_ok=True)
+            if not path.exists() and (sent := find_sent(self._topologies, self._taken_from, digest)) is not None:
+                with contextlib.suppress(OSError):  # its worker may have deleted it just now
+                    os.link(sent, path)
+            if not path.exists():
+                write_file(path, self._download(digest))
+        except OSError as error:
+            raise StoreError(f"cannot write {path}: {error.strerror or error}", "Make room on this disk") from None
+        return path
+
+    def _place(self, digest: str) -> Path:
+        if (share := self._shares.get(digest)) is None:
+            return self._directory / digest
+        return self._directory / f"{digest}-{hashlib.sha256(msgspec.msgpack.encode(share)).hexdigest()[:16]}"
+
+    def _download(self, digest: str) -> bytes:
+        clock = SystemClock()
+        until = clock.now() + FETCH_S
+        while True:
+            try:
+                return download(digest, self._call, self._shares.get(digest))
+            except (ClusterUnavailable, StoreError) as error:
+                if clock.now() >= until:
+                    raise StoreError(f"cannot fetch the state file {digest[:12]}: {error.message}", error.fix) from None
+            threading.Event().wait(RETRY_S)

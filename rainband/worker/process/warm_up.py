@@ -1,0 +1,65 @@
+"""What a slot has of its state before its worker starts from a savepoint.
+
+    <topologies>/<id>/rows-<port>.sqlite     the database of the worker that ran here before
+    <topologies>/.warm-<id>-<port>/          what a warm-up has fetched, and a database if no worker ran here
+
+`<id>` is the topology that the savepoint was taken from. A database says itself what it contains, so one that is stale
+or missing only makes the start slower.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+from rainband.cluster.state_database import move_database
+from rainband.host.directories import database_path, home_of, is_id, warm_directory
+from rainband.host.downloads import Call
+from rainband.records.checkpoints import Checkpoint
+from rainband.records.deploys import WarmUp
+from rainband.state.shares import needed_files
+from rainband.topology.plan import Plan
+from rainband.worker.process.savepoint_files import SavepointFiles
+from rainband.worker.storage.preloading import preload
+
+
+def warm_up(topologies: Path, savepoint: Checkpoint, plan: Plan, future: WarmUp, call: Call) -> None:
+    """Fetch and load what a future worker needs, as far as that has not been done. Raises StoreError or OSError."""
+    directory = warm_directory(topologies, savepoint.taken_from, future.port)
+    directory.mkdir(mode=0o700, exist_ok=True)
+    with locked(directory):
+        shares = needed_files(savepoint, plan, future.tasks)
+        files = SavepointFiles(savepoint, shares, topologies, directory, call)
+        for digest in shares:
+            files.path(digest)
+        owner = home_of(topologies, savepoint.taken_from) if future.is_running else directory
+        preload(database_path(owner, future.port), savepoint, files.read, plan, future.tasks)
+
+
+def take_over(home: Path, port: int, taken_from: str, fetched: Path) -> None:
+    """Move the database of this slot into `home`, and the files of a warm-up to `fetched`. Raises OSError."""
+    if not is_id(taken_from):
+        return
+    own, warm = database_path(home, port), warm_directory(home.parent, taken_from, port)
+    with locked(warm) if warm.exists() else contextlib.nullcontext():
+        if taken_from != home.name and not own.exists():
+            move_database(database_path(home.parent / taken_from, port), own)
+        if warm.exists():
+            move_database(database_path(warm, port), own)
+            shutil.rmtree(fetched, ignore_errors=True)
+            warm.rename(fetched)
+
+
+@contextlib.contextmanager
+def locked(directory: Path) -> Iterator[None]:
+    """Wait for the process of an earlier warm-up, which goes on if its supervisor is killed."""
+    handle = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(handle, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(handle)
