@@ -23,6 +23,7 @@ BUILD = runpy.run_path(str(ROOT / "rainband" / "build.py"))
 WISH = os.environ.get("RAINBAND_COMPILE", "")
 LEVEL = os.environ.get("RAINBAND_OPT") or "1"
 PARTS = 12
+TWINS = "rainband/messaging/packing.h"
 # mypy sees the user's packages even in an isolated build. Checking pandas and the like would take a minute.
 # Without preserve_asts mypy skips the bodies of functions, which mypyc needs only in the hot files.
 MYPY = """[mypy]
@@ -101,6 +102,22 @@ class ParallelBuild(build_ext):
                 loader.include_dirs = [str(folder)]
 
 
+def use_c_twins() -> None:
+    """Let mypyc call the functions of packing.h in place of those of packing.py, as it calls its own for `len`."""
+    from mypyc.ir.ops import ERR_MAGIC, ERR_MAGIC_OVERLAPPING, ERR_NEVER
+    from mypyc.ir.rtypes import int64_rprimitive as number
+    from mypyc.ir.rtypes import object_rprimitive as value
+    from mypyc.primitives.registry import function_op
+
+    for name, takes, returns, raises in (
+        ("pack_row", (value, number, value), number, ERR_MAGIC_OVERLAPPING),
+        ("unpack_rows", (value, number, number, value), value, ERR_MAGIC),
+        ("put_number", (value, number, number, number), number, ERR_MAGIC_OVERLAPPING),
+        ("number_at", (value, number, number), number, ERR_NEVER),
+    ):
+        function_op(f"rainband.messaging.packing.{name}", list(takes), returns, f"packing_{name}", raises)
+
+
 def extensions() -> list[Any]:
     """The compiled modules; rainband works without any of them, slower."""
     hot = [name for name in BUILD["HOT"] if (ROOT / name).exists()]
@@ -112,6 +129,7 @@ def extensions() -> list[Any]:
     from mypyc.build import mypycify
 
     PER_MODULE_OPTIONS.add("preserve_asts")
+    use_c_twins()
     config = ROOT / "build" / "mypy.ini"
     config.parent.mkdir(exist_ok=True)
     config.write_text(MYPY.format(hot=",".join(name.removesuffix(".py").replace("/", ".") for name in hot)))
@@ -131,6 +149,9 @@ def extensions() -> list[Any]:
         extension.optional = WISH != "1"  # without a C compiler the build goes on
         # Calls between our C files and into Python then need no detour through the dynamic linker's table.
         extension.extra_compile_args = [*extension.extra_compile_args, "-fvisibility=hidden", "-fno-plt", "-w"]
+        if not extension.name.startswith("rainband."):  # the large one, which the others only load
+            extension.extra_compile_args += ["-include", TWINS]
+            extension.depends = [*extension.depends, TWINS]
     progress(f"compiling with -O{LEVEL}")
     return built
 

@@ -95,7 +95,7 @@ def main(count: int) -> dict[str, object]:
     COUNT = count
     here = worker()
     clock = SystemClock()
-    here.timer_at = float("inf")  # neither timeouts nor the pending window's own judgement
+    here.loop.timer_at = float("inf")  # neither timeouts nor the pending window's own judgement
     here.step(clock.now())
     spout = next(made.runner for made in here.wiring.local_spouts.values())
     bolt: Any = next(made.instance for made in here.wiring.local_bolts.values())

@@ -81,6 +81,9 @@ HOT = (
     "rainband/worker/flow/inbound.py",
     "rainband/worker/flow/outbound.py",
     "rainband/worker/flow/wire.py",
+    "rainband/worker/trees/pending_limit.py",
+    "rainband/worker/trees/stalls.py",
+    "rainband/worker/loop.py",
 )
 
 

@@ -24,7 +24,7 @@ from typing import Final
 from rainband.errors import WireError
 from rainband.messaging.checksums import crc32
 
-VERSION: Final = 1
+VERSION: Final = 2
 MAGIC: Final = b"rb"
 HEADER_BYTES: Final = 48
 RECORD_BYTES: Final = 6

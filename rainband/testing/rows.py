@@ -64,7 +64,7 @@ def release_row(engine: Engine, topology_id: str, source: LocalSpout) -> None:
     source.instance.allowed += 1
     source.runner.idle_until = 0.0
     for _, worker in engine.workers(topology_id):
-        worker.wake_at = 0.0
+        worker.loop.wake_at = 0.0
 
 
 def is_quiet(engine: Engine, topology_id: str) -> bool:

@@ -1,8 +1,7 @@
 """`Worker`, whose `step(now)` does one pass and returns when the next one is due.
 
-A pass reads the messages that have arrived, gives every bolt task with input a turn (those nearest the sinks first),
-finishes trees, delivers verdicts to the spouts and gives them a turn, and then sends. Processes, LocalCluster and the
-simulator use it.
+The pass itself is in loop.py. Here is what happens seldom: assignments, faults, timers, the start and the end.
+Processes, LocalCluster and the simulator use it.
 """
 
 from __future__ import annotations
@@ -14,9 +13,9 @@ from typing import Any
 from rainband.acker.ledger import Ledger
 from rainband.acker.tree import Tree
 from rainband.config.settings import Config
-from rainband.errors import Refused, StoreError, ValueRefused, WireError, describe_error
+from rainband.errors import Refused, StoreError, ValueRefused, describe_error
 from rainband.messaging import frames
-from rainband.messaging.frames import ACKS, BACKLOG, CONTROL, CREDIT, DATA, LOAD, PEER_DIED
+from rainband.messaging.frames import BACKLOG, CONTROL, DATA, LOAD, PEER_DIED
 from rainband.messaging.links import FencedByPeer, Links, PeerLost, PeerReplaced
 from rainband.messaging.topology_numbers import topology_number
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
@@ -33,6 +32,7 @@ from rainband.worker.flow.wire import UnconfirmedAcks, roots_of
 from rainband.worker.giving_up import give_up_unsent
 from rainband.worker.letter_replay import LetterReplays
 from rainband.worker.lifecycle import ComponentLifecycle
+from rainband.worker.loop import WorkerLoop
 from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.offloop.spouts import replay_due
 from rainband.worker.probes import PROBE, WorkerProbes
@@ -45,8 +45,6 @@ from rainband.worker.tasks.loads import ShuffleLoads
 from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.local_task import LocalBolt, LocalTask
 from rainband.worker.tasks.outage import OUTAGE_ROWS
-from rainband.worker.tasks.run_ready import run_ready
-from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.trees.backlog import Backlogs
 from rainband.worker.trees.peer_loss import forward_death, spouts_affected
 from rainband.worker.trees.stalls import LoopStalls
@@ -54,10 +52,6 @@ from rainband.worker.trees.tracker import TreeTracker
 from rainband.worker.trees.verdicts import LOST
 from rainband.worker.wiring import Wiring
 
-TURN = 256  # calls that a spout may make in one turn
-TURN_WITH_STATE = 1024  # there a pass costs as much as 30 rows, because it also moves the event clocks
-SHARE = 4  # calls in a spout's turn per task here, so that each of many tasks gets more than one or two tuples
-FRAMES = 256
 NEVER = float("inf")
 TIMER_S = 0.05  # timers run at least this often
 TIMEOUT_SLACK = 1.02  # a tree's time starts with the turn that emits it, so without slack it could time out too early
@@ -123,11 +117,12 @@ class Worker:
         # With state, spouts do not replay, and if a tree timed out, event time would pass it.
         self.timeouts = bool(self.config["topology.enable.message.timeouts"]) and not plan.has_state
         self.stalls = LoopStalls(self.timeout_s)
-        self.timer_at = self.positions_at = self.wake_at = self.started
+        self.positions_at = self.started
         self.rotate_at = self.started + self.timeout_s
         self.counters: dict[str, int] = {}
         self.passes = 0
         self.ticks: list[LocalBolt] = []
+        self.loop = WorkerLoop(self)
         self.install_assignment(assignment)
 
     def connect(self, pickle_types: frozenset[str]) -> None:
@@ -202,7 +197,7 @@ class Worker:
         self.ticks = [bolt for bolt in self.wiring.local_bolts.values() if bolt.tick_s is not None]
         self.backlogs.restart()
         # Gates may have opened, so the spouts get a turn at once.
-        self.wake_at = 0.0
+        self.loop.wake_at = 0.0
 
     def apply_assignment(self, assignment: Assignment, now: float) -> None:
         """Apply a newer assignment. Ignore old and repeated ones."""
@@ -292,7 +287,7 @@ class Worker:
             # The address stays the same, but the next process there has not granted any credit yet.
             self.wiring.targets[task].move_to(None, outbox, is_new_process=True)
         self.backlogs.restart()
-        self.wake_at = 0.0
+        self.loop.wake_at = 0.0
 
     def give_up(self) -> None:
         """End this process, because the peers consider it dead and refuse its messages. A new one will replace it."""
@@ -423,70 +418,18 @@ class Worker:
 
     def step(self, now: float) -> float:
         """Do one pass. Returns when the next one is due, in monotonic time. `now` or earlier means at once."""
-        run_queue = self.run_queue
-        self.stalls.resumed(now)
-        run_queue.now = now
         self.passes += 1
-        if self.state is WorkerState.STARTING:
-            self.links.flush(now, self.network)
-            self.start()
-            return now  # report RUNNING before the first call of user code, which may take long
-        if self.state is not WorkerState.RUNNING:
+        if self.state is WorkerState.RUNNING:
+            return self.loop.run_pass(now)
+        self.run_queue.now = now
+        if self.state is not WorkerState.STARTING:
             return NEVER
-        # A peer that died before this moment had none of our tuples, so its death loses nothing (Links.peer_died).
-        if self.links.born_at == NEVER:
-            self.links.born_at = now
-        received = self.receive(now)
-        # A message may have said that the other workers consider this one dead.
-        if self.state is not WorkerState.RUNNING:
-            return now
-        # Calls that have returned may have emitted to bolts here, which can then run in this pass.
-        if self.offloop.in_use:
-            self.offloop.take_results()
-        # Credit that has just arrived may have opened their gates. They have waited longest, so they go first.
-        if run_queue.blocked_spouts:
-            self.run_blocked_spouts(now)
-        if run_queue.ready_count > 0:
-            self.timer_at = min(self.timer_at, run_ready(run_queue, self.clock.now()))
-        # This comes before the spouts run, because each finished tree makes room under the pending limit.
-        self.tracker.process_trees()
-        more = self.run_spouts(now)
-        if self.keeper.advance_clocks(now):
-            more = True
-        if self.probes.is_busy:
-            self.probes.step(now)
-        # This comes after the turns, so that everything that they have emitted shares as few frames as possible.
-        self.flusher.flush(more or run_queue.ready_count > 0)
         self.links.flush(now, self.network)
-        # This comes after reading the acks above. Otherwise trees could time out although their acks have arrived.
-        if now >= self.timer_at or now >= self.links.next_at:
-            self.run_timers(now)
-        try:
-            # A checkpoint may start here, because no call on the loop is half done between two passes.
-            deadline = self.keeper.save(now)
-        except StoreError as error:
-            self.crash(error)
-            return now
-        if received or more or run_queue.ready_count > 0 or run_queue.outboxes:
-            deadline = now
-        elif deadline > now:
-            deadline = min(deadline, self.timer_at, self.wake_at, self.links.next_at, self.offloop.deadline())
-        # Read the clock again, because the pass itself may have taken long, and that counts as a stall.
-        self.stalls.paused(self.clock.now(), deadline)
-        return deadline
+        self.start()
+        return now  # report RUNNING before the first call of user code, which may take long
 
-    def receive(self, now: float) -> bool:
-        # Read at most FRAMES at a time, because bolts must get a turn even if peers send faster than they can execute.
-        frames = self.network.receive(FRAMES)
-        for frame in frames:
-            for event in self.links.receive(frame, now):
-                try:
-                    self.handle_event(event)
-                except WireError as error:
-                    self.links.reject(error)
-        return len(frames) > 0
-
-    def handle_event(self, event: Any) -> None:
+    def handle_event(self, event: Any) -> bool:
+        """Handle what the loop does not handle itself. Returns False if the other workers consider this one dead."""
         if isinstance(event, tuple):
             kind, address, payload = event
             # Markers are DATA, because they must not overtake the tuples sent before them.
@@ -494,10 +437,6 @@ class Worker:
                 self.probes.receive(address, payload, self.run_queue.now)
             elif kind == DATA:
                 self.keeper.receive_data(address, payload, self.run_queue.now)
-            elif kind == ACKS:
-                self.inbound.receive_acks(payload)
-            elif kind == CREDIT:
-                self.inbound.receive_credit(address, payload, self.outboxes.get(address))
             elif kind == LOAD:
                 self.loads.hear(address, payload)
             # CONTROL carries event clocks, and whole frames with death notices.
@@ -505,7 +444,7 @@ class Worker:
                 self.keeper.hear_clocks(address, payload)
             elif kind == BACKLOG:
                 self.backlogs.hear(address, payload, self.run_queue.now)
-                self.timer_at = min(self.timer_at, self.backlogs.look_at)
+                self.loop.timer_at = min(self.loop.timer_at, self.backlogs.look_at)
             elif kind == CONTROL and frames.parse(payload).kind == PEER_DIED:
                 for death in self.links.receive(payload, self.run_queue.now):
                     self.handle_event(death)
@@ -515,41 +454,15 @@ class Worker:
             self.peer_lost(event.address, event.incarnation, event.lost_roots, event.died_at)
         elif isinstance(event, FencedByPeer):
             self.give_up()
+        return self.state is WorkerState.RUNNING
 
-    def calls_max(self) -> int:
-        return max(TURN_WITH_STATE if self.plan.has_state else TURN, SHARE * len(self.wiring.tasks))
-
-    def run_spouts(self, now: float) -> bool:
-        # Bolts have run since the last look, and may have made room.
-        if self.run_queue.blocked_spouts:
-            self.run_blocked_spouts(now)
-        more = False
-        wake_at = NEVER
-        calls_max = self.calls_max()
-        for task, spout in self.tracker.spouts.items():
-            calls = spout.calls
-            self.run_queue.current_task[0] = task
-            if spout.run(calls_max, now):
-                more = True
-            elif spout.active and not spout.finished:
-                limit = self.wiring.local_spouts[task].limit
-                if spout.gate.blocked > 0:
-                    # It could not make a single call, so it must wait in line with the bolts.
-                    if spout.ticket == 0 and spout.calls == calls:
-                        self.run_queue.take_ticket(spout)
-                        self.run_queue.blocked_spouts.append(spout)
-                    limit.gate_was_shut(now, len(spout.emitter.pending))
-                elif spout.hit_pending_limit:
-                    spout.hit_pending_limit = False
-                    limit.limit_reached(now, int(spout.acked + spout.failed - spout.timed_out))
-                    spout.pending_limit = limit.size
-                else:
-                    limit.source_was_empty(now, len(spout.emitter.pending))
-                    wake_at = min(wake_at, spout.next_turn_at())
-        if not self.lifecycle.active:
-            self.finish_replays(now)
-        self.wake_at = wake_at
-        return more
+    def save(self, now: float) -> float:
+        """Continue to write the state, or start a checkpoint. Returns when there is more to do."""
+        try:
+            return self.keeper.save(now)
+        except StoreError as error:
+            self.crash(error)
+            return now
 
     def unsettled_spouts(self) -> list[LocalSpout]:
         """The spouts that a rebalance, savepoint or kill has to wait for, because they may be closed afterwards."""
@@ -564,26 +477,9 @@ class Worker:
                 self.run_queue.current_task[0] = local_task.task
                 replay_due(local_task.runner, local_task.reliable, now)
 
-    def run_blocked_spouts(self, now: float) -> None:
-        """Give a turn to each spout whose gate was shut at its last one, unless a bolt has waited longer."""
-        run_queue = self.run_queue
-        calls_max = self.calls_max()
-        oldest_ticket = run_queue.oldest_ticket()
-        blocked, run_queue.blocked_spouts = run_queue.blocked_spouts, []
-        for spout in blocked:
-            assert isinstance(spout, SpoutTask)
-            # It has moved to another worker while it waited.
-            if self.tracker.spouts.get(spout.task) is not spout:
-                continue
-            if spout.gate.blocked > 0 or spout.ticket > oldest_ticket:
-                run_queue.blocked_spouts.append(spout)
-                continue
-            spout.ticket = 0
-            run_queue.current_task[0] = spout.task
-            spout.run(calls_max, now)
-
-    def run_timers(self, now: float) -> None:
-        """Do everything that is due at a certain time: pending limits, timeouts, ticks, positions, links."""
+    def run_timers(self, now: float) -> float:
+        """Do what is due at a certain time: pending limits, timeouts, ticks, positions, links. Returns the next time.
+        """
         self.adjust_pending_limits(now)
         if self.timeouts:
             self.expire(now)
@@ -606,9 +502,7 @@ class Worker:
         self.loads.look(now)
         deadline = self.links.tick(now)
         self.links.flush(now, self.network)
-        self.timer_at = min(now + TIMER_S, deadline, self.backlogs.look_at)
-        for local_task in self.ticks:
-            self.timer_at = min(self.timer_at, local_task.tick_due)
+        return min(now + TIMER_S, deadline, self.backlogs.look_at, *[bolt.tick_due for bolt in self.ticks])
 
     def adjust_pending_limits(self, now: float) -> None:
         """Raise the pending limits of spouts whose trees wait in no queue, because bolts hold them."""
@@ -627,7 +521,7 @@ class Worker:
         elif self.backlogs.executed(self.outboxes, now):
             for spout, limit in slow:
                 limit.worked_off(now)
-                spout.pending_limit = limit.size
+                spout.pending_limit, spout.room_until = limit.size, 0.0
 
     def expire(self, now: float) -> None:
         """Fail roots that have been pending for the message timeout, not counting the time in which this loop was

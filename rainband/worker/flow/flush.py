@@ -41,16 +41,18 @@ class Flusher:
         """
         run_queue = self.run_queue
         # A receipt makes room in a link without causing an event, so we have to look.
-        for target in list(run_queue.overflowing.values()):
-            outbox = target.outbox
-            if outbox is not None and outbox.link_is_full:
-                self.resume(outbox)
+        if run_queue.overflowing:
+            for target in list(run_queue.overflowing.values()):
+                outbox = target.outbox
+                if outbox is not None and outbox.link_is_full:
+                    self.resume(outbox)
         # Do this before listing the outboxes below, so that outboxes with nothing but grants are sent too.
         if run_queue.grants:
             self.flush_grants()
-        held = [outbox for outbox in run_queue.outboxes if outbox.waits_for_more()] if busy else []
+        peers = len(self.outboxes)
         for outbox in run_queue.outboxes[:]:
-            if outbox.batches and outbox.address in self.outboxes and outbox not in held:
+            outbox.is_held = busy and outbox.waits_for_more(peers)
+            if outbox.batches and not outbox.is_held and outbox.address in self.outboxes:
                 link = self.links.link(outbox.address)
                 self.outbound.send_tuples(outbox, link)
                 outbox.link_is_full = link.full
@@ -58,11 +60,13 @@ class Flusher:
         # into the same outboxes.
         self.tracker.process_trees()
         outboxes = run_queue.outboxes
-        run_queue.outboxes = held
+        run_queue.outboxes = []
         for outbox in outboxes:
-            if outbox in held:
+            if outbox.is_held:
+                run_queue.outboxes.append(outbox)
                 continue
             outbox.dirty = False
+            outbox.passes_held = 0
             if outbox.address in self.outboxes:
                 self.outbound.send_reports(outbox, self.links.link(outbox.address))
                 if outbox.batches:

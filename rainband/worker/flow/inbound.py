@@ -10,14 +10,16 @@ from mypy_extensions import i32, i64
 
 from rainband.acker.tree import Tree, TreeGroup
 from rainband.errors import EmitRefused, RainbandError, ValueRefused, WireError
+from rainband.messaging.packing import RECENT_TEXTS, unpack_rows
 from rainband.messaging.values import decode_apart, decode_rows
 from rainband.topology.tuples import Source, Tuple, make_tuple
+from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.outbox import Outbox
 from rainband.worker.flow.receive_credit import ReceiveCredit
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.targets import CYCLE_MAX, Target, cycle_is_full
 from rainband.worker.flow.task_runner import TaskRunner
-from rainband.worker.flow.wire import ASK, ID_MASK, AckMessage, Ids, TupleMessage, all_roots
+from rainband.worker.flow.wire import ASK, AckMessage, Ids, RunReader, TupleMessage, all_roots, tuples_in
 
 if TYPE_CHECKING:
     from rainband.worker.trees.tracker import TreeTracker
@@ -29,20 +31,26 @@ decode_acks: Final = msgspec.msgpack.Decoder(AckMessage).decode
 decode_credit: Final = msgspec.msgpack.Decoder(Ids).decode
 
 
-def check_spans(spans: list[int], count: int) -> None:
-    total: i64 = 0
-    for span in spans:
-        if span < 1:
-            raise WireError("a span without tuples")
-        total += span
-    if total != count:
-        raise WireError(f"spans do not add up to {count} tuples")
+def total_of(spans: list[int]) -> int:
+    if not spans or min(spans) < 1:
+        raise WireError("a span without tuples")
+    return sum(spans)
 
 
 def in_groups(ids: list[int], size: int) -> list[int]:
     if len(ids) % size:
         raise WireError(f"the number of ids is not a multiple of {size}")
     return ids
+
+
+class ReceivedRuns:
+    """The runs of one message, with what is needed to find the tree of each."""
+
+    def __init__(self, runs: bytes, edge_ids: EdgeIdGenerator, further_roots: dict[int, list[int] | int]) -> None:
+        self.reader = RunReader(runs)
+        self.edge_ids = edge_ids  # the sender has generated the same ones, so they are not in the message
+        self.further_roots = further_roots
+        self.groups: dict[int, Tree] = {}  # by run
 
 
 class Inbound:
@@ -75,6 +83,7 @@ class Inbound:
         self.sender_credits: dict[str, dict[int, ReceiveCredit]] = {}
         self.address_of: dict[int, str] = {}
         self.proxies: list[Tree] = [Tree(0)] * (PROXIES_MASK + 1)
+        self.recent_texts: list[object] = [None] * RECENT_TEXTS
         self.received: i64 = 0
         self.refused: i64 = 0
 
@@ -98,56 +107,51 @@ class Inbound:
     def receive_batch(self, sender: str, parts: TupleMessage) -> None:
         """Process one batch of one stream. Refuse it as a whole if a task that emitted it has moved to another worker.
         """
-        number, credited, targets, source_spans, steps, edge_state, run_lengths, further_roots, reports, data = parts
-        rows, unread = self.decode(data)
-        count = len(rows)
-        if count == 0 or len(rows[0]) != self.width_of(number):
-            raise WireError(f"bad tuples: rows do not fit stream number {number}")
+        number, credited, targets, source_spans, runs, edge_state, further_roots, packed, data = parts
+        tasks, spans = in_groups(source_spans, 2)[::2], source_spans[1::2]
+        count = total_of(spans)
+        rows, unread = self.decode(number, count, packed, data)
         # Most batches are for one task, which is then sent only once.
         if isinstance(targets, int):
             targets = [targets] * count
-        spans = source_spans[1::2]
-        tasks = in_groups(source_spans, 2)[::2]
-        check_spans(spans, count)
-        # An empty list saves bytes: then every tuple is a run of its own.
-        if run_lengths:
-            check_spans(run_lengths, count)
-        elif steps:
-            run_lengths = [1] * count
-        if len(targets) != count or len(run_lengths) != len(steps) or len(reports) not in (0, len(steps)):
+        if len(targets) != count or (runs and tuples_in(runs) != count):
             raise WireError("bad tuples: columns differ in length")
         # Check this before anything is counted or delivered, because such a batch is refused as a whole.
         for task in tasks:
             if self.address_of.get(task) != sender:
-                self.refuse_batch(count, steps, further_roots)
+                self.refuse_batch(count, runs, further_roots)
                 # The sender has counted them as sent, so it needs their credit back.
                 if credited:
                     for target in targets:
                         self.return_credit(sender, target)
                 return
         self.received += count
-        # Without roots, nothing is tracked, as for rows that were emitted without a message id.
-        anchors: list[Tree | None] = [None] * count
-        if steps:
-            anchors = self.anchors_of(steps, edge_state, run_lengths, further_roots, reports)
         sources = [self.source(number, task) for task in tasks]
-        # This must come after `anchors_of`, because the trees of the unreadable tuples must fail.
-        if unread:
-            rows, targets, anchors = self.leave_out(unread, sender, credited, rows, targets, sources, spans, anchors)
-        self.deliver(sender, credited, rows, targets, sources, spans, anchors)
+        trees = ReceivedRuns(runs, self.run_queue.edge_ids.restarted_from(edge_state), further_roots)
+        self.deliver(sender, credited, rows, unread, targets, sources, spans, trees)
 
-    def decode(self, data: bytes | memoryview) -> tuple[list[tuple[object, ...]], dict[int, ValueRefused]]:
-        """The rows, and by position the errors of those that cannot be read."""
-        try:
-            return decode_rows(data, self.pickle_types), {}
-        except WireError:
-            # One bad value must not fail the whole batch. So decode each value separately, and keep the good rows.
-            return decode_apart(bytes(data), self.pickle_types)
+    def decode(
+        self, number: int, count: int, packed: bytes, data: memoryview
+    ) -> tuple[list[tuple[object, ...]], dict[int, ValueRefused]]:
+        """The `count` rows of the stream `number`, and by position the errors of those that cannot be read."""
+        width = self.width_of(number)
+        unread: dict[int, ValueRefused] = {}
+        if packed:
+            rows = unpack_rows(packed, i64(count), i64(width), self.recent_texts)
+        else:
+            try:
+                rows = decode_rows(data, self.pickle_types)
+            except WireError:
+                # One bad value must not fail the whole batch. So decode each value separately, and keep the good rows.
+                rows, unread = decode_apart(bytes(data), self.pickle_types)
+        if rows is None or len(rows) != count or len(rows[0]) != width:
+            raise WireError(f"bad tuples: rows do not fit stream number {number}")
+        return rows, unread
 
     def read(self, payload: bytes) -> dict[int, list[Tuple]]:
         """The readable tuples in a message, by receiving task. Delivers nothing."""
-        number, _, targets, source_spans, _, _, _, _, _, data = decode_data(payload)
-        rows, unread = self.decode(data)
+        number, _, targets, source_spans, _, _, _, packed, data = decode_data(payload)
+        rows, unread = self.decode(number, total_of(source_spans[1::2]), packed, data)
         tasks = [targets] * len(rows) if isinstance(targets, int) else targets
         by_task: dict[int, list[Tuple]] = {task: [] for task in set(tasks)}
         start = 0
@@ -160,78 +164,34 @@ class Inbound:
         return by_task
 
     def leave_out(
-        self,
-        unread: dict[int, ValueRefused],
-        sender: str,
-        credited: bool,
-        rows: list[tuple[object, ...]],
-        targets: list[int],
-        sources: list[Source],
-        spans: list[int],
-        anchors: list[Tree | None],
-    ) -> tuple[list[tuple[object, ...]], list[int], list[Tree | None]]:
-        """Fail the tuples with a value that cannot be decoded, and return their credit. Returns the other tuples."""
-        emitters = [number for number in range(len(spans)) for _ in range(spans[number])]
-        for position, error in unread.items():
-            task, source, anchor = targets[position], sources[emitters[position]], anchors[position]
-            # `deliver` counts through the remaining rows by these spans.
-            spans[emitters[position]] -= 1
-            field = "" if error.field is None else f", field '{source.fields[error.field]}'"
-            where = f"'{source.component}' emitted on stream '{source.stream}'{field}: "
-            refused = ValueRefused(where + error.reason, error.fix)
-            self.on_error(task, refused)
-            if self.give_up is not None:
-                self.give_up(task, make_tuple(rows[position], source, anchor), refused, sender)
-            elif anchor is not None:
-                self.run_queue.fail_tuple(anchor, (0, 0, f"{type(error).__name__}: {error.reason}"))
-            if credited:
-                self.return_credit(sender, task)
-        kept = [position for position in range(len(rows)) if position not in unread]
-        return [rows[at] for at in kept], [targets[at] for at in kept], [anchors[at] for at in kept]
+        self, error: ValueRefused, sender: str, task: int, row: tuple[object, ...], source: Source, tree: Tree | None
+    ) -> None:
+        """Fail a tuple with a value that cannot be decoded."""
+        field = "" if error.field is None else f", field '{source.fields[error.field]}'"
+        where = f"'{source.component}' emitted on stream '{source.stream}'{field}: "
+        refused = ValueRefused(where + error.reason, error.fix)
+        self.on_error(task, refused)
+        if self.give_up is not None:
+            self.give_up(task, make_tuple(row, source, tree), refused, sender)
+        elif tree is not None:
+            self.run_queue.fail_tuple(tree, (0, 0, f"{type(error).__name__}: {error.reason}"))
 
-    def anchors_of(
-        self,
-        root_steps: list[int],
-        edge_state: int,
-        run_lengths: list[int],
-        further_roots: dict[int, list[int] | int],
-        reports: list[int],
-    ) -> list[Tree | None]:
-        """The tree of each tuple. It is the original if its spout runs here, and otherwise a proxy."""
-        ids = self.run_queue.edge_ids.restarted_from(edge_state)
-        anchors: list[Tree | None] = []
-        groups: dict[int, Tree] = {}  # by run
-        last: Tree | None = None
-        last_root: i64 = 0
-        root: i64 = 0
-        for number in range(len(root_steps)):
-            root = (root + root_steps[number]) & ID_MASK
-            length: i64 = run_lengths[number]
-            tree: Tree | None = None
-            if root != 0:
-                # Consecutive tuples often belong to the same root.
-                tree = last if root == last_root else None
-                if tree is None:
-                    tree = self.tree_of(root)
-                    # Remember the tree itself and not the group below, which belongs to these tuples only.
-                    last = tree
-                    last_root = root
-                # The sender has generated the same ids from `edge_state`, one for each run, so they are not in the
-                # message.
-                edge = ids.next()
-                tree.edges ^= edge
-                if reports:
-                    tree.edges ^= reports[number]
-                if further_roots and isinstance(others := further_roots.get(number), list):
-                    tree = groups[number] = self.group_of(tree, others, edge)
-            elif further_roots and isinstance(earlier := further_roots.get(number), int):
-                tree = groups.get(earlier)
-            if tree is not None:
-                tree.count += i32(length)
-            while length > 0:
-                anchors.append(tree)
-                length -= 1
-        return anchors
+    def tree_of_run(self, runs: ReceivedRuns) -> Tree | None:
+        """The tree of the run that was read last, which now holds its tuples. None if they are not tracked."""
+        run = runs.reader
+        others = runs.further_roots.get(int(run.number)) if runs.further_roots else None
+        tree: Tree | None = None
+        if run.root != 0:
+            tree = self.tree_of(run.root)
+            edge = runs.edge_ids.next()
+            tree.edges ^= edge ^ run.report
+            if isinstance(others, list):
+                tree = runs.groups[int(run.number)] = self.group_of(tree, others, edge)
+        elif isinstance(others, int):
+            tree = runs.groups.get(others)
+        if tree is not None:
+            tree.count += i32(run.length)
+        return tree
 
     def tree_of(self, root: i64) -> Tree:
         """The root's own tree, or a proxy. Reuses recent proxies, so that reports about the same root are combined."""
@@ -262,22 +222,37 @@ class Inbound:
         sender: str,
         credited: bool,
         rows: list[tuple[object, ...]],
+        unread: dict[int, ValueRefused],
         targets: list[int],
         sources: list[Source],
         spans: list[int],
-        anchors: list[Tree | None],
+        runs: ReceivedRuns,
     ) -> None:
         """Put tuples into the inboxes of tasks in this worker, and forward those for tasks that have moved away."""
         task_credits: dict[int, ReceiveCredit] = self.sender_credits.setdefault(sender, {}) if credited else {}
         last_task = -1
         credit: ReceiveCredit | None = None
         runner: TaskRunner | None = None
+        tree: Tree | None = None
+        has_unread = len(unread) > 0
         position: i64 = 0
+        run_end: i64 = 0
         for number in range(len(sources)):
             source = sources[number]
             end: i64 = position + spans[number]
             while position < end:
+                # Without runs, nothing is tracked, as for rows that were emitted without a message id.
+                if position == run_end and runs.reader.next():
+                    tree = self.tree_of_run(runs)
+                    run_end += runs.reader.length
                 task = targets[position]
+                row = rows[position]
+                position += 1
+                if has_unread and int(position - 1) in unread:
+                    self.leave_out(unread[int(position - 1)], sender, task, row, source, tree)
+                    if credited:
+                        self.return_credit(sender, task)
+                    continue
                 # Consecutive tuples mostly go to one task, so look up its credit and runner only when the task changes.
                 if task != last_task:
                     last_task = task
@@ -289,18 +264,17 @@ class Inbound:
                         self.run_queue.mark_ready(runner)
                 # The sender does not know yet that the task has moved.
                 if runner is None:
-                    self.forward(task, rows[position], source, anchors[position])
+                    self.forward(task, row, source, tree)
                     if credited:
                         self.return_credit(sender, task)
                 # Cycles have no credit, because their tasks would wait for each other. So their inboxes have a limit.
                 elif not credited and len(runner.inbox) >= CYCLE_MAX:
-                    self.refuse_overrun(task, rows[position], source, anchors[position])
+                    self.refuse_overrun(task, row, source, tree)
                 else:
-                    runner.inbox.append(make_tuple(rows[position], source, anchors[position]))
+                    runner.inbox.append(make_tuple(row, source, tree))
                     assert credit is not None
                     # Count what has arrived, and not what was executed. `take_inbox` grants new credit.
                     credit.delivered += 1
-                position += 1
 
     def refuse_overrun(self, task: int, row: tuple[object, ...], source: Source, tree: Tree | None) -> None:
         """Fail the roots of a tuple for which a task on a cycle has no room, and report the error."""
@@ -347,10 +321,10 @@ class Inbound:
         if tree is not None:
             self.run_queue.release(tree)
 
-    def refuse_batch(self, count: int, root_steps: list[int], further_roots: dict[int, list[int] | int]) -> None:
+    def refuse_batch(self, count: int, runs: bytes, further_roots: dict[int, list[int] | int]) -> None:
         """Refuse tuples from a task that has moved, and fail their roots at once."""
         self.refused += count
-        for root in all_roots(root_steps, further_roots):
+        for root in all_roots(runs, further_roots):
             self.tracker.fail_root(root)
 
     def return_credit(self, sender: str, task: int) -> None:
@@ -377,7 +351,7 @@ class Inbound:
         for root, why in failure_reasons.items():
             self.run_queue.record_reason(root, why)
         tracker.receive_inits(in_groups(inits, 3))
-        tracker.receive_reports(in_groups(reports, 2))
+        tracker.receive_reports(reports)
         for root in fails:
             tracker.fail_root(root)
         tracker.receive_verdicts(in_groups(verdicts, 2))

@@ -17,7 +17,7 @@ from rainband.messaging.values import encode_large_rows, encode_rows
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.outbox import BATCH_BYTES, Outbox, TupleBatch
 from rainband.worker.flow.run_queue import RunQueue
-from rainband.worker.flow.wire import UnconfirmedAcks
+from rainband.worker.flow.wire import IdBuffer, UnconfirmedAcks
 
 if TYPE_CHECKING:
     from rainband.worker.trees.tracker import TreeTracker
@@ -48,32 +48,35 @@ class Outbound:
     def send_tuples(self, outbox: Outbox, link: Link) -> None:
         """Move the tuples in `outbox` into `link`, and release their trees, which may complete them."""
         for batch in outbox.take_batches():
-            self.sent += len(batch.rows)
-            self.send_range(batch, 0, len(batch.rows), link)
+            self.sent += len(batch.targets)
+            if batch.is_plain:
+                self.send_message(batch, 0, len(batch.targets), [], link)
+            else:
+                self.send_range(batch, 0, len(batch.rows), link)
 
     def send_reports(self, outbox: Outbox, link: Link) -> None:
         """Move credit grants and all reports about trees into `link`."""
         if outbox.grants:
             link.send(CREDIT, encode(outbox.grants), None)
             outbox.grants = []
-        if not (outbox.reports or outbox.fails or outbox.inits or outbox.verdicts or outbox.timeout_resets):
+        if not (outbox.reports.size or outbox.fails or outbox.inits or outbox.verdicts or outbox.timeout_resets):
             return
         run_queue = self.tracker.run_queue
         failure_reasons = (
             run_queue.take_failure_reasons([*outbox.fails, *outbox.verdicts[::2]]) if run_queue.failure_reasons else {}
         )
-        columns = (outbox.reports, outbox.fails, outbox.inits, outbox.verdicts, outbox.timeout_resets, failure_reasons)
+        reports = outbox.reports.take()
+        columns = (reports, outbox.fails, outbox.inits, outbox.verdicts, outbox.timeout_resets, failure_reasons)
         # The link also keeps the columns. If the peer leaves the topology without a receipt, they are applied again.
         link.send(ACKS, encode(columns), UnconfirmedAcks(columns))
-        outbox.reports = []
         outbox.fails = []
         outbox.inits = []
         outbox.verdicts = []
         outbox.timeout_resets = []
 
     def send_range(self, batch: TupleBatch, start: int, end: int, link: Link) -> None:
-        whole = end - start == len(batch.rows)
-        rows = batch.rows if whole else batch.rows[start:end]
+        """Encode and send the rows between two positions of a batch that is not plain."""
+        rows = batch.rows if end - start == len(batch.rows) else batch.rows[start:end]
         # Encode first. If a value is refused, the batch is split, and no tree may have been changed by then.
         try:
             is_large = batch.bytes >= BATCH_BYTES
@@ -84,23 +87,29 @@ class Outbound:
         except ValueRefused as error:
             self.split_refused(batch, start, end, link, error)
             return
+        self.send_message(batch, start, end, pieces, link)
+
+    def send_message(self, batch: TupleBatch, start: int, end: int, pieces: list[bytes], link: Link) -> None:
+        """Send the tuples between two positions, and release their trees. `pieces` are the rows that are not plain."""
         columns = TreeColumns()
         if batch.tracked:
             columns.add(batch.anchors, start, end, self.tracker.run_queue)
+        runs = columns.runs.take()
         parts = [
             batch.stream_number,
             batch.credited,
-            pack_tasks(batch.targets if whole else batch.targets[start:end]),
+            pack_tasks(batch.targets if end - start == len(batch.targets) else batch.targets[start:end]),
             source_spans(batch, start, end),
-            columns.root_steps,
+            runs,
             columns.edge_state,
-            columns.run_lengths if columns.has_long_runs else [],
             columns.further_roots,
-            columns.reports if columns.has_reports else [],
+            batch.packed[: batch.packed_size],
             None,
         ]
         # The rows take the place of that None, without being copied into the message.
-        link.send_pieces(DATA, [encode(parts)[:-1] + bytes_header(size), *pieces], columns.roots_to_keep())
+        head = encode(parts)[:-1] + bytes_header(sum([len(piece) for piece in pieces]))
+        # The link keeps the roots until the message is confirmed, for `roots_of`.
+        link.send_pieces(DATA, [head, *pieces], (runs, columns.further_roots) if runs else None)
 
     def check_size(self, rows: list[tuple[object, ...]], size: int) -> None:
         """Raises ValueRefused for a value that is too large, or to split several rows that are too large together."""
@@ -131,22 +140,17 @@ class TreeColumns:
     """The columns that identify the trees of a batch, with one row per run of tuples of the same tree."""
 
     def __init__(self) -> None:
-        self.root_steps: list[int] = []
+        self.runs = IdBuffer()
+        self.count: i64 = 0
         self.edge_state = 0
-        self.run_lengths: list[int] = []
         self.further_roots: dict[int, list[int] | int] = {}
         self.first_runs: dict[Tree, int] = {}  # of the groups with further roots
-        self.reports: list[int] = []
-        self.has_long_runs = False
-        self.has_reports = False
 
     def add(self, anchors: list[Tree | None], start: i64, end: i64, run_queue: RunQueue) -> None:
         """Add an edge for each run of tuples between the positions `start` and `end`, and release their anchors."""
         ids = run_queue.edge_ids
         # The receiver generates the same ids from this state, so they need not be sent.
         self.edge_state = int(ids.state)
-        last_root: i64 = 0
-        run_lengths = self.run_lengths
         while start < end:
             first = start
             anchor = anchors[start]
@@ -155,9 +159,6 @@ class TreeColumns:
             while start < end and anchors[start] is anchor:
                 start += 1
             length = start - first
-            run_lengths.append(int(length))
-            if length > 1:
-                self.has_long_runs = True
             root: i64 = 0
             report: i64 = 0
             if anchor is not None:
@@ -166,16 +167,15 @@ class TreeColumns:
                 anchor.count -= i32(length)
                 if anchor.count == 0:
                     report = self.leave_tree(anchor, run_queue)
-            self.root_steps.append(int(root - last_root))
-            self.reports.append(int(report))
-            last_root = root
+            self.runs.add_run(root, length, report)
+            self.count += 1
 
     def add_edge(self, anchor: Tree, ids: EdgeIdGenerator) -> i64:
         """Count the edge of the next run for each of its trees. Returns the first root, or 0 if it needs no edge."""
         if not isinstance(anchor, TreeGroup):
             anchor.edges ^= ids.next()
             return anchor.root
-        run = len(self.root_steps)
+        run = int(self.count)
         # A group may have thousands of roots, and its tuples may alternate with those of another.
         if anchor in self.first_runs:
             self.further_roots[run] = self.first_runs[anchor]
@@ -196,12 +196,7 @@ class TreeColumns:
             return 0
         report = tree.edges
         tree.edges = 0
-        self.has_reports = True
         return report
-
-    def roots_to_keep(self) -> object:
-        """The data that the link keeps until the message is confirmed, for `roots_of`."""
-        return (self.root_steps, self.further_roots) if self.root_steps else None
 
 
 def source_spans(batch: TupleBatch, start: int, end: int) -> list[int]:
@@ -209,7 +204,7 @@ def source_spans(batch: TupleBatch, start: int, end: int) -> list[int]:
     found: list[int] = []
     for number, task in enumerate(batch.sources):
         first = max(start, batch.starts[number])
-        last = min(end, batch.starts[number + 1] if number + 1 < len(batch.starts) else len(batch.rows))
+        last = min(end, batch.starts[number + 1] if number + 1 < len(batch.starts) else len(batch.targets))
         if first < last:
             found.append(task)
             found.append(last - first)

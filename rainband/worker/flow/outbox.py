@@ -6,6 +6,8 @@ While the worker has other work, small batches wait for more tuples:
     pass 2    700 tuples: wait
     pass 3    1,100 tuples: enough for a good frame, so send them
     ...       after HOLD_PASSES passes, send them in any case
+
+With n peers, each gets an n-th of what a pass emits. So a frame may wait n times as many passes, within HOLD_S.
 """
 
 from __future__ import annotations
@@ -16,34 +18,45 @@ from typing import Final
 from mypy_extensions import i64
 
 from rainband.acker.tree import Tree
+from rainband.messaging.packing import pack_row
 from rainband.topology.tuples import Source
 from rainband.worker.flow.run_queue import RunQueue
-from rainband.worker.flow.wire import ASK
+from rainband.worker.flow.wire import ASK, REPORT_BYTES, IdBuffer
 
 ROWS_MAX: Final = 4096
-BATCH_BYTES: Final = 192 * 1024  # of large rows. More would not fit into a frame, nor into the processor's cache
+BATCH_BYTES: Final = 192 * 1024  # more would not fit into a frame, nor into the processor's cache
 HOLD_ROWS: Final = 1024
-HOLD_BYTES: Final = 32 * 1024  # roughly. As objects they take ten times as much, which must stay in the cache
+HOLD_BYTES: Final = 32 * 1024  # roughly. As objects they take ten times as much, in the receiver's cache
 HOLD_SHARE: Final = 4
 HOLD_PASSES: Final = 4
+HOLD_S: Final = 0.025
 
 
 class TupleBatch:
     """Tuples of one stream for one worker, as columns. Their anchors are held until the batch is sent.
 
+    A batch that `is_plain` has its rows in the first `packed_size` bytes of `packed`, so that the emitted values can be
+    freed while the processor's cache still has them. Any other batch keeps its `rows` until it is sent.
     `sources` and `starts` list the emitting tasks, each with the position of its first tuple.
     """
 
     def __init__(self, number: int, credited: bool) -> None:
         self.stream_number = number
         self.credited = credited
+        self.is_plain = True
+        self.packed = bytearray()
+        self.packed_size: i64 = 0
         self.rows: list[tuple[object, ...]] = []
         self.targets: list[int] = []
         self.anchors: list[Tree | None] = []
         self.sources: list[int] = []
         self.starts: list[int] = []
         self.tracked = False
-        self.bytes: i64 = 0
+        self.bytes: i64 = 0  # of its large rows
+
+    @property
+    def is_full(self) -> bool:
+        return len(self.targets) >= ROWS_MAX or self.packed_size >= BATCH_BYTES or self.bytes >= BATCH_BYTES
 
     def source_task_at(self, position: int) -> int:
         """The task that emitted the tuple at `position`."""
@@ -71,7 +84,9 @@ class Outbox:
         self.rows: i64 = 0
         self.bytes: i64 = 0
         self.passes_held: i64 = 0
-        self.reports: list[int] = []
+        self.held_at = 0.0
+        self.is_held = False  # in this pass
+        self.reports = IdBuffer()
         self.fails: list[int] = []
         self.inits: list[int] = []
         self.verdicts: list[int] = []
@@ -91,14 +106,15 @@ class Outbox:
     def add(self, row: tuple[object, ...], source: Source, task: int, anchor: Tree | None, credited: bool) -> None:
         """Add a tuple for `task`, and hold its anchor until it is sent."""
         batch = self.last_batch
-        if (
-            batch is None
-            or source is not self.last_source
-            or batch.credited is not credited
-            or len(batch.rows) >= ROWS_MAX
-        ):
+        if batch is None or source is not self.last_source or batch.credited is not credited or batch.is_full:
             batch = self.batch_for(source, credited)
-        batch.rows.append(row)
+        end: i64 = pack_row(batch.packed, batch.packed_size, row) if batch.is_plain else -1
+        if end >= 0:
+            batch.packed_size = end
+        else:
+            if batch.is_plain:
+                batch = self.batch_of_objects(batch, source)
+            batch.rows.append(row)
         batch.targets.append(task)
         batch.anchors.append(anchor)
         if anchor is not None:
@@ -107,12 +123,10 @@ class Outbox:
         self.rows += 1
 
     def add_bytes(self, size: i64) -> None:
-        """Count the size of the last tuple, which is large. A batch with enough bytes is closed."""
+        """Count the size of the last tuple, which is large."""
         batch = self.last_batch
         assert batch is not None
         batch.bytes += size
-        if batch.bytes >= BATCH_BYTES:
-            self.last_batch = None
 
     def ask_for_credit(self, task: int) -> None:
         """Let `task` grant credit for every tuple that it takes, because a few large ones use up all of it."""
@@ -123,7 +137,7 @@ class Outbox:
         # Tuples with and without credit need separate batches, because a message has one flag for all its tuples.
         key = source.number * 2 + credited
         batch = self.open_batches.get(key)
-        if batch is None or len(batch.rows) >= ROWS_MAX or batch.bytes >= BATCH_BYTES:
+        if batch is None or batch.is_full:
             batch = TupleBatch(source.number, credited)
             self.open_batches[key] = batch
             self.batches.append(batch)
@@ -131,7 +145,16 @@ class Outbox:
         self.last_batch = batch
         self.last_source = source
         batch.sources.append(source.task)
-        batch.starts.append(len(batch.rows))
+        batch.starts.append(len(batch.targets))
+        return batch
+
+    def batch_of_objects(self, plain: TupleBatch, source: Source) -> TupleBatch:
+        """The batch for a row that `plain` cannot take. It takes the later rows too, so that they keep their order."""
+        batch = plain
+        if plain.targets:
+            del self.open_batches[source.number * 2 + plain.credited]
+            batch = self.batch_for(source, plain.credited)
+        batch.is_plain = False
         return batch
 
     def take_batches(self) -> list[TupleBatch]:
@@ -144,9 +167,15 @@ class Outbox:
         self.bytes = 0
         return taken
 
-    def waits_for_more(self) -> bool:
+    def waits_for_more(self, peers: i64 = 1) -> bool:
         """Whether a busy worker should wait for more tuples, until a good frame is full or some passes are over."""
-        if self.rows >= self.good_frame_rows or self.bytes >= HOLD_BYTES or self.passes_held >= HOLD_PASSES:
+        now = self.run_queue.now
+        if self.passes_held == 0:
+            self.held_at = now
+        # The peer may be waiting for credit, so a grant does not wait longer because there are other peers.
+        passes = HOLD_PASSES if self.grants or now >= self.held_at + HOLD_S else HOLD_PASSES * peers
+        rows = max(self.rows, self.reports.size // REPORT_BYTES)
+        if rows >= self.good_frame_rows or self.bytes >= HOLD_BYTES or self.passes_held >= passes:
             self.passes_held = 0
             return False
         self.passes_held += 1

@@ -26,7 +26,7 @@ from rainband.worker.tasks.return_check import check_returned
 from rainband.worker.tasks.saving import Cut, Restoring
 from rainband.worker.tasks.single_tries import SingleTries
 from rainband.worker.tasks.status import TaskStatus
-from rainband.worker.tasks.turns import PIECES, SLOW_CALL_S, TURN_S, OnError, OnFailedTry, adapted_budget
+from rainband.worker.tasks.turns import PIECE_MAX, PIECES, SLOW_CALL_S, TURN_S, OnError, OnFailedTry, adapted_budget
 
 KEY_EVERY: Final = 9  # look at the key of every 9th tuple; an odd step, because input is often regular
 KEYS_MAX: Final = 32
@@ -221,7 +221,7 @@ class BoltTask(TaskRunner):
         count = done
         slow = self.timed(count, spent)
         while count == piece and done < limit and spent <= TURN_S and self.can_continue:
-            piece = 1 if slow else piece * PIECES
+            piece = 1 if slow else min(piece * PIECES, PIECE_MAX)
             if piece > limit - done:
                 piece = limit - done
             count = self.execute_some(piece)

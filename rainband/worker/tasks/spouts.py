@@ -59,6 +59,8 @@ class SpoutTask(GatedTask):
         self.failure_reasons: deque[Cause] = deque()
         self.failure_reason: Cause = UNKNOWN
         self.pending_limit: i64 = 16
+        self.room_wanted: i64 = 0  # under that limit, before it emits again. It waits for that until `room_until`
+        self.room_until = 0.0
         self.active = False
         self.finished = False
         self.repeats = False  # it has its own `fail`, which may emit a row again
@@ -321,6 +323,10 @@ class SpoutTask(GatedTask):
             return False
         emitter = self.emitter
         pending = emitter.pending
+        if now < self.room_until and pending.size + self.room_wanted > self.pending_limit:
+            self.hit_pending_limit = True
+            return False
+        self.room_until = 0.0
         gate = self.gate
         next_tuple = self.next_tuple
         begin = self.clock()

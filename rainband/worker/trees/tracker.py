@@ -24,9 +24,12 @@ from mypy_extensions import i64
 from rainband.acker.ledger import Ledger, Verdict
 from rainband.acker.pending import COUNTER_BITS, INCARNATION_BITS, PendingTrees
 from rainband.acker.tree import Tree, TreeGroup
+from rainband.errors import WireError
+from rainband.messaging.packing import number_at
 from rainband.worker.flow.outbox import Outbox
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.targets import Target
+from rainband.worker.flow.wire import ID_BYTES, REPORT_BYTES
 from rainband.worker.trees.verdicts import FAILED, LOST, TIMED_OUT
 
 if TYPE_CHECKING:
@@ -191,8 +194,7 @@ class TreeTracker:
             return
         outbox = task.acker.outbox if task.acker is not None else None
         if outbox is not None:
-            outbox.reports.append(int(root))
-            outbox.reports.append(int(edges))
+            outbox.reports.add_report(root, edges)
             if not outbox.dirty:
                 outbox.mark()
             return
@@ -292,12 +294,15 @@ class TreeTracker:
             # The acker forgets old trees by itself, and would never complete this one.
             ledger.reset_timeout(root)
 
-    def receive_reports(self, values: list[int]) -> None:
-        position: i64 = 0
-        end: i64 = len(values)
-        while position < end:
-            self.route_report(values[position], values[position + 1])
-            position += 2
+    def receive_reports(self, reports: bytes) -> None:
+        """Raises WireError if the last one is cut off."""
+        at: i64 = 0
+        end: i64 = len(reports)
+        if end % REPORT_BYTES:
+            raise WireError("bad acks: a report is cut off")
+        while at < end:
+            self.route_report(number_at(reports, at, ID_BYTES), number_at(reports, at + ID_BYTES, ID_BYTES))
+            at += REPORT_BYTES
 
     def receive_inits(self, values: list[int]) -> None:
         for position in range(0, len(values), 3):

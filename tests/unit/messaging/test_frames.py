@@ -62,7 +62,7 @@ def test_random_bytes_are_no_frames() -> None:
         (frames.build(frames.BATCH, 1, 1, 1, 1 << 63, 1, []), "out of range"),
         (frames.build(frames.BATCH, 1, 0, 1, 1, 1, []), "without a sender"),
         (frames.build(frames.BATCH, 1, 1, 1, 1, 1, [bytes(frames.FRAME_BYTES_MAX)]), "larger than"),
-        (b"rb\x02" + frames.build(frames.BATCH, 1, 1, 1, 1, 1, [])[3:], "version 2 is not 1"),
+        (b"rb\x01" + frames.build(frames.BATCH, 1, 1, 1, 1, 1, [])[3:], "version 1 is not 2"),
     ],
 )
 def test_each_fault_has_its_words(frame: bytes, words: str) -> None:

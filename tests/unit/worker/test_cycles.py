@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from random import Random
 
-import msgspec
 import pytest
 
+from kit.messages import tuple_message
 from rainband.errors import EmitRefused
-from rainband.messaging.values import encode_rows
 from rainband.topology.tuples import Source, Tuple
 from rainband.worker.flow.inbound import Inbound
 from rainband.worker.flow.run_queue import RunQueue
@@ -47,8 +46,7 @@ def test_between_workers_the_root_fails_and_the_error_is_told() -> None:
         lambda n: 1, frozenset(), lambda task, error: told.append((task, str(error))),
     )  # fmt: skip
     inbound.address_of = {SPOUT: SENDER}
-    run = [0, False, TASK, [SPOUT, 2], [ROOT, -ROOT], 7, [1, 1], {}, [], encode_rows([(7,), (8,)])]
-    inbound.receive_tuples(SENDER, msgspec.msgpack.encode(run))
+    inbound.receive_tuples(SENDER, tuple_message(SPOUT, TASK, [(7,), (8,)], [(ROOT, 1), (0, 1)], 7, credited=False))
     assert [tree.root for tree in run_queue.failed_trees] == [ROOT]
     assert [task for task, _ in told] == [SPOUT, SPOUT]
     assert inbound.refused == 2

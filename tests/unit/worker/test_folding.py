@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+import struct
 from random import Random
 
-import msgspec
 import pytest
 
+from kit.messages import tuple_message
 from rainband.acker.pending import COUNTER_BITS, INCARNATION_BITS
 from rainband.errors import EmitRefused
-from rainband.messaging.values import encode_rows
 from rainband.topology.tuples import Source
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.inbound import Inbound
@@ -44,12 +44,11 @@ def test_tuples_of_one_root_in_several_messages_make_one_report() -> None:
     edges = 0
     for state in (1, 99):
         edges ^= EdgeIdGenerator(state).next()
-        run = [0, True, TASK, [SPOUT, 2], [ROOT], state, [2], {}, [], encode_rows([(7,), (8,)])]
-        inbound.receive_tuples(SENDER, msgspec.msgpack.encode(run))
+        inbound.receive_tuples(SENDER, tuple_message(SPOUT, TASK, [(7,), (8,)], [(ROOT, 2)], state))
     for tup in runner.take_inbox():
         run_queue.release(tup._anchor)  # type: ignore[arg-type]
     tracker.process_trees()
-    assert home.reports == [ROOT, edges]
+    assert home.reports.take() == struct.pack("<qq", ROOT, edges)
 
 
 def test_a_root_of_the_same_place_gets_a_proxy_of_its_own() -> None:

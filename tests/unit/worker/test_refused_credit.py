@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
-import msgspec
-
-from rainband.messaging.values import encode_rows
+from kit.messages import tuple_message
 from rainband.topology.tuples import Source
 from rainband.worker.flow.inbound import Inbound
 from rainband.worker.flow.run_queue import RunQueue
@@ -27,8 +25,7 @@ def test_a_refused_tuple_gives_its_credit_back() -> None:
         lambda n: 1, frozenset(), lambda task, error: None,
     )  # fmt: skip
     inbound.address_of = {21: "somewhere else by now"}
-    run = [0, True, TASK, [21, 1], [], 0, [], {}, [], encode_rows([(7,)], frozenset())]
-    inbound.receive_tuples(SENDER, msgspec.msgpack.encode(run))
+    inbound.receive_tuples(SENDER, tuple_message(21, TASK, [(7,)]))
     assert inbound.refused == 1
     assert not runners[TASK].inbox
     assert [(line.sender, line.task, line.granted) for line in run_queue.grants] == [(SENDER, TASK, 2)]

@@ -1,0 +1,192 @@
+"""One pass of a worker's loop. Compiled.
+
+A pass reads messages, gives every bolt task with input a turn (those nearest the sinks first), finishes trees, delivers
+verdicts to the spouts and gives them a turn, and then sends. It calls the `Worker` for everything that happens seldom.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING, Final
+
+from mypy_extensions import i64
+
+from rainband.errors import WireError
+from rainband.messaging.frames import ACKS, CREDIT
+from rainband.worker.flow.outbox import HOLD_ROWS, HOLD_SHARE
+from rainband.worker.tasks.run_ready import run_ready
+from rainband.worker.tasks.spouts import SpoutTask
+from rainband.worker.trees.pending_limit import PendingLimit
+
+if TYPE_CHECKING:
+    from rainband.worker.worker import Worker
+
+TURN: Final = 256  # calls that a spout may make in one turn
+TURN_WITH_STATE: Final = 1024  # there a pass costs as much as 30 rows, because it also moves the event clocks
+SHARE: Final = 4  # tuples of a pass per task here, so that each of many tasks gets more than one or two
+FRAMES: Final = 256
+READ_TUPLES: Final = 512  # a pass reads no further frame after so many tuples
+SLOW_PASS_S: Final = 0.1  # after such a pass it reads all frames, so that no ack waits long behind tuples
+ROOM_LIMIT_MIN: Final = 512  # a spout with a smaller pending limit uses any room at once
+ROOM_S: Final = 0.05
+NEVER: Final = float("inf")
+
+
+class WorkerLoop:
+    """`timer_at` is when the worker's timers are due, and `wake_at` when an idle spout is.
+
+    `unread` are frames that wait for a later pass. As objects their tuples take ten times the memory, and would push
+    each other out of the processor's cache. The links have not seen them, so they still count as being under way.
+    """
+
+    def __init__(self, worker: Worker) -> None:
+        self.worker = worker
+        self.run_queue = worker.run_queue
+        self.tracker = worker.tracker
+        self.links = worker.links
+        self.inbound = worker.inbound
+        self.flusher = worker.flusher
+        self.stalls = worker.stalls
+        self.has_state: bool = worker.plan.has_state
+        self.unread: deque[bytes] = deque()
+        self.is_fenced = False
+        self.timer_at: float = worker.started
+        self.wake_at: float = worker.started
+        self.passed_at: float = worker.started
+
+    def run_pass(self, now: float) -> float:
+        """Returns when the next pass is due."""
+        worker, run_queue, links = self.worker, self.run_queue, self.links
+        self.stalls.resumed(now)
+        run_queue.now = now
+        # A peer that died before this moment had none of our tuples, so its death loses nothing (Links.peer_died).
+        if links.born_at == NEVER:
+            links.born_at = now
+        received = self.receive(now)
+        if self.is_fenced:
+            return now
+        # Calls that have returned may have emitted to bolts here, which can then run in this pass.
+        if worker.offloop.in_use:
+            worker.offloop.take_results()
+        # Credit that has just arrived may have opened their gates. They have waited longest, so they go first.
+        if run_queue.blocked_spouts:
+            self.run_blocked_spouts(now)
+        if run_queue.ready_count > 0:
+            self.timer_at = min(self.timer_at, run_ready(run_queue, worker.clock.now()))
+        # This comes before the spouts run, because each finished tree makes room under the pending limit.
+        self.tracker.process_trees()
+        more = self.run_spouts(now)
+        if self.has_state and worker.keeper.advance_clocks(now):
+            more = True
+        if worker.probes.is_busy:
+            worker.probes.step(now)
+        # This comes after the turns, so that everything that they have emitted shares as few frames as possible.
+        self.flusher.flush(more or run_queue.ready_count > 0 or len(self.unread) > 0)
+        links.flush(now, worker.network)
+        # This comes after reading the acks above. Otherwise trees could time out although their acks have arrived.
+        if now >= self.timer_at or now >= links.next_at:
+            self.timer_at = worker.run_timers(now)
+        # A checkpoint may start here, because no call on the loop is half done between two passes.
+        deadline = worker.save(now) if self.has_state else NEVER
+        if received or more or run_queue.ready_count > 0 or run_queue.outboxes:
+            deadline = now
+        elif deadline > now:
+            deadline = min(min(deadline, self.timer_at), min(self.wake_at, links.next_at))
+            deadline = min(deadline, worker.offloop.deadline())
+        # Read the clock again, because the pass itself may have taken long, and that counts as a stall.
+        self.stalls.paused(worker.clock.now(), deadline)
+        return deadline
+
+    def receive(self, now: float) -> bool:
+        """Process frames until they have brought enough tuples for one pass. Returns whether there were any."""
+        unread, inbound = self.unread, self.inbound
+        is_slow, self.passed_at = now - self.passed_at > SLOW_PASS_S, now
+        if is_slow or not unread:
+            # Take at most FRAMES, because bolts must get a turn even if peers send faster than they can execute.
+            frames = self.worker.network.receive(FRAMES)
+            if not frames and not unread:
+                return False
+            unread.extend(frames)
+        enough = inbound.received + max(READ_TUPLES, self.share_of_tasks())
+        while unread and (is_slow or inbound.received < enough):
+            for event in self.links.receive(unread.popleft(), now):
+                try:
+                    if isinstance(event, tuple) and event[0] == ACKS:
+                        inbound.receive_acks(event[2])
+                    elif isinstance(event, tuple) and event[0] == CREDIT:
+                        inbound.receive_credit(event[1], event[2], self.flusher.outboxes.get(event[1]))
+                    elif not self.worker.handle_event(event):
+                        self.is_fenced = True
+                except WireError as error:
+                    self.links.reject(error)
+        return True
+
+    def share_of_tasks(self) -> i64:
+        return SHARE * (len(self.inbound.runners) + len(self.tracker.spouts))
+
+    def calls_max(self) -> i64:
+        usual: i64 = TURN_WITH_STATE if self.has_state else TURN
+        return max(usual, self.share_of_tasks())
+
+    def run_spouts(self, now: float) -> bool:
+        """Give each spout a turn. Returns whether one may have more to do at once."""
+        run_queue = self.run_queue
+        # Bolts have run since the last look, and may have made room.
+        if run_queue.blocked_spouts:
+            self.run_blocked_spouts(now)
+        more = False
+        wake_at = NEVER
+        calls_max = self.calls_max()
+        for task, spout in self.tracker.spouts.items():
+            calls = spout.calls
+            run_queue.current_task[0] = task
+            if spout.run(calls_max, now):
+                more = True
+            elif spout.active and not spout.finished:
+                limit: PendingLimit = self.worker.wiring.local_spouts[task].limit
+                if spout.gate.blocked > 0:
+                    # It could not make a single call, so it must wait in line with the bolts.
+                    if spout.ticket == 0 and spout.calls == calls:
+                        run_queue.take_ticket(spout)
+                        run_queue.blocked_spouts.append(spout)
+                    limit.gate_was_shut(now, len(spout.emitter.pending))
+                elif spout.hit_pending_limit:
+                    self.limit_reached(spout, limit, now)
+                else:
+                    limit.source_was_empty(now, len(spout.emitter.pending))
+                    wake_at = min(wake_at, spout.next_turn_at())
+        if not self.worker.lifecycle.active:
+            self.worker.finish_replays(now)
+        self.wake_at = wake_at
+        return more
+
+    def limit_reached(self, spout: SpoutTask, limit: PendingLimit, now: float) -> None:
+        """Adapt the pending limit, and let the spout wait until it has room for good frames.
+
+        If it used each bit of room at once, the acks of one frame would become small frames to all peers, and their
+        acks smaller ones. At its ceiling the limit cannot make up for the unused room, so the spout does not wait.
+        """
+        spout.hit_pending_limit = False
+        limit.limit_reached(now, int(spout.acked + spout.failed - spout.timed_out))
+        spout.pending_limit = limit.size
+        spout.room_wanted = min(limit.size // HOLD_SHARE, HOLD_ROWS * len(self.flusher.outboxes))
+        if spout.room_until == 0.0 and ROOM_LIMIT_MIN <= limit.size < limit.ceiling:
+            spout.room_until = now + ROOM_S
+
+    def run_blocked_spouts(self, now: float) -> None:
+        """Give a turn to each spout whose gate was shut at its last one, unless a bolt has waited longer."""
+        run_queue = self.run_queue
+        calls_max = self.calls_max()
+        oldest_ticket = run_queue.oldest_ticket()
+        blocked, run_queue.blocked_spouts = run_queue.blocked_spouts, []
+        for spout in blocked:
+            assert isinstance(spout, SpoutTask)
+            # It has moved to another worker while it waited.
+            if self.tracker.spouts.get(spout.task) is not spout:
+                continue
+            if spout.gate.blocked > 0 or spout.ticket > oldest_ticket:
+                run_queue.blocked_spouts.append(spout)
+                continue
+            spout.ticket = 0
+            run_queue.current_task[0] = spout.task
+            spout.run(calls_max, now)
