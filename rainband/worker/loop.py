@@ -50,6 +50,9 @@ class WorkerLoop:
         self.has_state: bool = worker.plan.has_state
         self.unread: deque[bytes] = deque()
         self.is_fenced = False
+        self.read_tuples: i64 = READ_TUPLES
+        self.share: i64 = SHARE
+        self.room_limit_min = ROOM_LIMIT_MIN
         self.timer_at: float = worker.started
         self.wake_at: float = worker.started
         self.passed_at: float = worker.started
@@ -107,7 +110,7 @@ class WorkerLoop:
             if not frames and not unread:
                 return False
             unread.extend(frames)
-        enough = inbound.received + max(READ_TUPLES, self.share_of_tasks())
+        enough = inbound.received + max(self.read_tuples, self.share_of_tasks())
         while unread and (is_slow or inbound.received < enough):
             for event in self.links.receive(unread.popleft(), now):
                 try:
@@ -122,7 +125,7 @@ class WorkerLoop:
         return True
 
     def share_of_tasks(self) -> i64:
-        return SHARE * (len(self.inbound.runners) + len(self.tracker.spouts))
+        return self.share * (len(self.inbound.runners) + len(self.tracker.spouts))
 
     def calls_max(self) -> i64:
         usual: i64 = TURN_WITH_STATE if self.has_state else TURN
@@ -170,7 +173,7 @@ class WorkerLoop:
         limit.limit_reached(now, int(spout.acked + spout.failed - spout.timed_out))
         spout.pending_limit = limit.size
         spout.room_wanted = min(limit.size // HOLD_SHARE, HOLD_ROWS * len(self.flusher.outboxes))
-        if spout.room_until == 0.0 and ROOM_LIMIT_MIN <= limit.size < limit.ceiling:
+        if spout.room_until == 0.0 and self.room_limit_min <= limit.size < limit.ceiling:
             spout.room_until = now + ROOM_S
 
     def run_blocked_spouts(self, now: float) -> None:

@@ -22,7 +22,7 @@ TOGETHER = (
 )  # fmt: skip
 
 
-EDITION = 6
+EDITION = 7
 NAMING_BOLTS = 2  # what Load adds to some topologies
 LATER = ("stop_host", "jump_clock", "disk_error")
 
@@ -33,6 +33,7 @@ class Options:
 
     `id_bits`: so few that ids of edges collide. `steady`: clocks on the wall do not jump although faults say so.
     `stateful`: the topologies keep state, and are judged by other laws. `times`: so much longer than the seed says.
+    `crowded`: workers treat a few tuples as they treat thousands, so frames wait for later passes, and spouts for room.
     """
 
     seed: int
@@ -68,6 +69,7 @@ class Options:
     steady: bool = False
     stateful: bool = False
     times: int = 1
+    crowded: bool = False
     faults: tuple[str, ...] = ()
 
     @property
@@ -154,6 +156,7 @@ def draw(seed: int, roots: int | None = None, edition: int = EDITION) -> Options
         skew=rng.random() < 0.7,
         nimbuses=nimbuses,
         session_s=rng.choice((4.0, 6.0, 9.0)),
+        crowded=edition >= 7 and Random(f"crowded {seed}").random() < 0.3,
         **({"faults": kinds} if edition < 2 else draw_more(Random(f"options 2 {seed}"), kinds, edition)),
     )
 

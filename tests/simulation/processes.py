@@ -221,6 +221,9 @@ class WorkerProcess:
         )
         if self.observer is not None:
             self.observer.worker = self.worker
+        if self.world.options.crowded:
+            loop = self.worker.loop
+            loop.read_tuples, loop.share, loop.room_limit_min = 1, 0, 1
         if self.world.options.id_bits < 62:
             self.worker.run_queue.edge_ids = NarrowIds(self.worker.run_queue.edge_ids.state)
         return self.worker
