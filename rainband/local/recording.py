@@ -219,7 +219,10 @@ class RecordingInstruments:
 
     def _loop_of(self, emit: Callable[..., Any]) -> LoopThread | None:
         """The loop whose thread must make this call. None if `emit` checks the thread itself, as off-loop emits do."""
-        return self.loop if isinstance(getattr(emit, "__self__", None), (Emitter, ReplayingSpout)) else None
+        emitter = getattr(emit, "__self__", None)
+        if isinstance(emitter, TransactionEmitter) and emitter.has_own_thread:
+            return None
+        return self.loop if isinstance(emitter, (Emitter, ReplayingSpout)) else None
 
     def _emit_many(self, component: str, task: int, emit: Callable[..., Any]) -> Callable[..., Any]:
         loop = self._loop_of(emit)

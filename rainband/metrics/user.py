@@ -33,10 +33,11 @@ class Gauge:
 
     def __init__(self) -> None:
         self.value = 0.0
+        self.is_set = False
 
     def set(self, value: float) -> None:
         """Set the current value."""
-        self.value = float(value)
+        self.value, self.is_set = float(value), True
 
 
 class Observations:

@@ -38,6 +38,8 @@ SavedColumns = tuple[int, str, list[object], list[object], list[object]]
 """The same for a table with many rows: see `Columns`."""
 
 INPUTS, ORDERED, TIMERS, CLOCK, SPOUT, SINK = "<inputs>", "<ordered>", "<timers>", "<clock>", "<spout>", "<sink>"
+TIMER_PARTS = "<timers"  # how the names of all parts begin whose rows are ((key, name), time): see waits.py
+CAUGHT_UP = "<caught up>"  # the side inputs that have caught up, which all tasks of a bolt share
 LETTERS = "<letters>"
 UNREAD = "<unread>"  # the letters of tuples that were in flight, but could not be read
 WHOLE: Final = frozenset((INPUTS, UNREAD, ORDERED, CLOCK, SPOUT, SINK))

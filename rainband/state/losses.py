@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from rainband.errors import StoreError
-from rainband.state.files import SINK, SPOUT, TIMERS, SalvagedRows, SavedRows
+from rainband.state.files import SINK, SPOUT, TIMER_PARTS, SalvagedRows, SavedRows
 from rainband.state.pickles import ClassChanged
 from rainband.topology.plan import Plan
 
@@ -48,7 +48,7 @@ class Losses:
             return record
         component = plan.components[plan.component_of[task]]
         place = f"{component.id}.{table}" if table in component.states else component.id
-        is_keyed = table in component.states or table == TIMERS
+        is_keyed = table in component.states or table.startswith(TIMER_PARTS)
         error_in = rows.error_in if isinstance(rows, SalvagedRows) else lambda value: None
         kept = []
         for row in rows:

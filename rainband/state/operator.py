@@ -28,7 +28,7 @@ class Operator:
         self.keyed = True
         """If False, tuples may come by any grouping, and there are no timers and no state by key."""
         self.waits = True
-        """Whether it has timers or reads the clock. Then the clocks below it wait for it."""
+        """Whether it has timers or holds, or reads the clock. Then the clocks below it wait for it."""
         self.needs_lateness = True
         self.takes_tuples_in_order = False
         """If True, its kind of bolt may set `in_order`. Then `receive` gets the tuples in order of event time."""
@@ -75,6 +75,19 @@ class Operator:
     def on_timer(self, at: float, name: Any) -> None:
         """The clock has passed a timer that `scope.set_timer` has set."""
         raise NotImplementedError(f"{type(self).__name__} must define on_timer(self, at, name)")
+
+    def on_real_timer(self, at: float, name: Any) -> None:
+        """Real time has reached a timer that `scope.set_real_timer` has set."""
+
+    def on_input_timer(self, at: float, name: Any) -> None:
+        """The clock of a side input has passed a timer that `scope.set_input_timer` has set."""
+
+    def on_checkpoint(self, name: Any) -> None:
+        """A checkpoint is complete that contains a call of `scope.after_checkpoint(name)`."""
+
+    def sides_are_ready(self) -> bool:
+        """Until this returns True, only the tuples of side inputs are received. It may read shared state."""
+        return True
 
     def give_up(self, at: float, name: Any) -> dict[str, Any]:
         """`on_timer` has failed for good. Remove what it would have removed, and return that for its dead letter."""

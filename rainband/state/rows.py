@@ -80,6 +80,9 @@ class Rows:
         self.bytes_written = 0
         self.last_record: object = None
         self.recent: dict[object, Row] = {}  # see `find_record`
+        self.is_pinned = False
+        self.added: set[Row] = set()  # while it is pinned
+        self.spared: list[Row] = []  # deleted rows that stay while it is pinned
 
     def find(self, key: object) -> Row | None:
         """The row with this key, if there is one. Its value may be ABSENT."""
@@ -119,13 +122,17 @@ class Rows:
 
     def add(self, key: object) -> Row:
         """A new row, which exists once it has a value. If it gets none, the next checkpoint removes it."""
+        if self.is_pinned:
+            row = self.by_key[key] = Row(key, self.copied_mark)
+            self.added.add(row)
+            return row
         row = self.by_key[key] = Row(key, self.copied_mark + 1)
         self.changed.append(row)
         return row
 
     def keys(self) -> Iterator[object]:
         """The keys of all rows that exist in memory."""
-        for key, row in self.by_key.items():
+        for key, row in (self.by_key.copy() if self.is_pinned else self.by_key).items():
             if row.value is not ABSENT:
                 yield key
 
@@ -170,6 +177,33 @@ class Rows:
         if self.is_dated:
             times += [row.changed_at for row in rows]
 
+    # Calls on another thread
+
+    def pin(self) -> None:
+        """Let a call find and add rows on another thread, while the loop copies them for checkpoints."""
+        self.is_pinned = True
+
+    def adopt_added(self) -> None:
+        """The call has returned. The rows that it has added count as changed from now on."""
+        for row in self.added:
+            self.will_change(row)
+        self.added.clear()
+        self.is_pinned = False
+
+    def unpin(self) -> None:
+        """The call is committed or rolled back, so it holds on to no row any more."""
+        for row in self.spared:
+            if row.value is ABSENT and row.mark % 2 == 0:
+                self.remove(row)
+        self.spared.clear()
+
+    def remove(self, row: Row) -> None:
+        """Forget a deleted row, whose end a checkpoint has."""
+        if self.is_pinned:
+            self.spared.append(row)
+        elif self.by_key.get(row.key) is row:
+            del self.by_key[row.key]
+
     # Checkpoints
 
     def cut(self, whole: bool) -> None:
@@ -197,7 +231,7 @@ class Rows:
             found[row.key] = row
         for key, row in found.items():
             row.mark = self.copied_mark - 1
-            self.by_key[key] = row  # it may have been deleted, which this checkpoint has to say again
+            self.by_key.setdefault(key, row)  # it may have been deleted, which this checkpoint has to say again
         return list(found.values())
 
     def take(self, limit: int) -> Columns:
@@ -210,7 +244,7 @@ class Rows:
             for row in rows:
                 row.mark = mark
                 if row.value is ABSENT and not self.is_cache:  # the database has the old value until the confirmation
-                    del self.by_key[row.key]
+                    self.remove(row)
         taken, self.copies = self.copies, ([], [], [])
         return taken
 

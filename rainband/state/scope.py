@@ -10,6 +10,7 @@ from rainband.state.list_editor import ListEditor
 from rainband.state.rows import ABSENT
 from rainband.state.tables import Call, Table
 from rainband.state.timers import Timers
+from rainband.state.waits import Waits
 from rainband.topology.tuples import Tuple
 
 
@@ -24,7 +25,9 @@ class Scope:
         send_late: Callable[[Tuple, str], None],
         select: Callable[[Tuple], None],
         send_dead_letter: Callable[[Tuple, str], None],
+        waits: Waits | None = None,
     ) -> None:
+        self._waits = waits or Waits(call)
         self._call = call
         self._tables = tables
         self._keyed = [table for table in tables.values() if not table.shared]
@@ -35,8 +38,6 @@ class Scope:
         """Set it to the name of the user's callback before calling that. Each callback can be out by itself."""
         self.changed: set[tuple[object, object]] = set()
         """The keys and records whose early result is due."""
-        self.callback = ""
-        """Set this to the name of a user's callback before calling it, so that it can be out by itself."""
         self.send_late = send_late
         """`send_late(tup, reason)` sends the tuple to the stream `late`."""
         self.send_dead_letter = send_dead_letter
@@ -111,6 +112,49 @@ class Scope:
         known = self._timers.get(name)
         if known is None or at < known:
             self._timers.set(name, at)
+
+    def hold(self, name: object, at: object) -> None:
+        """Keep the clocks of the bolts below from passing `at`, so that later calls can still emit with that time.
+
+        A key has one hold of each name. Holding again moves it.
+        """
+        self._waits.hold(name, at)
+
+    def release(self, name: object) -> None:
+        """Remove a hold of this key. It lasts until the tuples that this call emits have been executed."""
+        self._waits.release(name)
+
+    def now(self) -> float:
+        """The real time in seconds since 1970, or the time of the virtual clock."""
+        return self._waits.wall()
+
+    def set_real_timer(self, at: object, name: object) -> None:
+        """Have `on_real_timer(at, name)` called for this key when `now()` has reached `at`."""
+        self._waits.set_real_timer(at, name)
+
+    def cancel_real_timer(self, name: object) -> None:
+        """Remove a real timer of this key, if there is one."""
+        self._waits.cancel_real_timer(name)
+
+    def after_checkpoint(self, name: object) -> None:
+        """Have `on_checkpoint(name)` called for this key when a checkpoint that contains this call is complete."""
+        self._waits.after_checkpoint(name)
+
+    def input_clock(self, source: object) -> float:
+        """The clock of one of the bolt's `side_inputs`. It is infinite once that input has ended."""
+        return self._waits.side(source).timers.clock
+
+    def has_caught_up(self, source: object) -> bool:
+        """Whether each spout of a side input has finished, has reported a lag of 0, or has been idle."""
+        return self._waits.side(source).has_caught_up
+
+    def set_input_timer(self, source: object, at: object, name: object) -> None:
+        """Have `on_input_timer(at, name)` called for this key when the clock of a side input has passed `at`."""
+        self._waits.set_input_timer(source, at, name)
+
+    def cancel_input_timer(self, source: object, name: object) -> None:
+        """Remove a timer of this key on a side input, if there is one."""
+        self._waits.cancel_input_timer(source, name)
 
     def note_changed(self, record: object) -> None:
         """Show this record of the key at the next interval."""

@@ -226,3 +226,58 @@ class Timers(SavedPart):
         """Whether a timer that was taken is still set, and was not moved."""
         known = self.rows.get((key, name))
         return isinstance(known, tuple) and known[1] == number
+
+    def put_back(self, key: object, name: object, number: int) -> None:
+        """Let `take_due` find a timer again, if it is still set."""
+        if self.is_current(key, name, number):
+            self.queue.changed(self.rows.row((key, name)))
+
+
+class OtherTimers(Timers):
+    """Timers that `clock` fires instead of the event clock, by a call of `callback`. They are saved as `part`."""
+
+    def __init__(self, call: Call, part: str, callback: str) -> None:
+        Timers.__init__(self, call)
+        self.part = part
+        self.callback = callback
+        self.clock = -FOREVER
+
+    def write(self, key: object, name: object, at: float | None) -> None:
+        """Set a timer as part of the current call. None cancels it."""
+        self.take_part()
+        self.written[key, name] = at
+
+
+class CheckpointTimers(OtherTimers):
+    """Their time is the number of the last cut before the call, and their clock that of the last complete checkpoint.
+
+    That number is also part of their name, so that asking again after a cut does not put the earlier answer off.
+    """
+
+    def __init__(self, call: Call, part: str, callback: str) -> None:
+        OtherTimers.__init__(self, call, part, callback)
+        self.last_cut = 0
+        self.has_new = False
+        self.asked: list[tuple[object, object]] = []
+
+    def ask(self, key: object, name: object) -> None:
+        self.take_part()
+        self.asked.append((key, name))
+
+    def cut(self, number: int) -> None:
+        self.last_cut = number
+        self.has_new = False
+
+    def keep(self) -> None:
+        for key, name in self.asked:
+            self.written[key, (name, self.last_cut)] = float(self.last_cut)
+            self.has_new = True
+        Timers.keep(self)
+
+    def forget(self) -> None:
+        self.asked.clear()
+        Timers.forget(self)
+
+    def restore(self, saved: Saved) -> None:
+        """The checkpoint that has the row is complete, so the timer is due."""
+        self.put(saved[0], -1.0 if len(saved) > 1 else None)

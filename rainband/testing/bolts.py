@@ -24,7 +24,7 @@ from rainband.testing.completion import (
 )
 from rainband.topology import inspection
 from rainband.topology.builder import streams_of
-from rainband.topology.components import Bolt, Spout, StatefulBolt, operator_of, overrides
+from rainband.topology.components import WAITING_RUNTIME, Bolt, Spout, StatefulBolt, operator_of, overrides
 from rainband.topology.declared import Declaration, DeclaredComponent, Snapshot, Subscription
 from rainband.topology.event_times import EventTime
 from rainband.topology.graph import Topology
@@ -36,7 +36,7 @@ BOLT = "bolt"
 TICK = "topology.tick.tuple.freq.secs"
 NEVER_S = 86400.0 * 365
 BOUND = (
-    "emit", "emit_many", "emit_direct", "ack", "fail", "reset_timeout", "set_timer", "cancel_timer",
+    "emit", "emit_many", "emit_direct", "ack", "fail", "reset_timeout", "set_timer", "cancel_timer", *WAITING_RUNTIME,
 )  # fmt: skip
 
 

@@ -21,6 +21,7 @@ from rainband.testing.rows import feed
 from rainband.testing.watchdog import CallStuck, CallWatchdog, frames_of
 from rainband.topology.graph import Topology, checked_topology
 from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.tasks.other_timers import OtherTimersTask
 from rainband.worker.tasks.stateful import StatefulTask
 from rainband.worker.wiring import Wiring
 
@@ -302,7 +303,9 @@ def is_busy(engine: Engine, topology_id: str) -> bool:
         return True
     if any(spout.runner.emitter.pending or (spout.reliable and spout.reliable.unfinished.rows) for spout in spouts):
         return True
-    return not all(bolt.idle for wiring in wirings for bolt in wiring.bolts())
+    bolts = [bolt for wiring in wirings for bolt in wiring.bolts()]
+    has_timers = any(isinstance(bolt, OtherTimersTask) and bolt.has_other_timers for bolt in bolts)
+    return (has_timers and all(spout.exhausted for spout in spouts)) or not all(bolt.idle for bolt in bolts)
 
 
 def describe_unfinished(engine: Engine, running: LocalRunning, topology_id: str, timeout_s: float) -> str:
@@ -330,6 +333,8 @@ def describe_unfinished(engine: Engine, running: LocalRunning, topology_id: str,
                 reasons.append(f"bolt {name} has {len(calls)} calls that have not returned")
             elif not bolt.idle:
                 reasons.append(f"bolt {name} has {bolt.queued} tuples queued")
+            elif isinstance(bolt, OtherTimersTask) and bolt.has_other_timers:
+                reasons.append(f"bolt {name} has timers in real time or on side inputs that are not due yet")
     errors = [f"'{error.component}' task {error.task} raised {error.error}" for error in running.errors()]
     listed = "; ".join([*reasons[:LISTED_MAX], *errors[-LISTED_MAX:]])
     return f"'{running.name}' is not complete after {timeout_s:g} virtual seconds: {listed or 'it is still running'}"

@@ -224,6 +224,10 @@ class StatefulBolt(Bolt):
     """If True, `execute` gets the tuples in order of event time, each when the clock has reached it."""
     lateness_s: float | None = None
     """How much disorder to wait for. Required for bolts that wait for their clock."""
+    holds_watermark: bool = False
+    """If True, the bolts below wait for this one, so that it can call `hold_watermark`. Timers imply it."""
+    side_inputs: Sequence[str | tuple[str, str]] = ()
+    """The inputs, as components or pairs (component, stream), that neither move nor hold back its watermark."""
     __operator__: Callable[[Any], object] | None = None
 
     if TYPE_CHECKING:
@@ -244,10 +248,65 @@ class StatefulBolt(Bolt):
         """Remove the timer with this name for the current key, if there is one."""
         _refuse(self, "cancel_timer")
 
+    def hold_watermark(self, at: float | datetime, name: str = "") -> None:
+        """Keep the watermarks below from passing `at`, so that later calls can still emit with that time.
+
+        A key has one hold of each name. Holding again moves it.
+        """
+        _refuse(self, "hold_watermark")
+
+    def release_watermark(self, name: str = "") -> None:
+        """Remove a hold of the current key. It lasts until the tuples that this call emits have been executed."""
+        _refuse(self, "release_watermark")
+
+    def watermark_of(self, source: str | tuple[str, str] | None = None) -> float:
+        """The watermark of a side input, or else that of the bolt. It is infinite once the input has ended."""
+        _refuse(self, "watermark_of")
+
+    def has_caught_up(self, source: str | tuple[str, str]) -> bool:
+        """Whether each spout of a side input has finished, has reported a lag of 0, or has been idle."""
+        _refuse(self, "has_caught_up")
+
+    def set_input_timer(self, source: str | tuple[str, str], at: float | datetime, name: str = "") -> None:
+        """Call `on_input_timer(at, name)` with the same key when the watermark of a side input has passed `at`."""
+        _refuse(self, "set_input_timer")
+
+    def cancel_input_timer(self, source: str | tuple[str, str], name: str = "") -> None:
+        """Remove a timer of the current key on a side input, if there is one."""
+        _refuse(self, "cancel_input_timer")
+
+    def real_time(self) -> float:
+        """The real time in seconds since 1970, or the time of the virtual clock."""
+        _refuse(self, "real_time")
+
+    def set_real_timer(self, at: float | datetime, name: str = "") -> None:
+        """Call `on_real_timer(at, name)` with the same key when `real_time()` has reached `at`."""
+        _refuse(self, "set_real_timer")
+
+    def cancel_real_timer(self, name: str = "") -> None:
+        """Remove a real timer of the current key, if there is one."""
+        _refuse(self, "cancel_real_timer")
+
+    def after_checkpoint(self, name: str = "") -> None:
+        """Call `on_checkpoint(name)` with the same key when a checkpoint that contains this call is complete."""
+        _refuse(self, "after_checkpoint")
+
     if TYPE_CHECKING:
 
         def on_timer(self, at: float, name: str) -> Returned:
             """Called when the clock has passed `at`. What it emits has the event time `at`."""
+
+        def on_real_timer(self, at: float, name: str) -> None:
+            """Called when real time has reached `at`. Its emits have the time of the watermark or the lowest hold."""
+
+        def on_input_timer(self, at: float, name: str) -> None:
+            """Called when the watermark of a side input has passed `at`."""
+
+        def on_checkpoint(self, name: str) -> None:
+            """Called after the checkpoint that `after_checkpoint` has asked for, and again after a restart from it."""
+
+        def sides_are_ready(self) -> bool:
+            """Until this returns True, only the tuples of side inputs are executed. It may read shared state."""
 
 
 class Sink(Bolt):
@@ -342,6 +401,10 @@ SPOUT_CALLBACKS = ("open", "next_tuple", "ack", "fail", "activate", "deactivate"
 BOLT_CALLBACKS = ("prepare", "execute", "execute_batch", "tick", "on_timer", "on_end", "write", "cleanup")
 SPOUT_RUNTIME = ("emit", "emit_direct", "emit_many", "finish")
 BOLT_RUNTIME = ("emit", "emit_direct", "emit_many")
+WAITING_RUNTIME = (
+    "hold_watermark", "release_watermark", "watermark_of", "has_caught_up", "set_input_timer", "cancel_input_timer",
+    "real_time", "set_real_timer", "cancel_real_timer", "after_checkpoint",
+)  # fmt: skip
 MANUAL_RUNTIME = (*BOLT_RUNTIME, "ack", "fail", "reset_timeout")
 
 

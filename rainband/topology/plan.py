@@ -42,7 +42,7 @@ class InputPlan(msgspec.Struct, frozen=True):
     """One subscription: `kind` is shuffle, fields, partial_key, all, global, none, direct, local_or_shuffle or custom.
 
     `fields` is set for fields and partial_key. `custom` is the digest of a pickled CustomGrouping. `cyclic` edges are
-    not limited by credit.
+    not limited by credit. The event time of a side input does not count for the clock of its bolt, or of those below.
     """
 
     component: str
@@ -51,6 +51,7 @@ class InputPlan(msgspec.Struct, frozen=True):
     fields: tuple[str, ...] = ()
     custom: str = ""
     cyclic: bool = False
+    is_side: bool = False
 
 
 class ElementKey(msgspec.Struct, frozen=True):

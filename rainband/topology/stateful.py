@@ -8,6 +8,7 @@ from typing import Any
 
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
 from rainband.topology.components import (
+    WAITING_RUNTIME,
     MailboxBolt,
     ManualBolt,
     ReliableSpout,
@@ -25,6 +26,9 @@ from rainband.topology.streams import DEAD_LETTERS, DEFAULT, LATE
 LETTER_FIELDS = ("component", "stream", "values", "retries", "reason")
 LETTERS = StreamPlan(LETTER_FIELDS)
 """The fields of the streams `late` and `dead_letters`, which every bolt has in a topology with state."""
+OTHER_TIMERS = ("on_real_timer", "on_input_timer", "on_checkpoint")
+OTHER_CALLBACKS = (*OTHER_TIMERS, "sides_are_ready")
+NEWER_NAMES = (*WAITING_RUNTIME, "holds_watermark", "side_inputs")  # the states of existing bolts may have them
 
 
 def is_stateful(component: object) -> bool:
@@ -33,7 +37,32 @@ def is_stateful(component: object) -> bool:
 
 
 def waits(component: object) -> bool:
-    """Whether the bolt waits for its clock: it has timers, or takes tuples in order."""
+    """Whether the bolt may emit later than its tuples come. Then the clocks below wait for it."""
+    if not isinstance(component, StatefulBolt):
+        return False
+    has_others = bool(side_inputs_of(component)) or any(defines(component, name) for name in OTHER_TIMERS)
+    return has_others or component.holds_watermark is True or waits_for_clock(component)
+
+
+def defines(bolt: StatefulBolt, callback: str) -> bool:
+    """Whether the operator of the bolt has this callback, or the bolt itself if it has no operator."""
+    operator = operator_of(bolt)
+    if operator is None:
+        return overrides(bolt, callback) and callable(getattr(bolt, callback))
+    owners = [kind for kind in type(operator).__mro__ if callback in vars(kind)]
+    return len(owners) > 1  # the last one is Operator
+
+
+def side_inputs_of(component: object) -> list[tuple[str, str]]:
+    """The side inputs of a bolt, as pairs (component, stream)."""
+    sides = getattr(component, "side_inputs", ()) if isinstance(component, StatefulBolt) else ()
+    if not isinstance(sides, (list, tuple)):
+        return []
+    return [(side, DEFAULT) if isinstance(side, str) else side for side in sides]
+
+
+def waits_for_clock(component: object) -> bool:
+    """Whether the bolt has timers in event time, or takes tuples in order."""
     if (operator := operator_of(component)) is not None:
         return bool(operator.waits)
     return isinstance(component, StatefulBolt) and (bool(component.in_order) or overrides(component, "on_timer"))
@@ -61,7 +90,7 @@ def state_kinds_of(component: object) -> dict[str, str]:
 def problems_of_bolt(bolt: StatefulBolt) -> Iterator[str]:
     """Everything that is wrong with a stateful bolt by itself, each with its fix."""
     for name, declaration in declarations_of(bolt).items():
-        if hasattr(StatefulBolt, name) or name == "key":
+        if (hasattr(StatefulBolt, name) and name not in NEWER_NAMES) or name == "key":
             yield f"its state '{name}' hides an attribute of StatefulBolt: give it another name"
         if isinstance(declaration, State):
             default = declaration.default
@@ -74,9 +103,9 @@ def problems_of_bolt(bolt: StatefulBolt) -> Iterator[str]:
             yield f"{name} = ListState({maxlen!r:.40}): write ListState(), or the largest number of items, above 0"
         if declaration.ttl_s is not None and not (is_duration(declaration.ttl_s) and declaration.ttl_s > 0):
             yield f"{name}: ttl_s is {declaration.ttl_s!r:.40}: write a number of seconds above 0"
-    callbacks = ("execute", "on_timer", "execute_window", "early", "match", "unmatched")
-    if bolt.blocking or any(inspect.iscoroutinefunction(getattr(bolt, name, None)) for name in callbacks):
-        yield "a StatefulBolt must not wait or block: do that in a bolt before or after it"
+    callbacks = ("execute", "on_timer", "execute_window", "early", "match", "unmatched", *OTHER_CALLBACKS)
+    if any(inspect.iscoroutinefunction(getattr(bolt, name, None)) for name in callbacks):
+        yield "a StatefulBolt must not wait or block in an async callback: use def, and set blocking = True"
     for name in ("tick", "execute_batch"):
         if overrides(bolt, name):
             fix = "set_timer and on_timer" if name == "tick" else "execute, which gets one tuple at a time"
@@ -84,9 +113,13 @@ def problems_of_bolt(bolt: StatefulBolt) -> Iterator[str]:
     operator = operator_of(bolt)
     if operator is not None and (overrides(bolt, "on_timer") or (bolt.in_order and not operator.takes_tuples_in_order)):
         yield f"{'on_timer' if overrides(bolt, 'on_timer') else 'in_order'} cannot be used in windows and joins"
+    if bolt.blocking and operator is not None and operator.interval_s is not None:
+        yield "blocking = True cannot be combined with early results: block in a bolt before or after it"
+    if isinstance(bolt.__class__.side_inputs, str) or isinstance(vars(bolt).get("side_inputs"), str):
+        yield f"side_inputs is a string: write [{bolt.side_inputs!r}]"
     lateness_s = bolt.lateness_s
     if lateness_s is None:
-        if waits(bolt) and (operator is None or operator.needs_lateness):
+        if waits_for_clock(bolt) and (operator is None or operator.needs_lateness):
             yield "it waits for its clock: set lateness_s to the disorder to wait for (0 if the source is in order)"
     elif not is_duration(lateness_s):
         yield f"lateness_s is {lateness_s!r:.40}: write a number of seconds of at least 0"
@@ -130,8 +163,24 @@ def problems_of_topology(declaration: Declaration) -> Iterator[str]:
         assert isinstance(component, StatefulBolt)
         for problem in (*problems_of_bolt(component), *_problems_of_keys(declared, component)):
             yield f"bolt '{declared.id}': {problem}{where}"
-        if waits(component):
+        for problem in _problems_of_sides(declared, component):
+            yield f"bolt '{declared.id}': {problem}{where}"
+        if waits_for_clock(component):
             yield from _problems_of_dates(declared, known, where)
+
+
+def _problems_of_sides(declared: DeclaredComponent, bolt: StatefulBolt) -> Iterator[str]:
+    sides, inputs = side_inputs_of(bolt), [(each.source, each.stream) for each in declared.subscriptions]
+    for side in sides:
+        if side not in inputs:
+            yield f"side_inputs has {side!r:.80}, but it subscribes to {named(inputs)}: name one of these"
+    if sides and not _main_sources(declared):
+        yield "all its inputs are side inputs, so its watermark would never move: take one out of side_inputs"
+
+
+def _main_sources(declared: DeclaredComponent) -> list[str]:
+    sides = side_inputs_of(declared.snapshot.original)
+    return [each.source for each in declared.subscriptions if (each.source, each.stream) not in sides]
 
 
 def _problems_of_keys(declared: DeclaredComponent, bolt: StatefulBolt) -> Iterator[str]:
@@ -205,14 +254,14 @@ def _problems_of_dates(
     declared: DeclaredComponent, known: Mapping[str, DeclaredComponent], where: str
 ) -> Iterator[str]:
     seen: set[Any] = set()
-    todo = [subscription.source for subscription in declared.subscriptions]
+    todo = _main_sources(declared)
     spouts: dict[bool, str] = {}
     while todo:
         name = todo.pop()
         if name in seen or name not in known:
             continue
         seen.add(name)
-        todo.extend(subscription.source for subscription in known[name].subscriptions)
+        todo += _main_sources(known[name])
         if known[name].kind == "spout":
             spouts.setdefault(is_dated(known[name].snapshot.original), name)
     if len(spouts) > 1:

@@ -227,13 +227,16 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
     executors = min(executors, tasks)
     tracked = config["topology.acker.executors"] != 0
     component = declared.snapshot.original
-    operator = operator_of(component)
+    operator, sides = operator_of(component), stateful.side_inputs_of(component)
     return ComponentPlan(
         id=declared.id,
         kind=declared.kind,
         streams=declared.streams,
         inputs=tuple([
-            InputPlan(s.source, s.stream, s.kind, tuple(s.fields), s.custom.digest if s.custom else "")
+            InputPlan(
+                s.source, s.stream, s.kind, tuple(s.fields), s.custom.digest if s.custom else "",
+                is_side=(s.source, s.stream) in sides,
+            )
             for s in declared.subscriptions
         ]),
         executors=executors,

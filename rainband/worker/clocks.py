@@ -2,16 +2,31 @@
 
 from __future__ import annotations
 
+from math import nextafter
+
 from rainband.acker.tree import Tree
 from rainband.errors import ValueRefused
 from rainband.messaging.frames import CONTROL
+from rainband.metrics.summary import LAG
+from rainband.metrics.user import Gauge
 from rainband.state.clocks import AHEAD_MAX_S, SpoutClock
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.tasks.local_spout import LocalSpout
+from rainband.worker.tasks.side_inputs import SideInputTask
 from rainband.worker.tasks.spouts import PAUSE_MIN_S, SpoutTask
 from rainband.worker.tasks.stateful import StatefulTask
 from rainband.worker.trees.due_trees import DueTrees
-from rainband.worker.trees.event_time import BEGINNING, END, RESTORED, SEND_S, EventTime, Reading
+from rainband.worker.trees.event_time import (
+    BEGINNING,
+    CAUGHT_UP,
+    END,
+    FULL,
+    RESTORED,
+    SEND_S,
+    EventTime,
+    Reading,
+    side_name,
+)
 from rainband.worker.wiring import Wiring
 
 ZONES_S = 15 * 3600.0  # no local time is further ahead of UTC
@@ -29,6 +44,11 @@ class WorkerClocks:
         self.restored_trees: list[tuple[DueTrees, Tree]] = []
         self.seen: dict[int, tuple[float, float]] = {}  # for reports: the clock of each task, and when it last changed
         self.held: dict[int, float] = {}  # the spouts that are too far ahead, and until when they were paused anyway
+        self.no_lag_at: dict[int, float] = {}  # when each spout of a side input first had nothing left to read
+        self.with_others: dict[SideInputTask, list[str]] = {}  # the tasks with further clocks, and those of their sides
+        self.has_sides = self.event_time.names[-1] != RESTORED
+        self.is_active = False
+        self.wake_at = END  # when the next timer in real time is due
 
     def place(self, address_of: dict[int, str]) -> None:
         """Adapt to tasks that have moved."""
@@ -37,6 +57,13 @@ class WorkerClocks:
             lambda component: frozenset([address_of.get(task, "") for task in tasks[component]]),
             set(address_of.values()),
         )
+        bolts = [bolt for bolt in self.wiring.stateful.values() if isinstance(bolt, SideInputTask)]
+        self.with_others = {bolt: self.side_names(bolt) for bolt in bolts}
+
+    def side_names(self, bolt: SideInputTask) -> list[str]:
+        component = self.wiring.plan.components[bolt.emitter.component]
+        inputs = [(source.component, source.stream) for source in component.inputs]
+        return [side_name(component.id, inputs.index(side.address)) for side in bolt.waits.sides]
 
     def hold_back(self, task: int) -> Tree:
         """A tree for tuples that `task` takes back. Event time waits until it is complete."""
@@ -75,13 +102,19 @@ class WorkerClocks:
             if local_spout.component in event_time.sources:
                 reading = reading_of(local_spout, now, self.hold_s)
                 readings.setdefault(local_spout.component, []).append(reading)
-                if local_spout.component in event_time.rivals:
+                if local_spout.component in event_time.rivals or local_spout.component in event_time.keepers:
                     spouts.append((local_spout.runner, reading))
+                if self.has_sides and (note := local_spout.component + CAUGHT_UP) in event_time.sources:
+                    readings.setdefault(note, []).append(answer(self.has_caught_up(local_spout, reading, now)))
         for bolt in wiring.stateful.values():
             if bolt.emitter.component in event_time.sources:
                 assert bolt.due_trees is not None
-                reading = Reading(bolt.due_trees.lowest(bolt.reached, now - self.hold_s))
+                reading = Reading(bolt.due_trees.lowest(bolt.outgoing_clock(), now - self.hold_s))
                 readings.setdefault(bolt.emitter.component, []).append(reading)
+        for keeper, sides in self.with_others.items():
+            note = keeper.emitter.component + FULL
+            if sides and (keeper.is_full or note not in readings):
+                readings[note] = [answer(keeper.is_full)]
         news = event_time.say(readings, now)
         if news:
             for address in self.peers:
@@ -90,17 +123,49 @@ class WorkerClocks:
         wall = END if wiring.virtual else wiring.wall()  # event times cannot be compared with a virtual clock
         due = False
         for spout, reading in spouts:
-            slowest = event_time.slowest_rival(spout.emitter.component, reading, readings)
-            due |= self.hold(spout, spout.emitter.event_clock.must_wait(slowest, wall - AHEAD_MAX_S, now))
+            name, must_wait = spout.emitter.component, False
+            if name in event_time.rivals:
+                slowest = event_time.slowest_rival(name, reading, readings)
+                must_wait = spout.emitter.event_clock.must_wait(slowest, wall - AHEAD_MAX_S, now)
+            due |= self.hold(spout, must_wait or (self.has_sides and event_time.is_kept_waiting(name)))
         for bolt in wiring.stateful.values():
             bolt.call.future_from = wall + AHEAD_MAX_S
             due |= self.advance_bolt(bolt.emitter.component, bolt)
+        if self.with_others:
+            due |= self.advance_others(now)
         return due
+
+    def advance_others(self, now: float) -> bool:
+        """Move the clocks of side inputs, of real time and of checkpoints. Returns whether it has asked for more."""
+        event_time, has_asked = self.event_time, False
+        self.wake_at = END
+        for bolt, names in self.with_others.items():
+            for index, name in enumerate(names):
+                known, side = event_time.bolts[name], bolt.waits.sides[index]
+                bolt.hear_side(index, known.clock, side.has_caught_up or event_time.has_caught_up(known))
+                if known.wanted <= known.clock < known.provisional and known.has_silence:
+                    at = side.timers.last_before(known.provisional)
+                    if at is not None and at >= known.clock:
+                        event_time.want(name, nextafter(at, END))
+                        has_asked = True
+            self.wake_at = min(self.wake_at, bolt.look(now, self.is_active))
+        return has_asked
+
+    def has_caught_up(self, spout: LocalSpout, reading: Reading, now: float) -> bool:
+        """Whether a spout has had nothing left to read, and the rows that it had emitted by then have been executed."""
+        if spout.task not in self.no_lag_at:
+            lag = spout.context.metrics.metrics.get(LAG)
+            has_no_lag = isinstance(lag, Gauge) and lag.is_set and lag.value <= 0
+            if not (has_no_lag or reading.is_idle or reading.clock == END):
+                return False
+            self.no_lag_at[spout.task] = now
+        oldest = next(iter(spout.runner.emitter.turns.values()), None)
+        return oldest is None or oldest.tree.started > self.no_lag_at[spout.task]
 
     def advance_bolt(self, component: str, bolt: StatefulTask) -> bool:
         """Give a task its clock, or ask for a later one. Returns whether anything has changed."""
         known = self.event_time.bolts[component]
-        if known.clock > bolt.event_clock:
+        if known.clock > bolt.given_clock:
             bolt.last_input = known.last if bolt.in_order else known.last - known.lateness_s
             bolt.advance(known.clock)
             return True
@@ -133,6 +198,10 @@ class WorkerClocks:
             fix,
         )
         self.wiring.errors.report(task, error, None)
+
+
+def answer(is_so: bool) -> Reading:
+    return Reading(END if is_so else BEGINNING)
 
 
 def reading_of(local_task: LocalSpout, now: float, hold_s: float) -> Reading:

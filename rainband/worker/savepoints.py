@@ -24,13 +24,14 @@ from rainband.records.letters import letters_key
 from rainband.state.claims import Claims, Place, how_to_fix, key_width
 from rainband.state.clocks import BEGINNING, END, SavedClock
 from rainband.state.files import (
+    CAUGHT_UP,
     CLOCK,
     INPUTS,
     LETTERS,
     ORDERED,
     SINK,
     SPOUT,
-    TIMERS,
+    TIMER_PARTS,
     UNREAD,
     WHOLE,
     SavedRows,
@@ -189,7 +190,9 @@ class Moves:
             yield tasks[index % len(tasks)], SINK, batches
         elif table in (INPUTS, ORDERED):
             yield from spread(table, self._inputs(before, rows), lambda row: self._receivers(before, index, row))
-        elif table == TIMERS:
+        elif table == CAUGHT_UP:
+            yield from spread(table, rows, lambda row: tasks)
+        elif table.startswith(TIMER_PARTS):
             yield from spread(table, rows, lambda row: [self.task_of_key(name, row[0][0])])
         else:
             is_shared = self.old.components[before].states[table]

@@ -10,7 +10,7 @@ import msgspec
 
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import TaskCount
-from rainband.records.placement import Assignment, Slot
+from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.worker.checkpoints import MARKER, WorkerCheckpoints
 from rainband.worker.clocks import WorkerClocks
 from rainband.worker.disk_state import DiskState
@@ -52,6 +52,7 @@ class StateKeeper:
             self.checkpoints.assignment = assignment
         if self.clocks is not None:
             self.clocks.place(self.inbound.address_of)
+            self.clocks.is_active = assignment.status is TopologyStatus.ACTIVE
 
     def restore(self, lifecycle: ComponentLifecycle) -> None:
         """Start the open tasks from the checkpoint of the assignment. Raises StoreError."""
@@ -106,7 +107,8 @@ class StateKeeper:
         checkpoints.step(now)
         if has_more or checkpoints.is_busy:
             return now
-        return now + WRITING_LOOK_S if checkpoints.is_writing else inf
+        assert self.clocks is not None
+        return min(self.clocks.wake_at, now + WRITING_LOOK_S if checkpoints.is_writing else inf)
 
     def note_copy(self, uploading: tuple[str, ...], is_copied: bool) -> None:
         """Take note of what a CheckpointDone says about the copy for a savepoint."""

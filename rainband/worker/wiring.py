@@ -19,7 +19,16 @@ from rainband.metrics.histogram import Histogram
 from rainband.metrics.keys import HotKeys
 from rainband.state.clocks import SpoutClock
 from rainband.state.tables import Call
-from rainband.topology.components import Bolt, MailboxBolt, ManualBolt, ReliableSpout, Sink, Spout, overrides
+from rainband.topology.components import (
+    Bolt,
+    MailboxBolt,
+    ManualBolt,
+    ReliableSpout,
+    Sink,
+    Spout,
+    StatefulBolt,
+    overrides,
+)
 from rainband.topology.context import TopologyContext
 from rainband.topology.plan import ACKER, ComponentPlan, InputPlan, Plan
 from rainband.topology.tuples import Source
@@ -270,9 +279,12 @@ class Wiring:
         """Make the task of a bolt in a topology with state."""
         emitter = TransactionEmitter(setup, Call(local_task.component))
         pending = self.pending_trees(local_task.task) if component.waits else None
+        executor = self.executor_of.get(local_task.task, local_task.task)
+        blocks = local_task.instance.blocking
         task = bind_transactions(
             local_task.instance, emitter, self.wall, Inputs(self.plan, component, self.stream_numbers), pending,
             instruments, self.every_try_counts, local_task.context.config["topology.batch.size"],
+            partial(self.offloop.make_stateful_task, local_task.instance, executor) if blocks else None,
         )  # fmt: skip
         patience_s = float(local_task.context.config["topology.batch.timeout.ms"]) / 1000.0
         if task.execute_batch is not None:
@@ -311,7 +323,7 @@ class Wiring:
             bolt: BoltTask = self.add_sink(local_task, setup, instruments)
         elif isinstance(instance, MailboxBolt):
             bolt = self.add_mailbox_bolt(local_task, setup, instruments)
-        elif self.plan.has_state and not runs_off_loop(instance):
+        elif isinstance(instance, StatefulBolt) or (self.plan.has_state and not runs_off_loop(instance)):
             bolt = self.add_transactions(local_task, component, setup, instruments)
         else:
             bolt = self.add_plain_bolt(local_task, setup, instruments)

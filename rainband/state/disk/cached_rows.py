@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any, Final
 
 from mypy_extensions import i64
@@ -44,12 +45,23 @@ class CachedRows(Rows):
         self.row_bytes = float(ROW_BYTES)
         self.page_rows = 1  # how many to read at once
         self.samples = 0
+        self.on_loop: Callable[[Callable[[], Any]], Any] | None = None  # runs a function where the database is read
+        self.pinned_mark: i64 = 0  # `stored_mark` when it was pinned
+        self.unevicted = 0  # how many rows to evict when it is no longer pinned
 
     def missed(self, key: object, row: Row | None) -> Row | None:
         if row is not None:
+            if self.is_pinned:  # the call must find the same row again, even if it has become clean meanwhile
+                return row if row.mark > self.pinned_mark or row in self.added else None
             return row if row.mark > self.stored_mark else None
         if self.has_all or self.size == 0:
             return None
+        if self.is_pinned and self.on_loop is not None:
+            found: Row | None = self.on_loop(partial(self.read, key))
+            return found
+        return self.read(key)
+
+    def read(self, key: object) -> Row | None:
         data = self.ahead.get(key, self.by_key, self.page_rows)
         if data is not None:
             return self.adopt(self.decode(data))
@@ -80,8 +92,19 @@ class CachedRows(Rows):
         if row is None:
             return Rows.add(self, key)
         row.key = key  # it may be a PairKey
-        self.will_change(row)
+        if self.is_pinned:
+            self.added.add(row)
+        else:
+            self.will_change(row)
         return row
+
+    def pin(self) -> None:
+        Rows.pin(self)
+        self.pinned_mark = self.stored_mark
+
+    def unpin(self) -> None:
+        if self.unevicted > 0:
+            self.evict(self.unevicted)
 
     def pairs(self, first: object = ABSENT) -> Iterator[Any]:
         """The database is read only as far as the caller goes. A key may come twice."""
@@ -142,6 +165,9 @@ class CachedRows(Rows):
 
     def evict(self, count: int) -> None:
         """Forget up to `count` clean rows. Never during a call, which may hold on to one."""
+        self.unevicted = count if self.is_pinned else 0
+        if self.is_pinned:
+            return
         for mark, rows in self.clean.items():
             while rows and count > 0:
                 row = rows.popleft()

@@ -25,6 +25,7 @@ from rainband.worker.offloop.emits import OffLoopEmitter
 from rainband.worker.offloop.mail import Mailboxes
 from rainband.worker.offloop.runners import AsyncCallRunner, CallRunner, ThreadCallRunner
 from rainband.worker.offloop.spouts import OffLoopSpoutTask
+from rainband.worker.offloop.stateful import BlockingStatefulTask
 from rainband.worker.offloop.until_ack import UntilAckRunner
 from rainband.worker.offloop.virtual import VirtualCallRunner
 from rainband.worker.tasks.binding import bind_methods, with_batches
@@ -81,6 +82,7 @@ class OffLoopCalls:
         self.runners: dict[str, CallRunner] = {}
         self.runner_of: dict[int, CallRunner] = {}
         self.tasks: dict[int, OffLoopSpoutTask | OffLoopBoltTask] = {}
+        self.stateful: list[BlockingStatefulTask] = []
         self.calls_in_flight = CallsInFlight()
         self.mailboxes = Mailboxes(wake)
 
@@ -139,6 +141,13 @@ class OffLoopCalls:
         if batch is not None:
             with_batches(task, batch_size, patience_s)
         self.runner_of[emitter.task], self.tasks[emitter.task] = runner, task
+        return task
+
+    def make_stateful_task(self, bolt: Bolt, executor: int, *parts: Any) -> BlockingStatefulTask:
+        """Make the task of a StatefulBolt that blocks, from the `parts` of any StatefulTask."""
+        task = BlockingStatefulTask(self.runner_for(bolt, executor), self.calls_in_flight, *parts)
+        self.runner_of[task.task] = task.runner
+        self.stateful.append(task)
         return task
 
     def make_until_ack_task(
@@ -242,6 +251,8 @@ class OffLoopCalls:
 
     def cancel(self) -> None:
         """Cancel the calls that process tuples. Only the closing callbacks can run afterwards."""
+        for task in self.stateful:
+            task.is_cancelled = True
         for runner in self.runners.values():
             runner.cancel()
 

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 
 from rainband.records.heartbeats import EventClock, StateSize
 from rainband.state.clocks import BEGINNING, END, BoltClock
+from rainband.topology.stateful import named
+from rainband.worker.tasks.side_inputs import SideInputTask
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.tasks.stateful import StatefulTask
 
@@ -24,6 +26,8 @@ def event_clock_of(clocks: WorkerClocks, task: int, now: float) -> EventClock | 
     due = END
     if bolt is not None and component in clocks.event_time.bolts:
         clock, held_by = bolt_clock(clocks.event_time.bolts[component])
+        if isinstance(bolt, SideInputTask) and not bolt.is_ready:
+            clock, held_by = bolt.event_clock, f"its side input {named([side.address for side in bolt.waits.sides])}"
         due = min(bolt.timers.next_at(), bolt.ordered[0][0] if bolt.ordered else END)
     elif spout is not None and component in clocks.event_time.sources:
         # Before `open` and after `close`, a spout cannot say which partitions it has not read.
@@ -64,5 +68,6 @@ def state_size_of(bolt: StatefulTask) -> StateSize:
     keys, windows = max(rows.values(), default=0), 0
     if bolt.operator is not None:
         keys, windows = bolt.operator.keys_and_windows(rows, all_timers)
-    size = sum([part.rows.estimated_bytes for part in (*bolt.tables.values(), bolt.timers)])
-    return StateSize(keys, size, windows, 0 if windows else all_timers, len(bolt.ordered))
+    size = sum([part.rows.estimated_bytes for part in bolt.parts.values()])
+    kept = len(bolt.kept) if isinstance(bolt, SideInputTask) else 0
+    return StateSize(keys, size, windows, 0 if windows else all_timers, len(bolt.ordered) + kept)

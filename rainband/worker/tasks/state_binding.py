@@ -13,11 +13,14 @@ from rainband.groupings.specs import ALL, FIELDS, GLOBAL
 from rainband.state.binding import bind_tables
 from rainband.state.operator import Operator
 from rainband.state.timers import Timers
+from rainband.state.waits import Waits
 from rainband.topology.components import Bolt, StatefulBolt, operator_of, overrides
 from rainband.topology.plan import ComponentPlan, Plan
+from rainband.topology.stateful import OTHER_CALLBACKS, defines, side_inputs_of
 from rainband.worker.tasks.binding import bind_emits, bind_methods
 from rainband.worker.tasks.instruments import Instruments
 from rainband.worker.tasks.retries import RetryQueue
+from rainband.worker.tasks.side_inputs import SideInputTask
 from rainband.worker.tasks.stateful import StatefulTask
 from rainband.worker.tasks.transactions import TransactionEmitter, TransactionTask
 from rainband.worker.trees.due_trees import DueTrees
@@ -51,9 +54,14 @@ def bind_transactions(
     instruments: Instruments | None,
     every_try_counts: bool,
     batch_size: int,
+    blocking_task: Callable[..., StatefulTask] | None = None,
 ) -> TransactionTask:
-    """The runner of a bolt task on the worker's own loop. `pending` has its trees if it waits for its event clock."""
+    """The runner of a bolt task. `pending` has its trees if it waits for its event clock.
+
+    `blocking_task` makes the runner of a StatefulBolt whose calls do not run on the worker's own loop.
+    """
     retries = RetryQueue(instance.max_retries, every_try_counts)
+    emitter.has_own_thread = blocking_task is not None
     bind_emits(instance, emitter, instruments)
     if overrides(instance, "tick"):
         bind_methods(instance, {"tick": as_transaction(instance.tick, emitter, wall)})
@@ -73,7 +81,10 @@ def bind_transactions(
     call.bare = any(len(positions) == 1 for positions in inputs.key_fields.values())
     timers = Timers(call)
     tables = bind_tables(instance, call)
-    task = StatefulTask(emitter, execute, inputs.key_fields, retries, tables, timers, inputs.broadcasts)
+    callbacks = {name: getattr(operator or instance, name) for name in OTHER_CALLBACKS if defines(instance, name)}
+    waits = Waits(call, f"<task {emitter.task}>", wall, pending is not None, callbacks, side_inputs_of(instance))
+    kind = blocking_task or (SideInputTask if waits.timers or waits.sides else StatefulTask)
+    task = kind(emitter, execute, inputs.key_fields, retries, tables, timers, inputs.broadcasts, waits)
     task.emit_letter = instance.emit
     task.in_order = instance.in_order
     task.ends_with_timers = overrides(instance, "on_timer")
@@ -93,7 +104,26 @@ def bind_transactions(
         if operator.interval_s is not None:
             bind_methods(instance, {"tick": task.show_early})
     bind_methods(instance, {"set_timer": timer_setter(task), "cancel_timer": timer_canceller(task)})
+    # A bolt that is older than these methods may use one of their names for something else.
+    bind_methods(instance, {name: one for name, one in waiting_methods(task).items() if not overrides(instance, name)})
     return task
+
+
+def waiting_methods(task: StatefulTask) -> dict[str, Callable[..., Any]]:
+    """The methods of a StatefulBolt for holds, side inputs, and timers that are not in event time."""
+    scope = task.scope
+    return {
+        "hold_watermark": lambda at, name="": scope.hold(name, at),
+        "release_watermark": lambda name="": scope.release(name),
+        "watermark_of": lambda source=None: scope.clock if source is None else scope.input_clock(source),
+        "has_caught_up": scope.has_caught_up,
+        "set_input_timer": lambda source, at, name="": scope.set_input_timer(source, at, name),
+        "cancel_input_timer": lambda source, name="": scope.cancel_input_timer(source, name),
+        "real_time": scope.now,
+        "set_real_timer": lambda at, name="": scope.set_real_timer(at, name),
+        "cancel_real_timer": lambda name="": scope.cancel_real_timer(name),
+        "after_checkpoint": lambda name="": scope.after_checkpoint(name),
+    }
 
 
 def as_transaction(

@@ -6,7 +6,8 @@
 
 The emits of a timer belong to no tuple that is still in flight. So the bolt starts its own tuple trees, as a spout
 does. It therefore has two clocks: `event_clock` is the time at this bolt, and `reached` the time that it reports
-downstream. `reached` follows when all work that was due is finished, including all resulting tuples.
+downstream. `reached` follows when all work that was due is finished, including all resulting tuples. A
+hold keeps the reported time back further, and so does the tree of each call that begins while there is one.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from itertools import islice
 from math import nextafter
 from typing import Any, Final
 
-from mypy_extensions import i64
+from mypy_extensions import i64, mypyc_attr
 
-from rainband.acker.tree import Tree
+from rainband.acker.tree import Tree, TreeGroup
 from rainband.errors import StateRefused
 from rainband.groupings.hashing import plain_key
 from rainband.state.clocks import BEGINNING, END
@@ -30,8 +31,9 @@ from rainband.state.operator import Operator
 from rainband.state.reading import state_of
 from rainband.state.rows import ABSENT
 from rainband.state.scope import Scope
-from rainband.state.tables import Table
+from rainband.state.tables import SavedPart, Table
 from rainband.state.timers import Timers, items_below
+from rainband.state.waits import HOLDS, Waits
 from rainband.topology.tuples import Source, Tuple
 from rainband.worker.letters.letter import Letter, letter_of
 from rainband.worker.tasks.bolts import BoltTask
@@ -47,10 +49,15 @@ BROADCAST: Final = object()  # stands for the key of tuples that every task rece
 
 
 class Fired:
-    """A timer that has fired. Until `tree` is complete, the clocks of the components downstream wait."""
+    """One of `timers` that has fired. Its call has the event time `time`.
 
-    def __init__(self, at: float, number: int, key: object, name: object, tree: Tree) -> None:
+    Until `tree` is complete, the clocks of the components downstream wait.
+    """
+
+    def __init__(self, timers: Timers, at: float, number: int, key: object, name: object, tree: Tree) -> None:
+        self.timers = timers
         self.at = at
+        self.time = at
         self.number = number
         self.key = key
         self.name = name
@@ -60,11 +67,12 @@ class Fired:
 def order_of(work: object) -> tuple[float, bool]:
     """The order of event time. Tuples come before timers of the same time."""
     if isinstance(work, Fired):
-        return work.at, True
+        return work.time, True
     assert isinstance(work, Tuple)
     return work.time, False
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class StatefulTask(TransactionTask):
     """One task of a StatefulBolt.
 
@@ -82,12 +90,21 @@ class StatefulTask(TransactionTask):
         tables: dict[str, Table],
         timers: Timers,
         broadcasts: frozenset[int],
+        waits: Waits,
     ) -> None:
         TransactionTask.__init__(self, emitter, execute, key_fields, retries)
         self.call = emitter.call
         self.tables = tables
         self.timers = timers
-        self.scope = Scope(self.call, tables, timers, self.send_late, self.select, self.send_dead_letter)
+        self.waits = waits
+        self.holds: Timers = waits.holds
+        self.parts: dict[str, SavedPart] = {}  # all that is saved by rows
+        self.parts.update(tables)
+        self.parts[TIMERS] = timers
+        if waits.may_hold:
+            self.parts[HOLDS] = self.holds
+        self.other_due = False  # a subclass has work for which neither tuples nor the event clock are the reason
+        self.scope = Scope(self.call, tables, timers, self.send_late, self.select, self.send_dead_letter, waits)
         self.broadcasts = broadcasts
         self.dated = any(table.ttl_s != END for table in tables.values())
         self.on_timer: Callable[[float, Any], object] | None = None
@@ -101,6 +118,7 @@ class StatefulTask(TransactionTask):
         self.due_trees: DueTrees | None = None
         self.due_tree: Tree | None = None
         self.event_clock = BEGINNING
+        self.given_clock = BEGINNING  # the event clock, or a later one that a subclass cannot follow yet
         self.reached = BEGINNING
         self.last_input = BEGINNING
         self.ordered: list[tuple[float, int, Tuple]] = []
@@ -148,15 +166,16 @@ class StatefulTask(TransactionTask):
 
     @property
     def can_continue(self) -> bool:
-        return self.position < len(self.batch) or self.has_due
+        return self.position < len(self.batch) or self.has_due or self.other_due
 
     @property
     def idle(self) -> bool:
-        return self.position >= len(self.batch) and not self.inbox and self.retries.is_empty and not self.has_due
+        has_input = self.position < len(self.batch) or len(self.inbox) > 0
+        return not has_input and self.retries.is_empty and not self.has_due and not self.other_due
 
     @property
     def waiting(self) -> bool:
-        return self.only_time_helps() and not self.has_due
+        return self.only_time_helps() and not self.has_due and not self.other_due
 
     @property
     def is_complete(self) -> bool:
@@ -165,13 +184,23 @@ class StatefulTask(TransactionTask):
 
     def advance(self, clock: float) -> None:
         """Set the event clock of the bolt to `clock`."""
-        self.event_clock = clock
+        self.event_clock = self.given_clock = clock
         self.scope.clock = clock
         if self.has_due:
             self.run_queue.mark_ready(self)
         # While due work is left, `run_due` reports the clock when it is done.
         elif self.due_tree is None:
             self.reach()
+
+    def outgoing_clock(self) -> float:
+        """The time to report downstream. Holds do not count once nothing is left that could release them."""
+        if self.holds.rows.size == 0 or (self.reached == END and self.idle):
+            return self.reached
+        return min(self.reached, self.holds.next_at())
+
+    def begin_own_trees(self, clock: float) -> list[Tree]:
+        """A tree that keeps the bolts below at `clock`, if they wait for this one at all."""
+        return [] if self.due_trees is None else [self.due_trees.begin(clock, self.run_queue.now)]
 
     def clock_wanted(self, provisional: float, is_silent: bool) -> float:
         """The earliest clock at which all work is due that is due by the provisional one.
@@ -201,34 +230,34 @@ class StatefulTask(TransactionTask):
         self.last_cut = cut.number
         if self.on_cut is not None:
             self.on_cut()
-        # The clock has passed ordered tuples that are being retried, so as new input they would be late.
-        due = self.retried_tuples() if self.in_order else []
         cut.save_unexecuted(self.task, BoltTask.unexecuted(self) if self.in_order else self.unexecuted())
         cut.save(self.task, CLOCK, [self.clock_to_save])
-        cut.save(self.task, ORDERED, inputs_of(due + [tup for _, _, tup in sorted(self.ordered)]))
-        for name, table in self.tables.items():
-            cut.save_table(self.task, name, table.rows)
-        cut.save_table(self.task, TIMERS, self.timers.rows)  # also those that are being retried
+        cut.save(self.task, ORDERED, inputs_of(self.waiting_tuples()))
+        for name, part in self.parts.items():
+            cut.save_table(self.task, name, part.rows)  # of timers, also those that are being retried
+
+    def waiting_tuples(self) -> list[Tuple]:
+        """The tuples that it keeps for later."""
+        # The clock has passed ordered tuples that are being retried, so as new input they would be late.
+        due = self.retried_tuples() if self.in_order else []
+        return due + [tup for _, _, tup in sorted(self.ordered)]
 
     def confirm(self, number: int) -> None:
         # After a newer cut, the tables already collect the changes for the next checkpoint.
         if number == self.last_cut:
-            for table in self.tables.values():
-                table.rows.confirm()
-            self.timers.rows.confirm()
+            for part in self.parts.values():
+                part.rows.confirm()
 
     def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
         if part == CLOCK:
-            self.event_clock = self.reached = self.scope.clock = rows[0]
+            self.event_clock = self.given_clock = self.reached = self.scope.clock = rows[0]
         elif part == ORDERED:
             for tup in restoring.tuples(rows):
                 self.put_in_order(tup)
-        elif part == TIMERS and self.on_timer is not None:  # new code may have no timers any more
+        elif part in self.parts and (part != TIMERS or self.on_timer is not None):  # new code may have no timers
+            saved = self.parts[part]
             for row in rows:
-                self.timers.restore(row)
-        elif part in self.tables:
-            for row in rows:
-                self.tables[part].restore(row)
+                saved.restore(row)
 
     def resume(self) -> None:
         """Continue with the work that was due at the checkpoint. Until it is done, the components downstream wait."""
@@ -265,8 +294,8 @@ class StatefulTask(TransactionTask):
         """
         assert self.due_trees is not None
         if self.due_tree is None:
-            # Until this tree is complete, the components downstream stay at the time `reached`.
-            self.due_tree = self.due_trees.begin(self.reached, self.run_queue.now)
+            # Until this tree is complete, the components downstream stay where they are.
+            self.due_tree = self.due_trees.begin(self.outgoing_clock(), self.run_queue.now)
         tree = self.due_tree
         done: i64 = 0
         while done < limit and self.gate.blocked == 0 and self.has_due:
@@ -281,7 +310,7 @@ class StatefulTask(TransactionTask):
                 fired = self.timers.take_due(self.event_clock)
                 assert fired is not None
                 at, number, key, name = fired
-                self.run_or_wait(Fired(at, number, key, name, tree), key)
+                self.run_or_wait(Fired(self.timers, at, number, key, name, tree), key)
         if not self.has_due:
             self.due_tree = None
             # `begin` has held the tree, so it could not complete before all due work was done.
@@ -337,6 +366,8 @@ class StatefulTask(TransactionTask):
         # Reading the time of a tuple costs a call, so do it only if something needs it.
         call.time = tup.time if self.dated or source.timed else 0.0
         call.active = True
+        if self.holds.rows.size > 0 and again is None:
+            self.add_own_tree(tup)
         emitter = self.transaction
         emitter.begin(tup)
         try:
@@ -355,11 +386,23 @@ class StatefulTask(TransactionTask):
         self.succeeded_call(tup, again)
         return True
 
+    def add_own_tree(self, tup: Tuple) -> None:
+        """Let the holds last until the emits of `tup` are executed, even if this call or a later one releases them."""
+        trees = self.begin_own_trees(self.outgoing_clock())
+        anchor = tup._anchor
+        if isinstance(anchor, Tree):
+            trees.append(anchor)
+        group = TreeGroup(trees)
+        group.count = 1
+        tup._anchor = group
+        for tree in trees:
+            self.run_queue.release(tree)
+
     def has_other_work(self) -> bool:
-        return self.has_due or TransactionTask.has_other_work(self)
+        return self.has_due or self.other_due or TransactionTask.has_other_work(self)
 
     def call_with_batch(self, tups: list[Tuple]) -> list[Tree]:
-        call = self.call
+        call, clock = self.call, self.outgoing_clock()
         call.begin(ABSENT, call.time)
         try:
             TransactionTask.call_with_batch(self, tups)
@@ -372,7 +415,7 @@ class StatefulTask(TransactionTask):
             callback = self.take_callback(EXECUTE)
         self.retries.succeeded(callback)
         # What was not late by this clock must not become late on its way to the bolts below.
-        return [] if self.due_trees is None else [self.due_trees.begin(self.reached, self.run_queue.now)]
+        return self.begin_own_trees(clock)
 
     def select(self, tup: Tuple) -> None:
         key = self.key_of(tup)
@@ -397,14 +440,14 @@ class StatefulTask(TransactionTask):
         succeeded = self.attempt(work, again)
         while succeeded and (due := self.timers.take_due(self.free_until(key))) is not None:
             tree.count += 1
-            succeeded = self.attempt(Fired(*due, tree), None)
+            succeeded = self.attempt(Fired(self.timers, due[0], due[1], due[2], due[3], tree), None)
         if not succeeded:
             # All other timers that are due wait, too, and belong to the same tree. Their emits would be late if the
             # components downstream did not wait for them.
             held: list[object] = []
             while (due := self.timers.take_due(self.event_clock)) is not None:
                 tree.count += 1
-                held.append(Fired(*due, tree))
+                held.append(Fired(self.timers, due[0], due[1], due[2], due[3], tree))
             if held:
                 self.retries.wait_first(key, held, order_of if self.in_order else None)
         self.run_queue.release(tree)
@@ -424,36 +467,48 @@ class StatefulTask(TransactionTask):
 
     def fire(self, timer: Fired, again: FailedWork | None) -> bool:
         """Call the bolt for a timer. Returns False if it raised and will be retried."""
-        assert self.on_timer is not None
         self.other_work += 1
-        if not self.timers.is_current(timer.key, timer.name, timer.number):
+        if not timer.timers.is_current(timer.key, timer.name, timer.number):
             # It waited behind a retry, which has moved or cancelled it.
             if again is not None:
                 self.retries.ended(again)
             self.run_queue.release(timer.tree)
             return True
-        call = self.call
-        call.begin(timer.key, timer.at)
-        # Remove it before the call, which may set a timer with the same name again.
-        self.timers.cancel(timer.name)
+        self.begin_timer(timer)
         try:
-            result = self.on_timer(timer.at, timer.name)
+            result = self.call_timer(timer)
             if result is not None:
-                check_returned(self.emitter.component, "on_timer", result)
-            if self.ends_with_timers and self.event_clock == END and self.is_after_input(timer.at):
-                # The call may have set the next timer of an endless series. There is no more input for it.
-                self.timers.only_cancel()
-            call.commit()
+                check_returned(self.emitter.component, self.scope.callback or ON_TIMER, result)
+            self.commit_timer(timer)
         except BaseException as error:
-            call.rollback()
+            self.call.rollback()
             self.transaction.drop()
             return self.settle_failure(again or FailedWork(timer, timer.key), self.take_callback(ON_TIMER), error)
         self.retries.succeeded(self.take_callback(ON_TIMER))
         if again is not None:
             self.retries.ended(again)
+        self.finish_timer(timer)
+        return True
+
+    def begin_timer(self, timer: Fired) -> None:
+        self.call.begin(timer.key, timer.time)
+        # Remove it before the call, which may set a timer with the same name again.
+        timer.timers.cancel(timer.name)
+
+    def call_timer(self, timer: Fired) -> object:
+        assert self.on_timer is not None
+        return self.on_timer(timer.at, timer.name)
+
+    def commit_timer(self, timer: Fired) -> None:
+        ends = self.ends_with_timers and self.event_clock == END and timer.timers is self.timers
+        if ends and self.is_after_input(timer.at):
+            # The call may have set the next timer of an endless series. There is no more input for it.
+            self.timers.only_cancel()
+        self.call.commit()
+
+    def finish_timer(self, timer: Fired) -> None:
         self.transaction.send(timer.tree)
         self.run_queue.release(timer.tree)
-        return True
 
     def is_after_input(self, at: float) -> bool:
         """Whether no tuple comes after this time. Timers must not repeat for millennia for one from the future."""
@@ -468,7 +523,7 @@ class StatefulTask(TransactionTask):
         scope.changed.clear()
         if not changed or self.operator is None or self.due_trees is None:
             return
-        tree = self.due_trees.begin(self.reached, self.run_queue.now)
+        tree = self.due_trees.begin(self.outgoing_clock(), self.run_queue.now)
         for key, record in changed:
             call.begin(key, self.event_clock)
             call.enter(record)
@@ -488,19 +543,24 @@ class StatefulTask(TransactionTask):
             TransactionTask.give_up(self, work, reason, retries)
             return
         # The rollback has brought the timer back, and it would fire again.
-        self.timers.put((work.key, work.name), None)
-        key = (work.key,) if self.call.bare else work.key
-        assert isinstance(key, tuple)
-        letter = Letter(self.emitter.component, "", (), key, reason, retries, work.at, timer=(work.key, work.name))
+        work.timers.put((work.key, work.name), None)
+        # Nothing else may ever release the hold that goes with the timer.
+        if self.holds.rows.get((work.key, work.name)) is not ABSENT:
+            self.holds.put((work.key, work.name), None)
+        key = work.key if isinstance(work.key, tuple) and not self.call.bare else (work.key,)
+        self.send_letter(self.letter_of_timer(work, key, reason, retries), work.tree)
+        self.run_queue.release(work.tree)
+
+    def letter_of_timer(self, timer: Fired, key: tuple[object, ...], reason: str, retries: int) -> Letter:
+        letter = Letter(self.emitter.component, "", (), key, reason, retries, timer.at, timer=(timer.key, timer.name))
         if self.operator is None:
             letter.state = self.state_of(key)
         else:
-            self.call.begin(work.key, work.at)
-            letter.state = self.operator.give_up(work.at, work.name)
+            self.call.begin(timer.key, timer.at)
+            letter.state = self.operator.give_up(timer.at, timer.name)
             self.call.commit()
             self.scope.callback = ""
-        self.send_letter(letter, work.tree)
-        self.run_queue.release(work.tree)
+        return letter
 
     def replay_timer(self, letter: Letter) -> None:
         """A window gets its state from the letter. That of a plain timer has stayed with its key."""
@@ -508,6 +568,7 @@ class StatefulTask(TransactionTask):
             BoltTask.replay_timer(self, letter)
             return
         key, name = letter.timer
+        clock = self.outgoing_clock()
         self.transaction.active = True
         self.call.begin(key, letter.time)
         try:
@@ -523,7 +584,7 @@ class StatefulTask(TransactionTask):
         finally:
             self.transaction.active = False
             self.scope.callback = ""
-        tree = self.due_trees.begin(self.reached, self.run_queue.now)
+        tree = self.due_trees.begin(clock, self.run_queue.now)
         self.transaction.send(tree)
         self.run_queue.release(tree)
         self.run_queue.mark_ready(self)  # the clock may have passed timers that the call has set

@@ -49,6 +49,7 @@ class TransactionEmitter(BoltEmitter):
         self.delivered_to: list[Target] = []
         self.delivered: i64 = 0
         self.at_once = False
+        self.has_own_thread = False  # its bolt is a StatefulBolt that blocks
         self.copies: list[tuple[OutputStream, int]] = []
         self.notes: list[Callable[[], None]] = []  # called when the call has returned
 
@@ -255,6 +256,10 @@ class TransactionTask(RetryingTask):
         if len(tups) == 1:
             self.accept(tups[0])
             return 1
+        return self.execute_tuples(tups)
+
+    def execute_tuples(self, tups: list[Tuple]) -> i64:
+        """Make one call for several tuples. Returns how many of them are done."""
         emitter = self.transaction
         emitter.call.time = self.time_of(tups) if tups[0]._source.timed else 0.0
         try:
@@ -264,6 +269,12 @@ class TransactionTask(RetryingTask):
             self.try_singly(tups, error)
             return 0
         self.retries.succeeded(EXECUTE)
+        self.finish_tuples(tups, trees)
+        return len(tups)
+
+    def finish_tuples(self, tups: list[Tuple], trees: list[Tree]) -> None:
+        """Send the emits of a call as part of `trees` and of the trees of `tups`, then release all of these."""
+        emitter = self.transaction
         for tup in tups:
             tree = tup._anchor
             if tree is not None:
@@ -283,7 +294,6 @@ class TransactionTask(RetryingTask):
         for tree in trees:
             self.run_queue.release(tree)
         self.acked += len(tups)
-        return len(tups)
 
     def call_with_batch(self, tups: list[Tuple]) -> list[Tree]:
         """Make the call. Returns the trees that its emits belong to besides those of the tuples, each held once."""

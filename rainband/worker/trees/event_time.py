@@ -14,10 +14,14 @@ import msgspec
 
 from rainband.errors import WireError
 from rainband.state.clocks import BEGINNING, END, BoltClock, Reading, SourceReadings, combine
-from rainband.topology.plan import Plan
+from rainband.topology.plan import InputPlan, Plan
 
 SEND_S: Final = 0.002
 RESTORED: Final = ""  # the tuples restored from a checkpoint: all clocks wait until they have been executed
+NOTE: Final = "\0"
+# A component's name and one of these is a source that says yes by END, and no by BEGINNING.
+CAUGHT_UP: Final = f"{NOTE}caught up"  # a spout that feeds a side input has caught up
+FULL: Final = f"{NOTE}full"  # a bolt keeps as many rows as it should while it waits for its side inputs
 
 Message = tuple[list[tuple[int, float, bool, float, float]], dict[str, float]]
 """Readings after the numbers of their sources, and how far bolts want their clocks to go."""
@@ -25,27 +29,54 @@ encode: Final = msgspec.msgpack.Encoder().encode
 decode: Final = msgspec.msgpack.Decoder(Message).decode
 
 
+def side_name(component: str, index: int) -> str:
+    """The name of the clock of a side input, among those of the bolts."""
+    return f"{component}{NOTE}{index}"
+
+
+def sources_above(plan: Plan, inputs: Iterable[InputPlan]) -> set[str]:
+    """The components whose event time counts for the tuples of these inputs. It does not pass through side inputs."""
+    found: set[str] = set()
+    todo = [source.component for source in inputs]
+    while todo:
+        name = todo.pop()
+        if name not in found:
+            found.add(name)
+            todo += [source.component for source in plan.components[name].inputs if not source.is_side]
+    return found
+
+
 class EventTime:
     """The clocks of one topology, as known to one worker. `here` is the address of this worker.
 
     `rivals` has, for each spout with event times, all spouts that feed a waiting bolt together with it, and itself.
+    `keepers` has, for each spout that feeds no side input, the bolts that may keep its rows until they have theirs.
     """
 
     def __init__(self, plan: Plan, here: str, send_s: float = SEND_S) -> None:
         self.here = here
-        self.names = [*plan.time_sources, RESTORED]
-        self.sources: dict[str, SourceReadings] = {name: SourceReadings() for name in self.names}
         self.bolts: dict[str, BoltClock] = {}
         self.rivals: dict[str, set[str]] = {}
+        self.keepers: dict[str, list[str]] = {}
+        notes: list[str] = []
         for name, component in sorted(plan.components.items(), key=lambda item: -item[1].level):
             if component.stateful:
-                above = [source for source in plan.time_sources if name in plan.downstream(source) and source != name]
-                spouts = [source for source in above if plan.components[source].kind == "spout"]
-                bolts = [source for source in above if plan.components[source].kind != "spout"]
-                self.bolts[name] = BoltClock(spouts, [*bolts, RESTORED], component.lateness_s)
+                main = [source for source in component.inputs if not source.is_side]
+                spouts = self.add_clock(plan, name, sources_above(plan, main) - {name}, component.lateness_s)
                 for spout in spouts:
                     if component.waits and plan.components[spout].dated:
                         self.rivals.setdefault(spout, set()).update(spouts)
+                if len(main) < len(component.inputs):
+                    notes.append(name + FULL)
+                    for spout in spouts:
+                        self.keepers.setdefault(spout, []).append(name)
+                for index, side in enumerate(component.inputs):
+                    if side.is_side:
+                        spouts = self.add_clock(plan, side_name(name, index), sources_above(plan, [side]) - {name}, 0.0)
+                        notes += [spout + CAUGHT_UP for spout in spouts]
+        self.keepers = {spout: bolts for spout, bolts in self.keepers.items() if spout + CAUGHT_UP not in notes}
+        self.names = [*plan.time_sources, RESTORED, *sorted(set(notes))]
+        self.sources: dict[str, SourceReadings] = {name: SourceReadings() for name in self.names}
         for bolt in self.bolts.values():
             bolt.above = {name: self.bolts[name] for name in bolt.bolts if name != RESTORED}
             for upper in bolt.above.values():
@@ -56,10 +87,18 @@ class EventTime:
         self.send_s = send_s
         self.send_at = 0.0
 
+    def add_clock(self, plan: Plan, name: str, above: set[str], lateness_s: float) -> list[str]:
+        """Add a clock that follows the sources of time among `above`. Returns its spouts."""
+        sources = [source for source in plan.time_sources if source in above]
+        spouts = [source for source in sources if plan.components[source].kind == "spout"]
+        bolts = [source for source in sources if plan.components[source].kind != "spout"]
+        self.bolts[name] = BoltClock(spouts, [*bolts, RESTORED], lateness_s)
+        return spouts
+
     def place(self, workers_of: Callable[[str], frozenset[str]], workers: Iterable[str]) -> None:
         """Adapt to tasks that have moved. Send all clocks again, because new workers need them too."""
         for name, source in self.sources.items():
-            source.expect(workers if name == RESTORED else workers_of(name))
+            source.expect(workers if name == RESTORED else workers_of(name.partition(NOTE)[0]))
         self.is_outdated = True
         self.sent.clear()
         self.unsent_wants = {name: bolt.wanted for name, bolt in self.bolts.items() if bolt.wanted != BEGINNING}
@@ -115,6 +154,18 @@ class EventTime:
             self.is_outdated = False
             for bolt in self.bolts.values():
                 bolt.advance(self.sources, now)
+
+    def has_caught_up(self, side: BoltClock) -> bool:
+        """Whether the spouts of a side input have caught up, and the rows that they had by then have arrived."""
+        sources = self.sources
+        if all(sources[spout].combined.clock == END for spout in side.spouts):
+            return side.clock == END  # bolts between may still have results
+        return all(sources[name].combined.clock == END for name in [RESTORED, *[s + CAUGHT_UP for s in side.spouts]])
+
+    def is_kept_waiting(self, spout: str) -> bool:
+        """Whether a bolt has enough rows of this spout that wait for its side inputs."""
+        readings = [self.sources[bolt + FULL].heard.values() for bolt in self.keepers.get(spout, ())]
+        return any(reading.clock == END for heard in readings for reading in heard)
 
     def slowest_rival(self, spout: str, own: Reading, readings: Mapping[str, list[Reading]]) -> float:
         """The lowest clock of the other tasks that feed its bolts and are not silent. `readings` are those here."""

@@ -666,9 +666,6 @@ def test_what_is_refused_says_how_to_mend_it() -> None:
     class Async(Once):
         async def execute(self, order: Tuple) -> None: ...  # type: ignore[override]
 
-    class Blocking(Once):
-        blocking = True
-
     class Factory(Once):
         seen = State(list)  # type: ignore[assignment]
 
@@ -698,7 +695,6 @@ def test_what_is_refused_says_how_to_mend_it() -> None:
     assert "gives no key" in refused(Once(), "shuffle")
     assert "lateness_s" in refused(NoLateness())
     assert "must not wait or block" in refused(Async())
-    assert "must not wait or block" in refused(Blocking())
     assert "State(list())" in refused(Factory())
     assert "items = ListState([]): write ListState()" in refused(ListWithDefault())
     assert "on_timer" in refused(WithTimer())
