@@ -6,10 +6,9 @@ timers in event time do. Unlike those, they always stay in memory.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Sequence
 
-from rainband.clock import to_seconds
+from rainband.clock import SystemClock, to_seconds
 from rainband.errors import StateRefused, UsageError, ValueRefused
 from rainband.state.files import TIMER_PARTS
 from rainband.state.rows import ABSENT
@@ -36,14 +35,14 @@ class Waits:
         self,
         call: Call,
         task_key: str = "",
-        wall: Callable[[], float] = time.time,
+        wall: Callable[[], float] | None = None,
         may_hold: bool = False,
         callbacks: dict[str, Callable[..., object]] | None = None,
         sides: Sequence[tuple[str, str]] = (),
     ) -> None:
         self.call = call
         self.task_key = task_key
-        self.wall = wall
+        self.wall = wall or SystemClock().wall
         self.may_hold = may_hold
         self.callbacks = callbacks or {}
         self.holds = OtherTimers(call, HOLDS, "")

@@ -228,6 +228,9 @@ class StatefulBolt(Bolt):
     """If True, the bolts below wait for this one, so that it can call `hold_watermark`. Timers imply it."""
     side_inputs: Sequence[str | tuple[str, str]] = ()
     """The inputs, as components or pairs (component, stream), that neither move nor hold back its watermark."""
+    waits_out: tuple[type[Exception], ...] = ()
+    """With `blocking`: the errors that are not the fault of a row. After one, all input waits, in order, until the same
+    call succeeds."""
     __operator__: Callable[[Any], object] | None = None
 
     if TYPE_CHECKING:

@@ -28,7 +28,7 @@ LETTERS = StreamPlan(LETTER_FIELDS)
 """The fields of the streams `late` and `dead_letters`, which every bolt has in a topology with state."""
 OTHER_TIMERS = ("on_real_timer", "on_input_timer", "on_checkpoint")
 OTHER_CALLBACKS = (*OTHER_TIMERS, "sides_are_ready")
-NEWER_NAMES = (*WAITING_RUNTIME, "holds_watermark", "side_inputs")  # the states of existing bolts may have them
+NEWER_NAMES = (*WAITING_RUNTIME, "holds_watermark", "side_inputs", "waits_out")  # older bolts may have such states
 
 
 def is_stateful(component: object) -> bool:

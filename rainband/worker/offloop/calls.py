@@ -8,7 +8,7 @@ from typing import Any
 
 from rainband.clock import Clock
 from rainband.errors import EmitRefused
-from rainband.topology.components import Bolt, MailboxBolt, Spout
+from rainband.topology.components import Bolt, MailboxBolt, Spout, StatefulBolt
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import (
     OUTSIDE,
@@ -143,9 +143,10 @@ class OffLoopCalls:
         self.runner_of[emitter.task], self.tasks[emitter.task] = runner, task
         return task
 
-    def make_stateful_task(self, bolt: Bolt, executor: int, *parts: Any) -> BlockingStatefulTask:
+    def make_stateful_task(self, bolt: StatefulBolt, executor: int, *parts: Any) -> BlockingStatefulTask:
         """Make the task of a StatefulBolt that blocks, from the `parts` of any StatefulTask."""
         task = BlockingStatefulTask(self.runner_for(bolt, executor), self.calls_in_flight, *parts)
+        task.waits_out = () if task.retries.every_try_counts else bolt.waits_out
         self.runner_of[task.task] = task.runner
         self.stateful.append(task)
         return task

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from rainband.acker.tree import Tree, anchor_of_all
-from rainband.errors import Refused
+from rainband.errors import Refused, describe_error
 from rainband.state.clocks import END
 from rainband.state.disk.cached_rows import CachedRows
 from rainband.state.rows import ABSENT
@@ -28,10 +28,14 @@ from rainband.worker.tasks.stateful import BROADCAST, ON_TIMER, Fired
 from rainband.worker.tasks.status import OpenCall, TaskStatus
 
 CANCELLED_LOOK_S = 0.1
+PAUSE_MIN_S, PAUSE_MAX_S = 0.1, 2.0
 
 
 class BlockingStatefulTask(SideInputTask):
-    """Makes one call at a time, which is `open`. It is for the tuples of that call, or else for `timer`."""
+    """Makes one call at a time, which is `open`. It is for the tuples of that call, or else for `timer`.
+
+    During an `outage`, which is one of the errors `waits_out`, it makes no call before `paused_until`.
+    """
 
     emits = True
 
@@ -44,6 +48,9 @@ class BlockingStatefulTask(SideInputTask):
         self.own_trees: list[Tree] = []
         self.reads: list[tuple[Callable[[], Any], Future[Any]]] = []
         self.is_cancelled = False
+        self.waits_out: tuple[type[Exception], ...] = ()
+        self.outage = ""
+        self.pause_s = self.paused_until = 0.0
         self.returned_at = 0.0
         self.longest_call_s: float | None = None
 
@@ -52,12 +59,16 @@ class BlockingStatefulTask(SideInputTask):
         return self.open is None and super().idle
 
     @property
+    def may_call(self) -> bool:
+        return self.open is None and self.run_queue.now >= self.paused_until
+
+    @property
     def waiting(self) -> bool:
-        return self.open is not None or super().waiting
+        return not self.may_call or super().waiting
 
     @property
     def can_continue(self) -> bool:
-        return self.open is None and super().can_continue
+        return self.may_call and super().can_continue
 
     @property
     def begun(self) -> int:
@@ -67,7 +78,7 @@ class BlockingStatefulTask(SideInputTask):
         return [] if self.open is None else self.open.tups
 
     def wake(self) -> None:
-        if self.open is None:
+        if self.may_call:
             super().wake()
 
     def may_advance(self) -> bool:
@@ -81,9 +92,9 @@ class BlockingStatefulTask(SideInputTask):
     # Starting a call
 
     def run(self, begin: float) -> float:
-        end = super().run(begin) if self.open is None else begin
-        if self.open is not None:
-            self.due_at = END
+        end = super().run(begin) if self.may_call else begin
+        if not self.may_call:
+            self.due_at = self.paused_until if self.open is None else END
         return end
 
     def execute_some(self, limit: int) -> int:
@@ -153,7 +164,9 @@ class BlockingStatefulTask(SideInputTask):
         callback = self.take_callback(EXECUTE if timer is None else ON_TIMER)
         done, is_settled = len(tups) or 1, True
         self.other_work += timer is not None
+        is_out = isinstance(error, self.waits_out) and timer is None and not self.in_order
         if error is None:
+            self.outage, self.pause_s = "", 0.0
             self.retries.succeeded(callback)
             if again is not None:
                 self.retries.ended(again)
@@ -164,20 +177,34 @@ class BlockingStatefulTask(SideInputTask):
         else:
             for own in self.own_trees:
                 self.run_queue.release(own)
-            if len(tups) > 1:
+            if is_out:
+                self.pause(error, again)
+                done = 0
+            elif len(tups) > 1:
                 self.try_singly(tups, error)
                 done = 0
             else:
                 key = self.key_of(tups[0]) if timer is None else timer.key
                 is_settled = self.settle_failure(again or FailedWork(work, key), callback, error)
         self.continue_behind(again.key if again is not None and is_settled else NO_KEY, tree)
+        if is_out:
+            self.batch, self.position = tups + self.batch[self.position :], 0
         self.count_call(call, done)
         self.follow_clock()
         if not self.has_due and self.due_tree is None:
             self.reach()
-        self.due_at = self.retries.next_at()
+        self.due_at = self.paused_until if is_out else self.retries.next_at()
         if not self.idle:
             self.wake()
+
+    def pause(self, error: BaseException, again: FailedWork | None) -> None:
+        if again is not None:  # its tuple becomes input again
+            self.retries.ended(again)
+        if not self.outage:
+            self.report_error(error, None)
+        self.outage = describe_error(error)
+        self.pause_s = min(PAUSE_MAX_S, max(PAUSE_MIN_S, 2 * self.pause_s))
+        self.paused_until = self.run_queue.now + self.pause_s
 
     def end_transaction(self, call: OffLoopCall) -> BaseException | None:
         """Returns the error of the call, or that of its commit."""
@@ -277,9 +304,13 @@ class BlockingStatefulTask(SideInputTask):
 
     def status(self) -> TaskStatus:
         calls = [] if self.open is None else [OpenCall(self.open.tups, self.open.began)]
-        return super().status()._replace(calls=calls, returned_at=self.returned_at)
+        status = super().status()
+        return status._replace(calls=calls, returned_at=self.returned_at, failure=self.outage or status.failure)
 
     def report(self, now: float) -> dict[str, Any]:
         began = None if self.open is None else self.open.began
         age_s = 0.0 if began is None else max(0.0, now - began)
-        return super().report(now) | {"concurrency": 1, "call_age_s": age_s, "longest_call_s": self.longest_call_s}
+        counts = super().report(now) | {"concurrency": 1, "call_age_s": age_s, "longest_call_s": self.longest_call_s}
+        if self.outage:
+            counts.update(outage=self.outage, retrying=self.queued + len(self.open_tuples()))
+        return counts

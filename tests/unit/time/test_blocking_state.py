@@ -1,4 +1,4 @@
-"""Stateful bolts that block, on real threads."""
+"""Stateful bolts that block, most of them on real threads."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import threading
 from collections import Counter
 
 import pytest
-from kit.waiting import KEYS, WRITTEN, Events, Written, written
+from kit.waiting import KEYS, WRITTEN, Events, Written, drain, written
 
 from rainband import LocalCluster, Operator, State, StatefulBolt, TopologyBuilder
 from rainband.state.disk.cached_rows import CachedRows
@@ -94,3 +94,38 @@ def test_state_is_exact_while_the_loop_copies_and_evicts_it(on_disk, monkeypatch
         sys.setswitchinterval(interval_s)
     assert Counter(written()) == Counter((n, (n // (41 * KEYS) + 1) % 3) for n in range(total))
     assert bool(reads) == on_disk
+
+
+class Asks(Toggles):
+    def receive_batch(self, tups):
+        self.bolt.calls += 1
+        for tup in tups:
+            self.bolt.emit([tup["at"]])
+        if not RELEASED.is_set():
+            raise ConnectionError("the table is down")
+
+
+class Asking(StatefulBolt, operator=Asks):
+    outputs = ("at",)
+    blocking = True
+    waits_out = (ConnectionError,)
+    calls = 0
+
+
+def test_rows_wait_in_order_for_the_end_of_an_outage_and_a_deploy_takes_them_along():
+    builder = TopologyBuilder("asks")
+    builder.set_spout("events", Events(5))
+    builder.set_bolt("asks", Asking()).global_grouping("events")
+    builder.set_bolt("written", Written()).shuffle_grouping("asks")
+    for each in (WRITTEN, RELEASED):
+        each.clear()
+    with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
+        running = cluster.submit(builder.create_topology())
+        cluster.advance(20)
+        assert 10 < running.instances("asks")[0].calls < 20
+        assert "the table is down" in running.statistics().health.findings[0].text
+        running = cluster.submit(builder.create_topology(), replace=True)
+        cluster.advance(2)
+        RELEASED.set()
+        drain(cluster, running)
+        assert written() == [(n,) for n in range(5)]

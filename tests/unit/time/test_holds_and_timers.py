@@ -202,7 +202,7 @@ def test_a_real_timer_that_fails_for_good_is_a_dead_letter_that_can_be_replayed(
         (bolt,) = running.instances("reminder")
         bolt.is_broken = True
         cluster.advance(6)
-        assert [letter.reason for letter in running.dead_letters().letters] == ["ValueError: broken"]
+        assert [letter.error for letter in running.dead_letters().letters] == ["ValueError: broken"]
         bolt.is_broken = False
         assert running.replay_dead_letters().replayed == 1
         cluster.advance(1)
