@@ -6,12 +6,17 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from rainband.clock import to_seconds
+from rainband.errors import UsageError
 from rainband.state.list_editor import ListEditor
 from rainband.state.rows import ABSENT
 from rainband.state.tables import Call, Table
 from rainband.state.timers import Timers
 from rainband.state.waits import Waits
 from rainband.topology.tuples import Tuple
+
+
+def refuse_dead_letter(tup: Tuple, reason: str) -> None:
+    raise UsageError("this Scope belongs to no running task, so it cannot make dead letters")
 
 
 class Scope:
@@ -24,7 +29,7 @@ class Scope:
         timers: Timers,
         send_late: Callable[[Tuple, str], None],
         select: Callable[[Tuple], None],
-        send_dead_letter: Callable[[Tuple, str], None],
+        send_dead_letter: Callable[[Tuple, str], None] | None = None,
         waits: Waits | None = None,
     ) -> None:
         self._waits = waits or Waits(call)
@@ -40,7 +45,7 @@ class Scope:
         """The keys and records whose early result is due."""
         self.send_late = send_late
         """`send_late(tup, reason)` sends the tuple to the stream `late`."""
-        self.send_dead_letter = send_dead_letter
+        self.send_dead_letter = send_dead_letter or refuse_dead_letter
         """`send_dead_letter(tup, reason)` makes the tuple a dead letter, without failing the call."""
         self.select = select
         """`select(tup)` gives the call the key and the time of one tuple of its batch."""
