@@ -7,8 +7,8 @@ import threading
 from collections import Counter
 
 import pytest
-from kit.waiting import KEYS, WRITTEN, Events, Written, drain, written
 
+from kit.waiting import KEYS, WRITTEN, Events, Written, drain, written
 from rainband import LocalCluster, Operator, State, StatefulBolt, TopologyBuilder
 from rainband.state.disk.cached_rows import CachedRows
 from rainband.worker.storage.budget import MemoryBudget

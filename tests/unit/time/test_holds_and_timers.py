@@ -5,8 +5,8 @@ from __future__ import annotations
 from math import inf
 
 import pytest
-from kit.waiting import Events, check_counts, count_below, drain, run_with_trouble, written
 
+from kit.waiting import Events, check_counts, count_below, drain, run_with_trouble, written
 from rainband import (
     ListState,
     LocalCluster,

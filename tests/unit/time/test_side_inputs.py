@@ -6,8 +6,8 @@ import sys
 from math import inf
 
 import pytest
-from kit.waiting import Events, check_counts, count_below, drain, run_with_trouble, written
 
+from kit.waiting import Events, check_counts, count_below, drain, run_with_trouble, written
 from rainband import InvalidTopology, ListState, LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
 from rainband.worker.tasks import side_inputs
 
