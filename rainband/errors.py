@@ -105,6 +105,14 @@ class UnknownField(RainbandError, KeyError):
         return RainbandError.__str__(self)
 
 
+class FailTopology(RainbandError):
+    """User code raises it to stop a topology with state, which keeps its last checkpoint. Without state it is an
+    ordinary error.
+    """
+
+    code = "fail_topology"
+
+
 class FailTuple(RainbandError):
     """User code raises it in `execute` to fail the current tuple without recording an error."""
 
@@ -241,6 +249,22 @@ class NotReached(RainbandError):
 
     code = "not_reached"
     exit_code = 6
+
+
+class TopologyFailed(RainbandError):
+    """A wait has ended because the topology has failed. `failure` has the component, the reason and the traceback."""
+
+    code = "topology_failed"
+    failure = ""
+
+    @classmethod
+    def of(cls, name: str, failure: str) -> TopologyFailed:
+        reason, _, trace = failure.partition("\n")
+        error = cls(f"{name} has failed: {reason}", "Remove the cause, then activate it or submit it with --replace")
+        error.failure = failure
+        if trace:
+            error.add_note(trace)
+        return error
 
 
 class NotDelivered(RainbandError):

@@ -146,7 +146,7 @@ def local_command(
                 broken = watch(running, first_errors, processes, clock, until, report, every_s)
         except KeyboardInterrupt:
             interrupted, running = True, interrupted_topology(cluster, topology.name)
-        if state is not None:
+        if state is not None and not running.failure():
             save_last_rows(cluster, running)
         statistics, errors = running.statistics(), running.errors()
         first_errors.update(running, statistics)
@@ -157,6 +157,9 @@ def local_command(
         raise KeyboardInterrupt
     if failed:
         raise UserCodeFailed(f"{topology.name} cannot start, because open or prepare raised an error")
+    if statistics.failure:
+        reason = statistics.failure.splitlines()[0].rstrip(".")
+        raise UserCodeFailed(f"{topology.name} has failed: {reason}", "Correct it, and run it again")
     if broken:
         raise UserCodeFailed(f"{topology.name} has stopped at {broken.rstrip('.')}", "Correct it, and run it again")
     if is_for_a_time and not statistics.drained:
@@ -237,7 +240,7 @@ def watch(
         first_errors.update(running, statistics)
         now = clock.now()
         stopped.update(statistics, first_errors.notices, now)
-        if stopped.reason or now >= until or never_ran(statistics, processes):
+        if stopped.reason or statistics.failure or now >= until or never_ran(statistics, processes):
             return stopped.reason
         if now >= reported + every_s:
             reported = now

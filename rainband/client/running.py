@@ -32,6 +32,7 @@ from rainband.errors import (
     RainbandError,
     Refused,
     SavepointOutdated,
+    TopologyFailed,
     TopologyNotFound,
     TopologyUnreadable,
     UsageError,
@@ -173,20 +174,31 @@ class Running:
         """Wait until `reached(statistics)` is true, and return those statistics.
 
         After `timeout_s` seconds it raises NotReached, with `complaint`, the last statistics and the last errors. It
-        keeps waiting if Nimbus does not answer for a while.
+        keeps waiting if Nimbus does not answer for a while. Raises TopologyFailed if the topology fails before.
         """
-        return self._wait(reached, timeout_s, complaint)
+
+        def is_reached(statistics: Statistics) -> object:
+            result = reached(statistics)
+            if not result and statistics.failure:
+                raise TopologyFailed.of(self.name, statistics.failure)
+            return result
+
+        return self._wait(is_reached, timeout_s, complaint)
+
+    def failure(self) -> str | None:
+        """Why the topology has failed: one line, and the traceback if there is one. None if it has not."""
+        return self.statistics().failure or None
 
     def wait_running(self, timeout_s: float) -> Statistics:
         """Wait until every worker runs, which means that all `open` and `prepare` have returned."""
         return self._wait(is_running, timeout_s, "not all workers were running")
 
     def wait_drained(self, timeout_s: float) -> Statistics:
-        """Wait until every spout has called `finish()` and no tuple is pending or queued."""
-        return self._wait(lambda statistics: statistics.drained, timeout_s, "it was not drained")
+        """Wait until every spout has called `finish()` and no tuple is pending or queued. Raises TopologyFailed."""
+        return self.wait_until(lambda statistics: statistics.drained, timeout_s, "it was not drained")
 
     def activate(self) -> None:
-        """Let the spouts continue."""
+        """Let the spouts continue. A topology that has failed starts again from its last checkpoint."""
         self._control.call(Activate(self.name))
 
     def deactivate(self) -> None:

@@ -112,6 +112,8 @@ def _options() -> Iterator[Option]:
     yield _whole("topology.max.value.bytes", 64 << 20, 1024, 1023 << 20, "largest encoded value in a tuple", "bytes")
     letters = "how much each task stores of its dead letters, and as much of its late rows"
     yield _whole("topology.dead.letters.max.bytes", 32 << 20, 0, 1 << 30, letters, "bytes", COMPONENT)
+    fails = "with state: fail the topology instead of making a dead letter"
+    yield Option("topology.fail.on.dead.letter", "bool", False, fails, COMPONENT)
     unconfirmed = "how much may be on the way to a worker before it confirms receipt"
     yield _whole("topology.transfer.buffer.bytes", 16 << 20, 65536, 2**40, unconfirmed, "bytes")
     yield _whole("topology.batch.size", 1024, 1, 1_000_000, "most tuples per execute_batch", "tuples", COMPONENT)

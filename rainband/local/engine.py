@@ -256,7 +256,9 @@ class Engine:
 
     def _all_drained(self, topology_id: str) -> bool:
         return self.idle(topology_id) and all(
-            task.drained for _, worker in self.workers(topology_id) for task in worker.wiring.tasks.values()
+            task.drained and not worker.user_errors.failure
+            for _, worker in self.workers(topology_id)
+            for task in worker.wiring.tasks.values()
         )
 
     def idle(self, topology_id: str) -> bool:

@@ -29,7 +29,7 @@ MANY_ROWS = 10  # fewer rows may all be bad by chance
 SOME_FAIL = 0.05  # of the tuples
 BACKLOG_S = 3.0  # a backlog that takes less time to process is not worth a word
 ROOM_TO_GROW = 0.5  # of the memory in use
-STOPS_ALL = {"silent", "crash_loop", "missing_workers", "stuck", "no_checkpoint"}
+STOPS_ALL = {"failed", "silent", "crash_loop", "missing_workers", "stuck", "no_checkpoint"}
 FAILURES = {"tuples_fail", "trees_fail", "dead_letters"}
 # For each kind of failed proof, the kinds of findings that explain it, besides those that stop everything.
 EXPLAINED_BY = {
@@ -52,7 +52,7 @@ def with_health(
 
     `write_error` says who fails to store checkpoints, and why.
     """
-    findings = [*proofs.of_reports(now), *of_workers(now, lately, has_state)]
+    findings = [*of_failure(now), *proofs.of_reports(now), *of_workers(now, lately, has_state)]
     for name, component in now.components.items():
         if not now.drained and (obstacle := obstacle_of(now, component, lately.of(name), terms)) is not None:
             findings.append(obstacle)
@@ -99,6 +99,12 @@ def crash_loop(now: Statistics) -> str:
     """Why a worker that has been restarted more than once is down again, or '' if there is no such worker."""
     down = [w for w in now.workers if w.note and w.restarts >= CRASHES_MIN and w.state is not WorkerState.RUNNING]
     return max(down, key=lambda worker: worker.restarts).note if down else ""
+
+
+def of_failure(now: Statistics) -> Iterator[Finding]:
+    if now.failure:
+        cure = f"Remove the cause, then: rainband activate {now.name}, or submit new code with --replace"
+        yield failing("failed", sentence(f"It has failed: {now.failure.splitlines()[0]}"), cure)
 
 
 def of_workers(now: Statistics, lately: Lately, has_state: bool) -> Iterator[Finding]:

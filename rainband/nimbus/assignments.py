@@ -18,7 +18,7 @@ from rainband.nimbus.given_up import tallies_at
 from rainband.nimbus.registry import SupervisorRegistry
 from rainband.nimbus.scheduler import Schedule, flow_of, place, workers_wanted
 from rainband.records.checkpoints import Checkpoint
-from rainband.records.placement import Assignment, Executor, Placement, Slot
+from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.topology.plan import Plan
 
 
@@ -117,6 +117,12 @@ def with_new_status(entry: TopologyEntry, epoch: int) -> TopologyEntry:
     if old is None or (old.status, old.resume) == (row.status, row.resume):
         return entry
     return replace(entry, assignment=newer(old, epoch, status=row.status, resume=row.resume))
+
+
+def with_failure(entry: TopologyEntry, failure: str, epoch: int) -> TopologyEntry:
+    """`entry` after a worker has halted. It is inactive from now on, or after the wait that it is in."""
+    status = TopologyStatus.INACTIVE if entry.row.status is TopologyStatus.ACTIVE else entry.row.status
+    return with_new_status(entry.with_row(status=status, resume=TopologyStatus.INACTIVE, failure=failure), epoch)
 
 
 def with_new_generation(entry: TopologyEntry, checkpoint: Checkpoint | None, epoch: int) -> TopologyEntry:

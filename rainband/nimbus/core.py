@@ -338,7 +338,8 @@ class NimbusCore:
             entry = self._topologies.find(request.name).entry
         except TopologyUnreadable:
             return self._remove(unreadable(self.damaged, request.name))
-        wait_s = admission.check_wait(request.wait_s, admission.timeout_s(entry))
+        # The tuples of a topology that has failed will not finish.
+        wait_s = admission.check_wait(request.wait_s, 0.0 if entry.row.failure else admission.timeout_s(entry))
         if request.savepoint and entry.row.status is not TopologyStatus.KILLED:
             last = self._topologies.last_checkpoint(entry)
             wait_s = check_last(entry, request.savepoint, request.checkpoint, last, wait_s)
@@ -414,6 +415,9 @@ class NimbusCore:
         entry = self._topologies.find(request.name).entry
         status, _ = entry.step(event)
         new = entry.with_row(status=status, resume=status)
+        if entry.row.failure and event is TopologyEvent.ACTIVATE and entry.assignment is not None:
+            last = self._topologies.last_checkpoint(entry)
+            new = assignments.with_new_generation(new.with_row(failure=""), last, self.epoch)
         self._topologies.write(entry, assignments.with_new_status(new, self.epoch))
         return Done(entry.topology_id)
 
@@ -529,6 +533,10 @@ class NimbusCore:
         # Look the entry up again, because an earlier worker of this heartbeat may have started a new generation.
         entry, known, topology_id = topology.entry, topology.checkpoints, topology.entry.topology_id
         assert entry.assignment is not None
+        if worker.failure and worker.generation == entry.assignment.generation and not entry.row.failure:
+            self._topologies.try_write(entry, assignments.with_failure(entry, worker.failure, self.epoch))
+            entry = topology.entry
+            assert entry.assignment is not None
         part = worker.part if self._savepoints.may_follow(entry) else None
         if worker.ended_generation == entry.assignment.generation:
             last = known.before_damage() if worker.is_damaged else None

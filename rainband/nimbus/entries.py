@@ -76,6 +76,7 @@ class TopologyRow(Record, frozen=True):
     with_state: bool = False
     tallies: dict[str, Tally] = {}  # of earlier versions, unless they are in `start`
     pause_s: float | None = None  # only while a rebalance copies its state: the wait that follows
+    failure: str = ""  # why it has failed, until it is activated again
 
 
 @dataclass(frozen=True)

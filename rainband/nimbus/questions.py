@@ -95,6 +95,8 @@ class Questions:
             wanted=views.workers_wanted_by(entry),
             uptime_s=views.uptime_s(entry, wall),
         )
+        if entry.row.failure:
+            statistics = msgspec.structs.replace(statistics, failure=entry.row.failure, drained=False)
         if self._registry.awaits_any(entry.supervisors):
             statistics = msgspec.structs.replace(statistics, partial=True)
         if silent := self._registry.silent_s(entry.supervisors, now) or reports.silent_s(now):

@@ -144,6 +144,8 @@ class Savepoints:
             upload.waits_until = max(upload.waits_until, now + PAUSE_S)
         if any(count.outage and count.retrying for count in beat.tasks):
             upload.still_by = min(upload.still_by, now + OUT_S)
+        if beat.failure:
+            upload.still_by = min(upload.still_by, now)
 
     def is_stuck(self, topology_id: str, now: float) -> bool:
         """Whether there has been no progress for too long."""

@@ -248,7 +248,8 @@ class TopologyStatistics:
         return next((f"a worker on {beat.host} {beat.write_error}" for beat in beats if beat.write_error), "")
 
     def can_checkpoint(self, entry: TopologyEntry) -> bool:
-        return self.running(entry) == len(entry.slots) and not self.write_error(entry)
+        has_halted = any(beat.failure for beat in filter(None, map(self.beat, entry.slots)))
+        return self.running(entry) == len(entry.slots) and not self.write_error(entry) and not has_halted
 
     def moved(self, entry: TopologyEntry) -> bool:
         """Whether every worker is running and knows the current assignment."""

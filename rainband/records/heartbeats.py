@@ -222,6 +222,7 @@ class WorkerHeartbeat(Record, frozen=True):
     write_error: str = ""  # why it keeps failing to write its state
     blocked_by: int = 0  # the task whose call blocks its loop, as its supervisor has found
     held_errors: tuple[HeldErrors, ...] = ()
+    failure: str = ""  # why it has halted: one line, and the traceback if there is one
 
 
 class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):

@@ -268,6 +268,7 @@ class Statistics(Record, frozen=True, tag="statistics"):
     scaling: str = ""
     probe: Probe | None = None  # the latest, with topology.probe.interval.secs
     partial: bool = False  # Nimbus has just started, and the totals lack the hosts that have not reported yet
+    failure: str = ""  # why the topology has failed: one line, and the traceback if there is one
 
 
 class Errors(Record, frozen=True, tag="errors"):

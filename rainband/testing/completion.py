@@ -11,7 +11,7 @@ from typing import Any
 
 from rainband.config.options import FIXED_SIZE
 from rainband.config.settings import Config
-from rainband.errors import NotReached, UsageError
+from rainband.errors import NotReached, TopologyFailed, UsageError
 from rainband.local.cluster import SLOTS, LocalCluster, LocalRunning, Sources
 from rainband.local.engine import Engine
 from rainband.local.recording import EMITTED
@@ -192,6 +192,8 @@ def wait(
     last, quiet_since = (0, 0), cluster.now
     while not cluster.run(CHECK_S, reached):
         cluster.raise_error()
+        if failure := cluster.do(lambda engine: failure_in(engine, topology_id)):
+            raise TopologyFailed.of(running.name, failure)
         if watch.report:
             raise CallStuck
         work, busy = cluster.do(lambda engine: (work_done(engine, topology_id), is_busy(engine, topology_id)))
@@ -201,6 +203,10 @@ def wait(
             break
         if cluster.now >= end:
             raise NotReached(cluster.do(lambda engine: describe_unfinished(engine, running, topology_id, timeout_s)))
+
+
+def failure_in(engine: Engine, topology_id: str) -> str:
+    return max([wiring.errors.failure for wiring in wirings_of(engine, topology_id)], default="")
 
 
 def _completed(cluster: LocalCluster, running: LocalRunning) -> Completed:

@@ -26,9 +26,12 @@ from rainband.topology.streams import DEAD_LETTERS, DEFAULT, LATE
 LETTER_FIELDS = ("component", "stream", "values", "retries", "reason")
 LETTERS = StreamPlan(LETTER_FIELDS)
 """The fields of the streams `late` and `dead_letters`, which every bolt has in a topology with state."""
+FAILS = "topology.fail.on.dead.letter"
+FAILS_WITHOUT_STATE = f"{FAILS} needs a checkpoint to return to: add a StatefulBolt or a sink, or remove the setting"
 OTHER_TIMERS = ("on_real_timer", "on_input_timer", "on_checkpoint")
 OTHER_CALLBACKS = (*OTHER_TIMERS, "sides_are_ready")
-NEWER_NAMES = (*WAITING_RUNTIME, "holds_watermark", "side_inputs", "waits_out")  # older bolts may have such states
+# Bolts that are older than these attributes may have states of the same names.
+NEWER_NAMES = (*WAITING_RUNTIME, "holds_watermark", "side_inputs", "waits_out", "waits_for_outages")
 
 
 def is_stateful(component: object) -> bool:
@@ -137,6 +140,8 @@ def problems_of_topology(declaration: Declaration) -> Iterator[str]:
     known = {declared.id: declared for declared in declaration.components if isinstance(declared.id, str)}
     stateful = [declared for declared in declaration.components if is_stateful(declared.snapshot.original)]
     if not stateful:
+        if any(config.get(FAILS) for config in [declaration.config, *[one.config for one in declaration.components]]):
+            yield FAILS_WITHOUT_STATE
         return
     first = stateful[0].id
     if declaration.config.get("topology.acker.executors") == 0:

@@ -13,6 +13,7 @@ from random import Random
 from rainband.acker.ledger import Ledger
 from rainband.acker.pending import PendingTrees
 from rainband.config.settings import Config
+from rainband.errors import InvalidConfig
 from rainband.groupings.choosers import Chooser, Keyed, LocalOrShuffle, make_chooser
 from rainband.groupings.specs import ALL, CUSTOM, FIELDS, GLOBAL, KEYED_KINDS, LOCAL_OR_SHUFFLE, SPREADING_KINDS
 from rainband.metrics.histogram import Histogram
@@ -31,6 +32,7 @@ from rainband.topology.components import (
 )
 from rainband.topology.context import TopologyContext
 from rainband.topology.plan import ACKER, ComponentPlan, InputPlan, Plan
+from rainband.topology.stateful import FAILS, FAILS_WITHOUT_STATE
 from rainband.topology.tuples import Source
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter, SpoutEmitter
 from rainband.worker.flow.outbox import Outbox
@@ -217,7 +219,17 @@ class Wiring:
         if not self.plan.has_state:
             bytes_max = min(bytes_max, PACKED_BYTES_MAX // component.tasks)
         writer = f"{self.fencing_token:x}-{local_task.task}"
-        return Keeping(component.id, unread, bytes_max, component.lateness_s, writer, self.wall, self.plan.component_of)
+        names = self.plan.component_of
+        keeping = Keeping(component.id, unread, bytes_max, component.lateness_s, writer, self.wall, names)
+        if not local_task.context.config[FAILS]:
+            return keeping
+        if not self.plan.has_state:  # the setting was given at the submit, after the topology was checked
+            raise InvalidConfig(FAILS_WITHOUT_STATE)
+        self.errors.failing_tasks.add(local_task.task)
+        return keeping._replace(on_dead_letter=partial(self.errors.dead_letter, local_task.task))
+
+    def counts_every_try(self, bolt: Bolt) -> bool:
+        return self.every_try_counts or bolt.waits_for_outages is False
 
     def instance_of(self, task: int, component: str) -> object:
         """A new instance of the user's class, or the old one if the spout continues from the last generation."""
@@ -283,7 +295,7 @@ class Wiring:
         blocks = local_task.instance.blocking
         task = bind_transactions(
             local_task.instance, emitter, self.wall, Inputs(self.plan, component, self.stream_numbers), pending,
-            instruments, self.every_try_counts, local_task.context.config["topology.batch.size"],
+            instruments, self.counts_every_try(local_task.instance), local_task.context.config["topology.batch.size"],
             partial(self.offloop.make_stateful_task, local_task.instance, executor) if blocks else None,
         )  # fmt: skip
         patience_s = float(local_task.context.config["topology.batch.timeout.ms"]) / 1000.0
@@ -307,7 +319,7 @@ class Wiring:
         # Each task numbers its own batches, so the name of the writer contains the task.
         writer = f"{self.writer}-{local_task.component}-{local_task.task}"
         sink = local_task.instance
-        parts = emitter, sink.write, writer, runner, self.offloop.calls_in_flight, self.every_try_counts
+        parts = emitter, sink.write, writer, runner, self.offloop.calls_in_flight, self.counts_every_try(sink)
         stages = sink.publish_staged_s is not None
         task = StagingSinkTask(sink.publish_staged, sink.publish_staged_s, *parts) if stages else SinkTask(*parts)
         task.gathered.key = () if sink.needs_replaced_rows() else sink.key
@@ -348,7 +360,7 @@ class Wiring:
     def add_mailbox_bolt(self, local_task: LocalTask, setup: TaskSetup, instruments: Instruments | None) -> BoltTask:
         instance = local_task.instance
         if self.plan.has_state:
-            retries = RetryQueue(instance.max_retries, self.every_try_counts)
+            retries = RetryQueue(instance.max_retries, self.counts_every_try(instance))
             timeout_s = self.config["topology.message.timeout.secs"]
             return self.offloop.make_until_ack_task(instance, BoltEmitter(setup), retries, instruments, timeout_s)
         task = self.add_plain_bolt(local_task, setup, instruments)
@@ -369,7 +381,7 @@ class Wiring:
         if not runs_off_loop(instance):
             return make_bolt_task(instance, emitter, size, patience_s, instruments)
         executor = self.executor_of.get(local_task.task, local_task.task)
-        retries = RetryQueue(instance.max_retries, self.every_try_counts) if self.plan.has_state else None
+        retries = RetryQueue(instance.max_retries, self.counts_every_try(instance)) if self.plan.has_state else None
         return self.offloop.make_bolt_task(instance, emitter, instruments, executor, size, patience_s, retries)
 
     def key_positions(self, component: ComponentPlan) -> dict[int, tuple[int, ...]]:

@@ -32,7 +32,7 @@ from rainband.worker.flow.wire import UnconfirmedAcks, roots_of
 from rainband.worker.giving_up import give_up_unsent
 from rainband.worker.letter_replay import LetterReplays
 from rainband.worker.lifecycle import ComponentLifecycle
-from rainband.worker.loop import WorkerLoop
+from rainband.worker.loop import FRAMES, WorkerLoop
 from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.offloop.spouts import replay_due
 from rainband.worker.probes import PROBE, WorkerProbes
@@ -420,13 +420,26 @@ class Worker:
         """Do one pass. Returns when the next one is due, in monotonic time. `now` or earlier means at once."""
         self.passes += 1
         if self.state is WorkerState.RUNNING:
-            return self.loop.run_pass(now)
+            return self.stay_halted(now) if self.user_errors.failure else self.loop.run_pass(now)
         self.run_queue.now = now
         if self.state is not WorkerState.STARTING:
             return NEVER
         self.links.flush(now, self.network)
         self.start()
         return now  # report RUNNING before the first call of user code, which may take long
+
+    def stay_halted(self, now: float) -> float:
+        """The topology has failed here. Keep only the links alive, so that nobody takes this worker for unreachable.
+
+        What arrives is dropped, because the topology can only continue from a checkpoint before the failure.
+        """
+        self.run_queue.now = now
+        frames = self.network.receive(FRAMES)
+        for frame in frames:
+            self.links.receive(frame, now)
+        self.links.tick(now)
+        self.links.flush(now, self.network)
+        return now if frames else now + TIMER_S
 
     def handle_event(self, event: Any) -> bool:
         """Handle what the loop does not handle itself. Returns False if the other workers consider this one dead."""
@@ -458,6 +471,8 @@ class Worker:
 
     def save(self, now: float) -> float:
         """Continue to write the state, or start a checkpoint. Returns when there is more to do."""
+        if self.user_errors.failure:
+            return now
         try:
             return self.keeper.save(now)
         except StoreError as error:
@@ -552,4 +567,5 @@ class Worker:
             epoch=assignment.epoch,
             generation=assignment.generation,
             host=self.host,
+            failure=self.user_errors.failure,
         )

@@ -20,7 +20,10 @@ Change = tuple[str, bytes | None]
 
 
 class Keeping(NamedTuple):
-    """A task keeps up to `bytes_max` of each of the `kinds`. `writer` tells its ids from those of all other tasks."""
+    """A task keeps up to `bytes_max` of each of the `kinds`. `writer` tells its ids from those of all other tasks.
+
+    `on_dead_letter` is called for each dead letter, whether it is kept or not.
+    """
 
     component: str
     kinds: Container[str]
@@ -29,6 +32,7 @@ class Keeping(NamedTuple):
     writer: str
     wall: Callable[[], float]
     component_of: Mapping[int, str]
+    on_dead_letter: Callable[[Letter], None] | None = None
 
 
 class LetterStore:
@@ -56,6 +60,8 @@ class LetterStore:
     def count(self, letter: Letter) -> None:
         if letter.late_by_s is None:
             self.dead_letters += 1
+            if self.keeping is not None and self.keeping.on_dead_letter is not None:
+                self.keeping.on_dead_letter(letter)
         else:
             self.late += 1
             self.late_by_s = max(self.late_by_s, letter.late_by_s)

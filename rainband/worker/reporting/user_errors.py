@@ -2,21 +2,34 @@
 
 from __future__ import annotations
 
+import traceback
 from functools import partial
 
 from rainband.clock import Clock
-from rainband.errors import FailTuple, Notice, RainbandError, RowGivenUp
+from rainband.errors import (
+    FailTopology,
+    FailTuple,
+    Notice,
+    RainbandError,
+    RowGivenUp,
+    describe_error,
+    without_surrogates,
+)
 from rainband.topology import advice
 from rainband.topology.plan import Plan
 from rainband.topology.streams import DEAD_LETTERS
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.run_queue import RunQueue
-from rainband.worker.reporting.errors import ErrorReports
+from rainband.worker.letters.letter import Letter
+from rainband.worker.reporting.errors import TRACEBACK_MAX, ErrorReports
 from rainband.worker.reporting.mask import Mask
 
 
 class UserErrors:
-    """Handles each error of user code. `raised` is the first one that the caller of the test kit should get."""
+    """Handles each error of user code. `raised` is the first one that the caller of the test kit should get.
+
+    `failure` says why the topology has failed here. The worker halts then, so no checkpoint has what followed.
+    """
 
     def __init__(
         self, plan: Plan, reports: ErrorReports, run_queue: RunQueue, clock: Clock, raise_errors: bool, alone: bool
@@ -29,6 +42,8 @@ class UserErrors:
         self.raise_errors = raise_errors
         self.alone = alone
         self.raised: BaseException | None = None
+        self.failure = ""
+        self.failing_tasks: set[int] = set()  # a dead letter of one of these fails the topology
         inputs = [source for component in plan.components.values() for source in component.inputs]
         self.letters_are_read = frozenset([source.component for source in inputs if source.stream == DEAD_LETTERS])
 
@@ -42,6 +57,8 @@ class UserErrors:
             row = f"{self.mask.describe(tup)}, message id {self.mask.text(repr(error.message_id), tup, False):.80}"
             self.reports.give_up(component, task, self.mask.text(error.message, tup), row, self.clock.wall())
             return
+        if isinstance(error, FailTopology) and self.plan.has_state:
+            self._fail(task, describe_error(error), tup, error)
         self._raise(task, error, tup)
         self._record(task, error, tup)
 
@@ -51,11 +68,29 @@ class UserErrors:
         Retries should work in tests as they do on a cluster. So the test kit raises such an error only if the work is
         given up, and nothing subscribes to its dead letter.
         """
+        if isinstance(error, FailTopology):
+            self.report(task, error, tup)
+            return
+        if is_last and task in self.failing_tasks:
+            self._fail(task, describe_error(error), tup, error)
         lasts = is_last and self.plan.component_of[task] not in self.letters_are_read
         if lasts or isinstance(error, KeyboardInterrupt):
             self._raise(task, error, tup)
         if is_first and not isinstance(error, FailTuple):  # the errors of later tries probably say the same
             self._record(task, error, tup)
+
+    def dead_letter(self, task: int, letter: Letter) -> None:
+        """Fail the topology, because one of the `failing_tasks` has given up a row."""
+        has_row = len(letter.fields) == len(letter.values)
+        self._fail(task, letter.reason, Tuple.of(letter.values, letter.fields) if has_row else None, None)
+
+    def _fail(self, task: int, reason: str, tup: Tuple | None, error: BaseException | None) -> None:
+        if self.failure:
+            return
+        hide = partial(self.mask.text, tup=tup, is_own=error is None or isinstance(error, RainbandError))
+        reason = " ".join(hide(reason.removeprefix("FailTopology: ")).split())[:2000]
+        trace = "" if error is None else "\n" + hide("".join(traceback.format_exception(error)))[-TRACEBACK_MAX:]
+        self.failure = without_surrogates(f"'{self.plan.component_of.get(task, '')}' task {task}: {reason}{trace}")
 
     def _record(self, task: int, error: BaseException, tup: Tuple | None) -> None:
         fix = self._add_fix(error)

@@ -11,7 +11,7 @@ from typing import Any, Final
 from mypy_extensions import mypyc_attr
 
 from rainband.acker.tree import Tree
-from rainband.errors import EmitRefused, ValueRefused, describe_error
+from rainband.errors import EmitRefused, FailTopology, ValueRefused, describe_error
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.bulk import DEPTH, size_of
 from rainband.worker.flow.emitters import Emitter
@@ -52,6 +52,11 @@ class RetryingTask(BoltTask):
     def take_inbox(self) -> list[Tuple]:
         # Input that stays in the inbox uses up credit, so the senders stop.
         return [] if self.holds_enough else BoltTask.take_inbox(self)
+
+    def try_singly(self, tups: list[Tuple], error: BaseException) -> None:
+        if isinstance(error, FailTopology):  # it may not be raised again for any single tuple
+            self.report_error(error, None)
+        BoltTask.try_singly(self, tups, error)
 
     def settle_failure(self, entry: FailedWork, callback: str, error: BaseException) -> bool:
         """Schedule a retry of work whose `callback` has raised and return False, or give it up and return True."""
