@@ -41,7 +41,7 @@ COMMANDS = {
     "deactivate": ("topologies", "Pause the spouts of a topology."),
     "rebalance": ("topologies", "Change the workers or executors of a running topology."),
     "chaos": ("chaos", "Kill workers of a running topology on purpose, and watch it recover."),
-    "state": ("savepoints", "Show the state that a bolt has for a key."),
+    "state": ("state", "Show the state that a bolt has for a key, or for all keys."),
     "checkpoints": ("savepoints", "Show the latest checkpoints of a topology."),
     "savepoint": ("savepoints", "Write the whole state of a topology to a file."),
     "kill": ("topologies", "Stop a topology and remove it."),

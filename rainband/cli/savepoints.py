@@ -1,23 +1,19 @@
-"""Commands about the state of a topology: `state`, `checkpoints` and `savepoint`."""
+"""Commands about the state of a topology: `checkpoints` and `savepoint`."""
 
 from __future__ import annotations
 
-import itertools
-import json
-from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 from rainband.cli import options
-from rainband.cli.output import format_table, one_line, print_json, print_text
+from rainband.cli.output import format_table, print_json, print_text
 from rainband.clock import SystemClock
 
 if TYPE_CHECKING:
     from rainband.client.client import Client
-    from rainband.topology.plan import ComponentPlan
 
 
 @click.command("savepoint")
@@ -43,54 +39,6 @@ def savepoint_command(
         print_json({"name": name, "done": "saved", "file": str(file), "bytes": size, "seconds": seconds})
     else:
         print_text(f"{name} saved after {seconds:.1f} s: {file}, {size / 1e3:,.0f} kB")
-
-
-@click.command("state")
-@click.argument("name")
-@click.argument("component")
-@click.argument("key", nargs=-1)
-@options.cluster_options
-@options.json_option
-@options.verbose_option
-def state_command(
-    name: str, component: str, key: tuple[str, ...], client: Client, as_json: bool, verbose: bool
-) -> None:
-    """Show the state that the bolt COMPONENT of topology NAME has for KEY. Attributes with their default are left out.
-
-    Pass each field of the key, and for a window its start after the key. For global_grouping and shared state, pass no
-    key. 17 means the number, or the text if there is nothing for the number. '"17"' means the text.
-    """
-    from rainband.topology.plan import Plan
-
-    running = client.topology(name)
-    found: dict[str, Any] = {}
-    for candidate in candidates(key):
-        if found := running.state(component, *candidate):
-            break
-    if as_json:
-        print_json({"name": name, "component": component, "key": key, "state": found})
-    elif found:
-        print_text("\n".join(f"{attribute} = {one_line(repr(value))}" for attribute, value in sorted(found.items())))
-    else:
-        parts = key_parts(Plan.decode(running.summary().plan).components[component])
-        fix = f". Write: rainband state {name} {component} {' '.join(parts)}" if len(key) != len(parts) else ""
-        print_text(f"{component} has no state for {' '.join(key) or 'all keys'}{fix}")
-
-
-def key_parts(component: ComponentPlan) -> list[str]:
-    """What users pass for KEY, by name."""
-    return [*map(str.upper, component.key_fields), *(["WINDOW_START"] if component.has_records else [])]
-
-
-def candidates(key: tuple[str, ...]) -> Iterator[tuple[object, ...]]:
-    """All values that the key may stand for. Each part is a JSON value, if it can be, or else text."""
-    choices: list[list[object]] = []
-    for text in key:
-        try:
-            choices.append([json.loads(text), text])
-        except ValueError:
-            choices.append([text])
-    yield from itertools.product(*choices)
 
 
 @click.command("checkpoints")

@@ -11,8 +11,9 @@ from rainband.errors import UsageError
 
 @click.command("token")
 @click.argument("action", type=click.Choice(["create", "list", "revoke"]))
-@click.option("--role", type=click.Choice(["read", "operate", "deploy"]), default="read", show_default=True,
-              help="read: only look; operate: also change what runs; deploy: also edit flows.")  # fmt: skip
+@click.option("--role", type=click.Choice(["read", "operate", "deploy", "query"]), default="read", show_default=True,
+              help="read: only look; operate: also change what runs; deploy: also edit flows; "
+                   "query: only ask for state.")  # fmt: skip
 @click.option("--name", metavar="NAME", help="Name of the token in the audit log (default: its role).")
 @options.settings_options
 @options.json_option

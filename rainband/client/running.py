@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import secrets
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -22,6 +22,7 @@ from rainband.client.savepoints import (
     take_savepoint,
     write_savepoint,
 )
+from rainband.client.states import STATE_S, StateReader
 from rainband.client.tap import Tap, tap_question
 from rainband.client.trace import trace_rows
 from rainband.clock import Clock, SystemClock
@@ -36,10 +37,7 @@ from rainband.errors import (
     TopologyNotFound,
     TopologyUnreadable,
     UsageError,
-    WireError,
-    did_you_mean,
 )
-from rainband.messaging.values import decode_rows, encode_rows
 from rainband.metrics.health import crash_loop as crash_loop
 from rainband.records.checkpoints import Checkpoint, CheckpointSummary
 from rainband.records.deploys import GetVersions, Version, Versions
@@ -53,7 +51,6 @@ from rainband.records.questions import (
     Answers,
     AskProfile,
     AskStacks,
-    AskState,
     CurrentLogLevel,
     GetAnswers,
     LogLevel,
@@ -61,7 +58,6 @@ from rainband.records.questions import (
     Question,
     SetLogLevel,
     StacksText,
-    StateFound,
     Trace,
 )
 from rainband.records.requests import (
@@ -80,6 +76,7 @@ from rainband.records.requests import (
     Submit,
     TakeSavepoint,
 )
+from rainband.records.states import Showing
 from rainband.records.statistics import NOT_REBALANCED, Errors, Statistics, TopologySummary
 from rainband.topology.plan import Plan
 from rainband.topology.probing import ProbeRun
@@ -345,33 +342,30 @@ class Running:
         self.wait_replaced(deploy(RetryingControl(self._control), request, adjustments, self._pause).topology_id)
         return kept.version
 
-    def state(self, component: str, *key: Any) -> dict[str, Any]:
+    def state(self, component: str, *key: Any, timeout_s: float = STATE_S) -> dict[str, Any]:
         """The state that a bolt has for a key, by attribute, `{}` if none.
 
         Pass every part of the key, and for a window its start after the key. Pass no key for `global_grouping` and for
         shared state. If this program has not imported the classes of its values, they are as JSON would show
-        them. Raises UsageError if the component has no state, and NotReached if not all workers answer.
+        them. Raises UsageError if the component has no state. While the key's worker starts or moves, as in a deploy,
+        it waits up to `timeout_s`, and then raises NotReached.
         """
-        components = Plan.decode(self.summary().plan).components
-        stateful = [name for name, known in sorted(components.items()) if known.states]
-        if component not in stateful:
-            fix = did_you_mean(component, stateful) or f"Components with state: {', '.join(stateful) or 'none'}"
-            raise UsageError(f"'{component}' has no state", fix)
-        try:
-            return self._state(component, key, as_json=False)
-        except WireError:  # a class that this program has not imported
-            return self._state(component, key, as_json=True)
+        return self.state_reader(component, masked=False, timeout_s=timeout_s).of_keys([key])[0]
 
-    def _state(self, component: str, key: tuple[Any, ...], *, as_json: bool) -> dict[str, Any]:
-        assignment = self.summary().assignment
-        question = AskState(secrets.token_hex(16), component, encode_rows([key]), as_json)
-        answers = self._ask_workers(question, ANSWERS_S)
-        if assignment is None or len(answers) < len(assignment.slots()):
-            raise NotReached(f"{self.name}: not all workers have answered", "Wait until all of them run")
-        found: dict[str, Any] = {}
-        for answer in answers.values():
-            found |= decode_rows(answer.state)[0][0] if isinstance(answer, StateFound) else {}
-        return found
+    def scan(
+        self, component: str, *, masked: bool = True, timeout_s: float = STATE_S
+    ) -> Iterator[tuple[tuple[Any, ...], dict[str, Any]]]:
+        """Iterate over all keys of a bolt that have state, as pairs (key, state). A key is the tuple of its parts.
+
+        It reads pages of keys while the topology runs, and continues after a crash or a deploy. A key that has state
+        all that time comes exactly once. `masked` hides the fields in `topology.tap.mask`. The rest is as in `state`.
+        """
+        return self.state_reader(component, masked=masked, timeout_s=timeout_s).scan()
+
+    def state_reader(self, component: str, *, masked: bool, timeout_s: float, as_json: bool = False) -> StateReader:
+        """What `state` and `scan` ask with."""
+        showing = Showing(as_json, masked)
+        return StateReader(self._control, self._clock.now, self._pause, self.name, component, showing, timeout_s)
 
     def dead_letters(self, late: bool = False, component: str | None = None, limit: int | None = None) -> StoredLetters:
         """The stored dead letters, or the `late` rows, oldest first. Those that a bolt subscribes to are not stored."""

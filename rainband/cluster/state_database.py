@@ -210,6 +210,10 @@ class DatabaseTable:
             after = page[-1][0]
             yield from map(itemgetter(1), page)
 
+    def keys_after(self, key: object, limit: int) -> list[Any]:
+        statement = f"SELECT key, data FROM {self.name} WHERE key > ? ORDER BY key LIMIT ?"
+        return list(self.database.read(statement, (key, limit)))
+
     def due_after(self, position: tuple[float, float, int], until: float, limit: int) -> list[Any]:
         # SQLite would search a comparison of all three by the time alone, and millions of rows may have one time.
         found: list[Any] = []

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeGuard, TypeVar
 from rainband.client.deploys import deploy
 from rainband.client.running import Running, check_seconds
 from rainband.client.savepoints import Adjustments, upload_start_savepoint
+from rainband.client.states import STATE_S
 from rainband.clock import SystemClock, VirtualClock
 from rainband.errors import TopologyNotFound, UsageError, did_you_mean
 from rainband.local.drivers import Driver, ThreadDriver, VirtualDriver
@@ -361,10 +362,10 @@ class LocalRunning(Running):
 
         return self._cluster.do(find)
 
-    def state(self, component: str, *key: Any) -> dict[str, Any]:
+    def state(self, component: str, *key: Any, timeout_s: float = STATE_S) -> dict[str, Any]:
         """The state that a bolt has for a key, by attribute, `{}` if none. For a window, add its start to the key."""
         if self._cluster.has_processes:
-            return super().state(component, *key)
+            return super().state(component, *key, timeout_s=timeout_s)
         self.check_component(component)
         topology_id = self.summary().topology_id
 

@@ -50,6 +50,7 @@ from rainband.records.requests import (
     StateCopied,
     Submit,
 )
+from rainband.records.states import GetStates, States
 from rainband.records.statistics import TopologySummary
 from rainband.state.files import StateFiles
 from rainband.topology.graph import Topology
@@ -185,7 +186,15 @@ class Engine:
         if isinstance(request, CheckLoad) and request.savepoint is not None:  # the code is in this process already
             check_savepoint(request.savepoint, self._read_blob, Plan.decode(request.plan))
         self._push(now, wall)
-        return answer
+        return self._states(now) if isinstance(request, GetStates) and isinstance(answer, Done) else answer
+
+    def _states(self, now: float) -> States:
+        """Carry the questions of the query that Nimbus has just accepted to its workers. Dead ones never answer."""
+        queries = self.nimbus.worker_questions.states
+        for supervisor, question in queries.take_questions():
+            if (worker := dict(self.workers(question.topology_id)).get(Slot(supervisor, question.port))) is not None:
+                queries.hear(worker.state_answers.answer(question, now))
+        return queries.take_finished(float("inf"))[0][1]
 
     def step(self, now: float) -> float:
         """Make one pass over everything. Returns when the next one is due. `now` or less means immediately."""

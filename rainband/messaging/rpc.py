@@ -225,8 +225,15 @@ class RpcClient:
         threading.Event().wait(REST_S)
         return self._reach(until)[0]
 
-    def events(self, timeout_s: float = 0.0) -> list[HeartbeatWanted]:
-        """The messages pushed since the last call. Waits up to `timeout_s` for the first one.
+    def tell(self, request: Request) -> None:
+        """Send a request to the last known leader, and ignore its answer. Without a connection, the request is lost."""
+        with self._lock, suppress(zmq.ZMQError):
+            self._number += 1
+            if self.leader in self._out:
+                self._out[self.leader].send_multipart([_NUMBER.pack(self._number), _encode(request)], zmq.NOBLOCK)
+
+    def events(self, timeout_s: float = 0.0, bell: WakeUp | None = None) -> list[HeartbeatWanted]:
+        """The messages pushed since the last call. Waits up to `timeout_s` for the first one, or until `bell` rings.
 
         Long-lived clients should call this regularly, because libzmq keeps 14 KiB for each broken connection to a
         Nimbus until the socket is used again.
@@ -234,7 +241,10 @@ class RpcClient:
         with self._lock:
             self._drain()
             if not self._pushes and timeout_s > 0:
-                self._poll(list(self._out), zmq.POLLIN, timeout_s)
+                watched = [*self._out.values(), *([bell.descriptor] if bell is not None else [])]
+                zmq.zmq_poll([(item, zmq.POLLIN) for item in watched], poll_ms(timeout_s))
+                if bell is not None:
+                    bell.clear()
                 self._drain()
             found = list(self._pushes)
             self._pushes.clear()

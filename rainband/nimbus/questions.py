@@ -21,6 +21,7 @@ from rainband.records.checkpoints import CheckpointSummary
 from rainband.records.questions import Answers, GetAnswers
 from rainband.records.requests import (
     Checkpoints,
+    Done,
     GetCheckpoints,
     GetCluster,
     GetErrors,
@@ -29,6 +30,7 @@ from rainband.records.requests import (
     ListTopologies,
     Response,
 )
+from rainband.records.states import GetStates, PassStates
 from rainband.records.statistics import Errors, Statistics, Topologies, TopologySummary
 
 
@@ -61,6 +63,8 @@ class Questions:
             GetStatistics: self._statistics,
             GetErrors: self._errors,
             GetAnswers: self._ask_workers,
+            GetStates: self._ask_for_states,
+            PassStates: self._hear_states,
             GetCheckpoints: self._get_checkpoints,
             GetCluster: self._cluster,
         }
@@ -131,6 +135,14 @@ class Questions:
             entry.topology_id, request.question, entry.supervisors, now, request.repeat
         )
         return Answers(asked)
+
+    def _ask_for_states(self, request: GetStates, now: float, wall: float) -> Response:
+        """Done means that workers are asked, so the caller must hold the request until its query is finished."""
+        return self._worker_questions.states.ask(self._topologies.find(request.name).entry, request, now) or Done()
+
+    def _hear_states(self, request: PassStates, now: float, wall: float) -> Response:
+        self._worker_questions.states.hear(request.found)
+        return Done()
 
     def _get_checkpoints(self, request: GetCheckpoints, now: float, wall: float) -> Response:
         known = self._topologies.find(request.name)

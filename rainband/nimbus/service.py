@@ -57,6 +57,7 @@ from rainband.records.requests import (
     Submit,
     Upload,
 )
+from rainband.records.states import GetStates
 from rainband.topology.plan import Plan
 
 log = logging.getLogger("rainband.nimbus")
@@ -130,6 +131,7 @@ class NimbusService:
         self._bundles = BundleStore(opened.blobs, config["nimbus.upload.expiry.secs"], clock.now())
         self._peers: dict[str, bytes] = {}
         self._logs = LogRequests()
+        self._askers: dict[str, tuple[bytes, int]] = {}  # the clients that wait for states, by token
         self._held = HeldSubmits(self._copy)
         self._stopping = threading.Event()
         self._troubles: dict[str, str] = {}
@@ -176,7 +178,12 @@ class NimbusService:
         for peer, request_id, request in requests:
             if isinstance(request, Submit) and self._must_wait(peer, request_id, request):
                 continue
-            self._server.reply(peer, request_id, self._answer(request, peer))
+            response = self._answer(request, peer)
+            if isinstance(request, GetStates) and isinstance(response, Done):
+                self._askers[request.token] = peer, request_id
+            else:
+                self._server.reply(peer, request_id, response)
+        self._pass_states(now)
         self._take_copies()
         self._tick(now)
 
@@ -184,6 +191,8 @@ class NimbusService:
         wait_s: float = self.config["nimbus.monitor.freq.secs"]
         if self._nimbus is not None and not self._nimbus.troubles:  # after a failed write, do not retry at once
             wait_s = min(wait_s, self._nimbus.next_deadline() - now)
+        if self._nimbus is not None:
+            wait_s = min(wait_s, self._nimbus.worker_questions.states.next_deadline() - now)
         return max(0.0, min(wait_s, self._held.deadline() - now))
 
     def stop(self) -> None:
@@ -240,6 +249,8 @@ class NimbusService:
         log.warning("stale leader: epoch %d is over: %s", self.nimbus.epoch, reason)
         self._nimbus = None
         self._peers.clear()
+        while self._askers:
+            self._server.reply(*self._askers.popitem()[1], self._not_leader())
         for one in self._held.take_all():
             self._server.reply(one.peer, one.request_id, self._not_leader())
 
@@ -346,6 +357,16 @@ class NimbusService:
             return False
         self._held.add(HeldSubmit(peer, request_id, request, digest, self.clock.now() + COPY_S, state))
         return True
+
+    def _pass_states(self, now: float) -> None:
+        """Send questions about state to their workers, and the answers to the clients that wait for them."""
+        if self._nimbus is None or not self._askers:
+            return
+        queries = self._nimbus.worker_questions.states
+        for supervisor, question in queries.take_questions():
+            self._push(supervisor, HeartbeatWanted(question.topology_id, question))
+        for token, states in queries.take_finished(now):
+            self._server.reply(*self._askers.pop(token), states)
 
     def _copy(self, digest: str) -> None:
         if self._copies is not None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from rainband.nimbus.state_queries import StateQueries
 from rainband.records.questions import Question, WorkerAnswer
 
 KEPT_S = 10.0
@@ -28,6 +29,7 @@ class WorkerQuestions:
     """The open questions by token. Forgets a question if its client has been silent for KEPT_S."""
 
     def __init__(self) -> None:
+        self.states = StateQueries()  # whose clients do not ask again, but wait
         self._open: dict[str, OpenQuestion] = {}
         self._to_ask: list[tuple[str, Question, frozenset[str]]] = []
 

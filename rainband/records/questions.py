@@ -12,6 +12,7 @@ from typing import Any, Literal, Union
 from rainband.records.letters import AskLetters, LettersFound, ReplayLetters, ReplayProgress
 from rainband.records.probes import AskProbe, LoopBlocked, ProbeProgress
 from rainband.records.record import Record, Token
+from rainband.records.states import AskStates, StatesFound
 
 LogLevel = Literal["DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"]
 
@@ -46,18 +47,6 @@ class AskPending(Record, frozen=True, tag="ask_pending"):
     roots: tuple[int, ...] = ()
 
 
-class AskState(Record, frozen=True, tag="ask_state"):
-    """Asks for the state that the bolt `component` keeps for a key (encoded as a row). The answer is a StateFound.
-
-    `as_json` is for a client that lacks the classes of the state: it gets what JSON would show.
-    """
-
-    token: Token
-    component: str
-    key: bytes
-    as_json: bool = False
-
-
 class SetLogLevel(Record, frozen=True, tag="set_log_level"):
     """Changes the level of `logger` ('' is the root) for `for_s` seconds. The answer is a CurrentLogLevel."""
 
@@ -75,7 +64,7 @@ class AskProfile(Record, frozen=True, tag="ask_profile"):
 
 
 Question = Union[
-    AskStacks, AskTuples, AskPending, AskState, SetLogLevel, AskProfile, AskLetters, ReplayLetters, AskProbe
+    AskStacks, AskTuples, AskPending, AskStates, SetLogLevel, AskProfile, AskLetters, ReplayLetters, AskProbe
 ]
 
 
@@ -140,13 +129,6 @@ class PendingRows(Record, frozen=True, tag="pending_rows"):
     waiting: tuple[WaitingTuple, ...] = ()
 
 
-class StateFound(Record, frozen=True, tag="state_found"):
-    """The states of a key that differ from their default, in one worker: an encoded dict by attribute."""
-
-    token: Token
-    state: bytes
-
-
 class CurrentLogLevel(Record, frozen=True, tag="log_level_set"):
     """The `level` that the logger has now."""
 
@@ -171,7 +153,7 @@ class Profile(Record, frozen=True, tag="profile"):
 
 
 Answer = Union[
-    StacksText, TappedTuples, PendingRows, StateFound, CurrentLogLevel, Profile, LettersFound, ReplayProgress,
+    StacksText, TappedTuples, PendingRows, StatesFound, CurrentLogLevel, Profile, LettersFound, ReplayProgress,
     ProbeProgress, LoopBlocked,
 ]
 

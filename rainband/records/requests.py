@@ -15,6 +15,7 @@ from rainband.records.history import History
 from rainband.records.logs import FoundLogs, GetLogs, Logs
 from rainband.records.questions import Answers, GetAnswers
 from rainband.records.record import Record, Token
+from rainband.records.states import GetStates, PassStates, States
 from rainband.records.statistics import ClusterSummary, Errors, Statistics, Topologies, TopologySummary
 
 
@@ -171,6 +172,7 @@ Request = Union[
     SupervisorHeartbeat, Upload, Download, Submit, Kill, Activate, Deactivate, Rebalance, Drain,
     ListTopologies, GetStatistics, GetErrors, GetTopology, GetAnswers, GetHistory,
     GetCluster, TakeSavepoint, StateCopied, GetCheckpoints, GetLogs, FoundLogs, CheckLoad, GetVersions, CopyEarly,
+    GetStates, PassStates,
 ]
 
 
@@ -205,5 +207,5 @@ class Failure(Record, frozen=True, tag="failure"):
 
 Response = Union[
     Done, Failure, HeartbeatReply, Piece, Topologies, TopologySummary, Statistics, Errors, Answers, History,
-    ClusterSummary, Savepoint, Checkpoints, Logs, LoadChecked, Versions, DrainProgress, CopiedEarly,
+    ClusterSummary, Savepoint, Checkpoints, Logs, LoadChecked, Versions, DrainProgress, CopiedEarly, States,
 ]

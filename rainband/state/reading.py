@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from rainband.state.keys import PairKey, looks_like_record
 from rainband.state.rows import ABSENT
 from rainband.state.tables import SHARED, Table
+from rainband.topology.plan import ComponentPlan
 
 
 def state_of(tables: Mapping[str, Table], key: Sequence[object], bare: bool, key_fields: int) -> dict[str, Any]:
@@ -31,6 +33,21 @@ def state_of(tables: Mapping[str, Table], key: Sequence[object], bare: bool, key
         if value is not ABSENT:
             found[name] = value
     return found
+
+
+def state_of_row(tables: Mapping[str, Table], row: object) -> dict[str, Any]:
+    """As `state_of`, for a key as the tables have it."""
+    values = {name: table.shown(row) for name, table in tables.items() if not table.shared and name[0] != "_"}
+    return {name: value for name, value in values.items() if value is not ABSENT}
+
+
+def parts_of_row(row: Any, component: ComponentPlan) -> tuple[Any, ...]:
+    """The key with which `state_of` finds a row."""
+    bare, start = len(component.key_fields) == 1, []
+    if component.has_records and looks_like_record(row, bare):
+        row, start = row[0], [row[1][0] if isinstance(row[1], tuple) else row[1]]
+    row = tuple(row) if type(row) is PairKey else row
+    return (*([row] if bare or not isinstance(row, tuple) else row), *start)
 
 
 def is_window(row: object, key: object, start: object) -> bool:

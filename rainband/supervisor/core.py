@@ -31,6 +31,7 @@ from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted, Supervi
 from rainband.records.logs import LogQuery
 from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import Question
+from rainband.records.states import AskStates
 from rainband.supervisor.assignment_changes import AssignmentChanges, changes_in, wanted_by_port
 from rainband.supervisor.disk import SupervisorMemory
 from rainband.supervisor.slot import LogLine, SlotPhase, SlotState
@@ -335,7 +336,9 @@ class SupervisorCore:
         if progress.logs is not None:
             return [SearchLogs(progress.logs)]
         if progress.question is not None:
-            return [AskWorker(port, progress.question) for port in self._ports_of(progress.topology_id)]
+            question, ports = progress.question, self._ports_of(progress.topology_id)
+            only = question.port if isinstance(question, AskStates) else None
+            return [AskWorker(port, question) for port in ports if only in (None, port)]
         self.heartbeat_at = now
         return []
 

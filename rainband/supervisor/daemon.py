@@ -40,6 +40,7 @@ from rainband.messaging.sockets import check_exposure
 from rainband.records.heartbeats import SupervisorHeartbeat
 from rainband.records.placement import Assignment
 from rainband.records.questions import Answer, WorkerAnswer
+from rainband.records.states import PassStates, StatesFound
 from rainband.supervisor import core, ports, processes, slot
 from rainband.supervisor.cleanup import DirectoryCleanup
 from rainband.supervisor.core import ReportTimes, SupervisorAction, SupervisorCore
@@ -133,7 +134,10 @@ class Supervisor:
         return self.control.send(port, message)
 
     def collect_answer(self, port: int, answer: Answer) -> None:
-        """Store the answer of one worker for the next heartbeat."""
+        """Store the answer of one worker for the next heartbeat. An application waits for states, so they go now."""
+        if isinstance(answer, StatesFound):
+            self.nimbus_link.pass_on(PassStates(answer))
+            return
         current = self.controllers[port].slot
         if current.topology is not None:
             named = WorkerAnswer(f"{self.host}:{port} pid {current.pid}", answer)

@@ -13,7 +13,9 @@ from dataclasses import dataclass
 
 from rainband.errors import RainbandError, SupervisorReplaced
 from rainband.messaging.rpc import TIMEOUT_S, RpcClient
+from rainband.messaging.sockets import WakeUp
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted, SupervisorHeartbeat
+from rainband.records.states import PassStates
 
 LISTEN_S = 0.02
 GOODBYE_S = 1.0
@@ -60,7 +62,8 @@ class NimbusLink:
         self._client = client
         self._patience_s = patience_s(lease_s)
         self._wake = wake
-        self._out: queue.SimpleQueue[SupervisorHeartbeat | None] = queue.SimpleQueue()
+        self._out: queue.SimpleQueue[SupervisorHeartbeat | PassStates | None] = queue.SimpleQueue()
+        self._bell = WakeUp()
         self._news: queue.SimpleQueue[NimbusEvent] = queue.SimpleQueue()
         self.busy = False
         self._thread = threading.Thread(target=self._run, name="uplink", daemon=True)
@@ -71,6 +74,12 @@ class NimbusLink:
         assert not self.busy
         self.busy = True
         self._out.put(heartbeat)
+        self._bell.ring()
+
+    def pass_on(self, answer: PassStates) -> None:
+        """Send an answer of a worker. If it is lost, its client asks again."""
+        self._out.put(answer)
+        self._bell.ring()
 
     def take(self) -> list[NimbusEvent]:
         """All events since the last call."""
@@ -88,23 +97,29 @@ class NimbusLink:
         if goodbye is not None:
             self._out.put(goodbye)
         self._out.put(None)
+        self._bell.ring()
         self._thread.join(2 * GOODBYE_S + self._client.timeout_s)
         self._client.close()
+        if not self._thread.is_alive():
+            self._bell.close()
 
     def _run(self) -> None:
         while True:
             try:
-                heartbeat = self._out.get_nowait()
+                message = self._out.get_nowait()
             except queue.Empty:
                 self._listen()
                 continue
-            if heartbeat is None:
+            if message is None:
                 return
-            self._tell(self._call(heartbeat))
+            if isinstance(message, SupervisorHeartbeat):
+                self._tell(self._call(message))
+            else:
+                self._client.tell(message)
 
     def _listen(self) -> None:
         try:
-            for progress in self._client.events(LISTEN_S):
+            for progress in self._client.events(LISTEN_S, self._bell):
                 self._tell(NimbusPush(progress))
         except RainbandError:
             threading.Event().wait(LISTEN_S)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import re
 from collections.abc import Callable, Mapping
 from enum import StrEnum
 from urllib.parse import urlsplit
@@ -25,17 +26,22 @@ JSON = "application/json"
 
 
 class Role(StrEnum):
-    """What a caller may do: only read, also change what runs, or also edit and deploy flows, which runs code."""
+    """What a caller may do: only read, also change what runs, or also edit and deploy flows, which runs code.
+
+    QUERY is for applications, which may ask for state and nothing else.
+    """
 
     READ = "read"
     OPERATE = "operate"
     DEPLOY = "deploy"
+    QUERY = "query"
 
     def includes(self, needed: Role) -> bool:
         return self is needed or needed in INCLUDED.get(self, ())
 
 
-INCLUDED = {Role.OPERATE: (Role.READ,), Role.DEPLOY: (Role.READ, Role.OPERATE)}
+INCLUDED = {Role.OPERATE: (Role.READ, Role.QUERY), Role.DEPLOY: (Role.READ, Role.OPERATE, Role.QUERY)}
+STATE_PATH = re.compile(r"/api/topologies/[^/]+/state")
 
 
 class Caller(Record, frozen=True):
@@ -60,7 +66,7 @@ def admit(headers: Mapping[str, str], find: Callable[[str], Caller | None], expo
     if not exposed and is_loopback(host) and not any(name in headers for name in OF_PROXIES):
         token = token_in(headers.get("authorization", ""))
         caller = find(token) if token else None
-        return caller if caller is not None and caller.role is Role.DEPLOY else LOCAL
+        return caller if caller is not None and caller.role in (Role.DEPLOY, Role.QUERY) else LOCAL
     caller = find(token_in(headers.get("authorization", "")))
     if caller is None:
         fix = "Create one with: rainband token create. In a browser, enter it as the password, with any user name"
@@ -97,6 +103,12 @@ def check_site(headers: Mapping[str, str]) -> None:
         raise NotAllowed(f"the request comes from another site: {(origin or site)[:80]}", "Open the page itself")
 
 
+def check_path(caller: Caller, path: str) -> None:
+    """Raises NotAllowed if `caller` may only ask for state, and this is another path."""
+    if caller.role is Role.QUERY and not STATE_PATH.fullmatch(path):
+        raise NotAllowed(f"the token {caller.name!r} may only ask for state", "Use POST /api/topologies/NAME/state")
+
+
 def check_role(caller: Caller, role: Role, headers: Mapping[str, str]) -> None:
     """Raises NotAllowed if `caller` lacks `role`, and UsageError for a change that is not JSON."""
     if role is Role.READ:
@@ -105,7 +117,7 @@ def check_role(caller: Caller, role: Role, headers: Mapping[str, str]) -> None:
         fix = "Open the address that rainband edit has printed, or create one with: rainband token create --role deploy"
         raise NotAllowed("flows need a token with the role deploy", fix)
     if not caller.role.includes(role):
-        fix = "Create another one with: rainband token create --role operate"
+        fix = f"Create another one with: rainband token create --role {role}"
         raise NotAllowed(f"the token {caller.name!r} may only read", fix)
     if headers.get("content-type", "").partition(";")[0].strip().lower() != JSON:
         raise UsageError("requests that change something must contain JSON", f"Send content-type: {JSON}")

@@ -30,7 +30,7 @@ from rainband.errors import (
     UsageError,
 )
 from rainband.records.as_json import to_json
-from rainband.ui.access import JSON, Caller, TokenWanted, admit, check_role, check_site
+from rainband.ui.access import JSON, Caller, Role, TokenWanted, admit, check_path, check_role, check_site
 from rainband.ui.answers import Problem
 from rainband.ui.audit import AuditLog
 from rainband.ui.cluster_view import ClusterView, LiveTuples
@@ -40,6 +40,7 @@ from rainband.ui.openapi import DESCRIBED
 STATIC = Path(__file__).parent / "static"
 API = "/api"
 LIVE_S = 0.5
+QUERIES_AT_ONCE = 32
 BODY_BYTES_MAX = 64 * 1024
 # The first class that matches counts.
 STATUS: dict[type[RainbandError], int] = {
@@ -101,6 +102,7 @@ class Gate:
         app = self.app
         try:
             scope["caller"] = admit(Headers(scope=scope), self.find, self.exposed)
+            check_path(scope["caller"], scope["path"])
         except RainbandError as error:
             app = response = refusal(error)
             if self.audit is not None and scope.get("method") == "POST":
@@ -110,6 +112,10 @@ class Gate:
 
 
 def _route(endpoint: Endpoint, served: Served) -> Route:
+    is_query = endpoint.role is Role.QUERY
+    # Questions that wait through a deploy have threads of their own, so that the page still gets answers.
+    threads = anyio.CapacityLimiter(QUERIES_AT_ONCE) if is_query else None
+
     async def answer(request: Request) -> Response:
         caller: Caller = request.scope["caller"]
         order: object = None
@@ -119,13 +125,14 @@ def _route(endpoint: Endpoint, served: Served) -> Route:
             check_role(caller, endpoint.role, request.headers)
             order = await _given(request, endpoint)
             question = Question(request.path_params, order, caller)
-            found = await run_in_threadpool(endpoint.respond, served.view, question)
+            found = await anyio.to_thread.run_sync(endpoint.respond, served.view, question, limiter=threads)
             response = _answer(endpoint, served, question, found)
         except RainbandError as error:
             problem, response = str(error), refusal(error)
         if endpoint.method == "POST":
             address = request.client.host if request.client is not None else ""
-            served.audit.add(caller.name, address, request.url.path, order, response.status_code, problem)
+            audit = served.audit.add_query if is_query else served.audit.add
+            audit(caller.name, address, request.url.path, order, response.status_code, problem)
         return response
 
     return Route(endpoint.path.removeprefix(API), answer, methods=[endpoint.method])

@@ -34,6 +34,7 @@ class AuditLog:
         self.path = path
         self._clock = clock
         self._minute = self._strangers = 0
+        self._queries: tuple[int, set[object]] = (0, set())  # a minute, and the kinds of questions that it has had
 
     def add_stranger(self, address: str, path: str, answer: int, problem: str) -> None:
         """Add an order that was refused before its caller was known."""
@@ -43,6 +44,17 @@ class AuditLog:
             problem += ". Further orders without a valid token are left out for the rest of this minute"
         if self._strangers <= STRANGERS_MAX:
             self.add("", address, path[:300], None, answer, problem)
+
+    def add_query(self, caller: str, address: str, path: str, order: object, answer: int, problem: str) -> None:
+        """Add a question about state. Applications ask all the time, so equal ones get one entry a minute.
+
+        Its keys are users' data, which may be masked. So it has only the component, and no text that may quote a key.
+        """
+        minute, component = int(self._clock.now() // 60), getattr(order, "component", "")[:100]
+        self._queries = self._queries if self._queries[0] == minute else (minute, set())
+        if (kind := (caller, address, answer, (path, component) if answer == 200 else None)) not in self._queries[1]:
+            self._queries[1].add(kind)
+            self.add(caller, address, path, {"component": component}, answer, problem if order is None else "")
 
     def add(self, caller: str, address: str, path: str, order: object, answer: int, problem: str) -> None:
         at = datetime.fromtimestamp(self._clock.wall(), UTC).isoformat(timespec="milliseconds")

@@ -23,6 +23,7 @@ from rainband.ui.answers import ListedTopologies, ListedTopology, Settings, Topo
 from rainband.ui.planned import graph_of, settings_of
 from rainband.ui.prometheus import exposition
 from rainband.ui.questions import WantedLogs, WantedTuples
+from rainband.ui.states import StateRoute
 
 LOGS_S = 5.0
 POLL_S = 0.05
@@ -79,6 +80,7 @@ class ClusterView:
     def __init__(self, control: Control, clock: Clock | None = None) -> None:
         self.control = control
         self.clock: Clock = clock if clock is not None else SystemClock()
+        self.states = StateRoute(control, self.clock)
         self._looks: dict[str, Look] = {}
         self._lock = threading.Lock()
 

@@ -34,6 +34,7 @@ from rainband.ui.questions import (
     WantedLogs,
     WantedTuples,
 )
+from rainband.ui.states import FoundStates, WantedStates
 
 EVENTS = "text/event-stream"
 SCRAPED = "text/plain; version=0.0.4"
@@ -200,6 +201,14 @@ ENDPOINTS = (
         WantedTuples,
         role=Role.OPERATE,
         media=EVENTS,
+    ),
+    Endpoint(
+        f"{NAMED}/state",
+        "The state that one of its bolts has for some keys, or a page of all keys",
+        FoundStates,
+        lambda view, asked: view.states.answer(asked.name, asked.given),
+        WantedStates,
+        Role.QUERY,
     ),
     Endpoint(
         f"{NAMED}/dead-letters",

@@ -48,7 +48,7 @@ def _as_answered(name: str, schema: dict[str, Any]) -> None:
         return
     if list(properties.get("type", ())) == ["enum"]:
         del properties["type"]
-    schema["required"] = list(properties)
+    schema["required"] = ["states"] if name == "FoundStates" else list(properties)
     for field, found in properties.items():
         if field in USERS_OWN or name == "Distribution":
             properties[field] = _or_null(found)

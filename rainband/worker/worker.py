@@ -38,6 +38,7 @@ from rainband.worker.offloop.spouts import replay_due
 from rainband.worker.probes import PROBE, WorkerProbes
 from rainband.worker.reporting.errors import ErrorReports
 from rainband.worker.reporting.heartbeat import held_errors, report_work, task_count
+from rainband.worker.reporting.state_answers import StateAnswers
 from rainband.worker.reporting.user_errors import UserErrors
 from rainband.worker.state_keeper import StateKeeper
 from rainband.worker.surroundings import Surroundings
@@ -112,6 +113,7 @@ class Worker:
         )
         self.lifecycle.survivors = survivors
         self.replays = LetterReplays(wiring, self.keeper.clocks)
+        self.state_answers = StateAnswers(self)
         self.probes = WorkerProbes(wiring, self.flusher)
         self.timeout_s: float = float(self.config["topology.message.timeout.secs"])
         # With state, spouts do not replay, and if a tree timed out, event time would pass it.

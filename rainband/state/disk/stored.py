@@ -48,6 +48,9 @@ class StoredTable(Protocol):
     def with_prefix(self, prefix: str) -> Any:
         """Iterate over the encoded rows whose keys are text that begins like this."""
 
+    def keys_after(self, key: object, limit: int) -> list[Any]:
+        """The next rows in the order of their `stored_key`, integers first, each as that key and the encoded row."""
+
     def due_after(self, position: Position, until: float, limit: int) -> list[Any]:
         """The next rows that are due up to `until`, each as its Position followed by the encoded row."""
 

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from rainband.records.heartbeats import WorkerState
 from rainband.records.letters import AskLetters, ReplayLetters
 from rainband.records.probes import AskProbe
-from rainband.records.questions import Answer, AskPending, AskState, AskTuples
+from rainband.records.questions import Answer, AskPending, AskTuples
+from rainband.records.states import AskStates
 from rainband.worker.reporting.letter_answers import answer_letters
-from rainband.worker.reporting.state_answers import answer_state
 from rainband.worker.reporting.trace import pending_rows
 
 if TYPE_CHECKING:
@@ -20,8 +20,8 @@ def answer_to(question: object, worker: Worker, now: float) -> Answer | None:
     """The answer, or None if there is none yet, or if the question is for the process and not for the worker."""
     if isinstance(question, AskPending):
         return pending_rows(worker, question, now)
-    if isinstance(question, AskState):
-        return answer_state(worker.wiring.stateful.values(), question)
+    if isinstance(question, AskStates):
+        return worker.state_answers.answer(question, now)
     is_restored = worker.state is WorkerState.RUNNING
     if isinstance(question, AskLetters) and is_restored:
         return answer_letters(worker.wiring.tasks.values(), question, worker.plan, worker.config["topology.tap.mask"])

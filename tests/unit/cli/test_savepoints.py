@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rainband import ReliableSpout, State, StatefulBolt, TopologyBuilder, Tumbling, Tuple, Window, WindowedBolt
-from rainband.cli.savepoints import key_parts
+from rainband.cli.state import key_parts
 
 
 class Clicks(ReliableSpout):

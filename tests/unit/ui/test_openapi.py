@@ -39,7 +39,7 @@ def test_every_route_is_documented_and_says_who_may_use_it(tmp_path: Path) -> No
         operation = DOCUMENT["paths"][prefix + route.path][method.lower()]
         found[prefix + route.path, method] = operation["x-role"]
         assert operation["summary"]
-    assert {role for (_, method), role in found.items() if method == "POST"} == {Role.OPERATE}
+    assert {role for (_, method), role in found.items() if method == "POST"} == {Role.OPERATE, Role.QUERY}
     assert {role for (_, method), role in found.items() if method == "GET"} == {Role.READ}
     assert len(found) == sum(len(methods) for methods in DOCUMENT["paths"].values())
 

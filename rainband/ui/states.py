@@ -1,0 +1,103 @@
+"""The route by which applications read state."""
+
+from __future__ import annotations
+
+import base64
+import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated, Any
+
+import msgspec
+
+from rainband.client.blobs import Control
+from rainband.client.running import sleep
+from rainband.client.states import PAGE_KEYS, StateReader, as_key, first_page
+from rainband.clock import Clock
+from rainband.errors import UsageError
+from rainband.messaging.rpc import RpcClient
+from rainband.records.record import Record
+from rainband.records.states import Page, Showing
+
+HIDDEN_CURSORS_MAX = 10_000
+SHOWING = Showing(as_json=True, masked=True)
+
+
+class WantedStates(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The state of `keys`, each a list of its parts. Without them, up to `limit` keys from the `cursor` on.
+
+    The question waits up to `timeout_s` seconds for workers that start or move.
+    """
+
+    component: str
+    keys: list[list[Any]] | None = None
+    cursor: str | None = None
+    limit: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = PAGE_KEYS
+    timeout_s: Annotated[float, msgspec.Meta(ge=0, le=600)] = 30.0
+
+
+class FoundStates(Record, frozen=True):
+    """The state of each key, by attribute. A page also has its `keys`, and the `cursor` of the next page or null."""
+
+    states: list[dict[str, Any]]
+    keys: list[list[Any]] = []
+    cursor: str | None = None
+
+
+class StateRoute:
+    """Thread-safe. Each question has a connection of its own, because Nimbus answers only when the worker has."""
+
+    def __init__(self, control: Control, clock: Clock) -> None:
+        self._control = control
+        self._clock = clock
+        self._idle: list[RpcClient] = []
+        self._hidden: dict[str, Page] = {}  # cursors that would show a masked key
+
+    def answer(self, name: str, wanted: WantedStates) -> str:
+        """A FoundStates as JSON."""
+        if wanted.keys is not None and wanted.cursor:
+            raise UsageError("the request has both keys and a cursor", "Leave out one of the two")
+        with self._connection() as control:
+            reader = StateReader(control, self._clock.now, sleep, name, wanted.component, SHOWING, wanted.timeout_s)
+            if wanted.keys is not None:
+                found: dict[str, Any] = {"states": reader.of_keys(as_key(wanted.keys), is_strict=True)}
+            else:
+                page = reader.page(self._page_at(wanted.cursor, wanted.limit))
+                found = {"states": [state for _, state in page.pairs], "keys": [key for key, _ in page.pairs]}
+                found["cursor"] = page.next and self._cursor_of(page.next, page.hides_keys)
+        return msgspec.json.encode(found).decode()
+
+    def _cursor_of(self, page: Page, hides_keys: bool) -> str:
+        if not hides_keys:
+            return base64.urlsafe_b64encode(msgspec.json.encode(page)).decode()
+        self._hidden[cursor := secrets.token_hex(16)] = page
+        for oldest in list(self._hidden)[:-HIDDEN_CURSORS_MAX]:
+            self._hidden.pop(oldest, None)
+        return cursor
+
+    def _page_at(self, cursor: str | None, limit: int) -> Page:
+        if not cursor:
+            return first_page(limit)
+        try:
+            page = self._hidden.get(cursor) or msgspec.json.decode(base64.urlsafe_b64decode(cursor), type=Page)
+            if isinstance(page.after, int) and page.after.bit_length() > 63:
+                raise ValueError(page.after)
+        except (ValueError, msgspec.DecodeError):
+            fix = "Pass the cursor of the last answer, or none to start over"
+            raise UsageError("the cursor is not valid, or this server no longer knows it", fix) from None
+        return Page(page.scan, limit, page.after)
+
+    @contextmanager
+    def _connection(self) -> Iterator[Control]:
+        shared = self._control
+        if not isinstance(shared, RpcClient):
+            yield shared
+            return
+        try:
+            own = self._idle.pop()
+        except IndexError:
+            own = RpcClient(shared.seeds, shared.timeout_s, shared.keys)
+        try:
+            yield own
+        finally:
+            self._idle.append(own)

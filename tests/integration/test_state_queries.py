@@ -1,0 +1,45 @@
+"""Questions about state reach real workers, and wait through a deploy and a kill."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from threading import Event
+
+from kit.players import scoring
+from rainband import Client, LocalCluster
+from rainband.cli.main import run
+
+ROWS = [(f"p{n}", n + 1) for n in range(2500)]
+
+
+def test_no_answer_is_wrong_or_missing_during_a_deploy_and_a_kill(capsys):
+    settings = {"state_memory_mb": 1, "tap_mask": ["email"]}
+    with LocalCluster(processes=True, supervisors=2, slots=1) as cluster, ThreadPoolExecutor() as threads:
+        running = cluster.submit(scoring([*ROWS, ("p0", 0)], **settings))
+        running.wait_drained(120)
+        address, is_over = cluster._processes.cluster.address, Event()
+
+        def keep_asking():
+            with Client(address) as client:
+                answers, reader = set(), client.topology("games").state_reader("scores", masked=True, timeout_s=120)
+                while not is_over.wait(0.01):
+                    answers.add(
+                        tuple(state.get("points") for state in reader.of_keys([[name] for name, _ in ROWS[:9]]))
+                    )
+                return answers
+
+        asking = threads.submit(keep_asking)
+        try:
+            cluster.submit(scoring([*ROWS, ("p0", 0)], tasks=4, **settings), replace=True)
+            running.wait_drained(120)
+            cluster.kill_worker("scores")
+            found = {key[0]: state["points"] for key, state in running.scan("scores", timeout_s=120)}
+        finally:
+            is_over.set()
+        assert asking.result() == {tuple(range(1, 10))}
+        assert found == dict(ROWS)
+        capsys.readouterr()
+        assert run(["state", "games", "scores", "--all", "--json", "--nimbus", address]) == 0
+        lines = list(map(json.loads, capsys.readouterr().out.splitlines()))
+        assert (len(lines), lines[0]["key"], lines[0]["state"]["contact"]["email"]) == (len(ROWS), ["p0"], "***")
+        assert run(["state", "games", "scores", "--all", "--nimbus", address]) == 0
+        assert "\n'p1': points = 2\n" in capsys.readouterr().out
