@@ -292,7 +292,13 @@ class DatabaseTable:
 
 def move_database(old_path: Path, new_path: Path) -> None:
     """Rename a database that nobody has open, if there is one. After a crash, call it again. Raises OSError."""
-    if old_path.exists():
-        for suffix in ("-wal", ""):
-            with contextlib.suppress(FileNotFoundError):
-                Path(f"{old_path}{suffix}").replace(f"{new_path}{suffix}")
+    if not old_path.exists():
+        return
+    # The log must never be parted from its file, or be found beside another one.
+    for suffix in ("", "-wal", "-shm"):
+        Path(f"{new_path}{suffix}").unlink(missing_ok=True)
+    with contextlib.suppress(FileNotFoundError):
+        Path(f"{new_path}-wal").hardlink_to(f"{old_path}-wal")
+    old_path.rename(new_path)
+    for suffix in ("-wal", "-shm"):
+        Path(f"{old_path}{suffix}").unlink(missing_ok=True)

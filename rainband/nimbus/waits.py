@@ -227,7 +227,8 @@ class Waits:
         tallies = inherited(summed([old.row.tallies, unsaved]))
         start, positions = handed_on(old.plan, following, reached)
         if old.is_rescaling:
-            row = msgspec.structs.replace(following.row, positions=positions)
+            resume = old.row.resume  # it may have been deactivated while its state was copied
+            row = msgspec.structs.replace(following.row, positions=positions, status=resume, resume=resume)
         else:
             row = versions.taking_over(following.row, reached, positions)
         new = self._topologies.add(TopologyEntry(row, plan).with_row(start=start, tallies=tallies), instead_of=old)

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from rainband.host import directories
-from rainband.supervisor.cleanup import LOGS_S, DirectoryCleanup, outdated
+from rainband.supervisor.cleanup import LOGS_S, WARM_S, DirectoryCleanup, outdated
 from rainband.supervisor.disk import SupervisorDisk
 
 WALL = 10_000.0
@@ -91,3 +91,13 @@ def test_old_logs_of_topologies_that_are_gone_are_deleted(disk: SupervisorDisk) 
     assert all(path.exists() for path in kept)
     cleanup.clean({"running-1"}, 1.0 + LOGS_S, WALL + 10)
     assert [path.exists() for path in kept] == [True, False, False]
+
+
+def test_a_warm_up_that_no_worker_takes_goes_a_while_after_its_copy(disk):
+    cleanup, warm = upkeep_of(disk), directories.warm_directory(disk.topologies, "t-1-7", 6700)
+    warm.mkdir()
+    for now, copying in ((0.0, ["t-1-7"]), (1000.0, ["t-1-7"]), (999.0 + WARM_S, [])):
+        cleanup.clean(set(), now, WALL, copying)
+        assert warm.exists()
+    cleanup.clean(set(), 1000.0 + WARM_S, WALL)
+    assert not warm.exists()
