@@ -107,6 +107,7 @@ class Client:
         self.queue: dict[str, list[Request]] = {}
         self.busy: set[str] = set()
         self.draining: set[str] = set()
+        self.deploying: list = []
         self.refused = 0
         self.history: dict[str, list[Operation]] = {name: [] for name in world.loads}
 
@@ -117,7 +118,7 @@ class Client:
 
     @property
     def idle(self) -> bool:
-        return not any(self.queue.values()) and not self.draining
+        return not any(self.queue.values()) and not self.draining and not self.deploying
 
     def _next(self, lane: str) -> None:
         waiting = self.queue.get(lane)

@@ -8,6 +8,7 @@ files are interleaved in many more ways in the same time.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
@@ -215,12 +216,17 @@ def run_dense(seed: int, directory: Path | None = None) -> DenseOutcome:
     return DenseOutcome(seed, "".join(cluster.violations[:1]), cluster.oracle.judged, cluster.oracle.restores)
 
 
-def run_on_disk(seed: int) -> DenseOutcome:
-    """A run in which a few rows fill the memory, and the files are swept all the time, in small slices."""
+@contextmanager
+def little_memory():
+    """A few rows fill the memory, and the files are swept all the time, in small slices."""
     with (
-        TemporaryDirectory() as directory,
         patch.multiple(disk_state, ROWS_SHARE=0.004),
         patch.multiple(disk_tables, RECORD_BYTES=4),
         patch.multiple(disk_chain, SLICE_BYTES=400, COPY_BYTES=400, FILE_BYTES=8000, SWEEP_PACE=0),
     ):
+        yield
+
+
+def run_on_disk(seed: int) -> DenseOutcome:
+    with TemporaryDirectory() as directory, little_memory():
         return run_dense(seed, Path(directory))

@@ -6,9 +6,12 @@ from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING, Any
 
+from rainband.nimbus.admission import apply_reshape
+from rainband.nimbus.entries import Reshape
 from rainband.records.probes import AskProbe
-from rainband.records.requests import Activate, Deactivate, Kill, Rebalance
+from rainband.records.requests import Activate, Deactivate, Kill, Rebalance, Submit
 from simulation.control import ControlFaults
+from simulation.deploys import DeployingClient
 from simulation.drains import HostDrain
 from simulation.options import Options
 from simulation.topologies import Filter, Pass, Sink, Split
@@ -311,3 +314,15 @@ class Faults(ControlFaults):
         name = self._name(fault)
         if not self.world.loads[name].plan.has_state:
             self.world.client.want(name, self.world.submission(name, replace=True, wait_s=fault.size * 3.0))
+        elif self.world.options.edition >= 7:
+            self._deploy(name, fault)
+
+    def _deploy(self, name: str, fault: Fault) -> None:
+        """With the first numbers of tasks, or with others for one bolt. One client in four is killed on the way."""
+        world, load = self.world, self.world.loads[name]
+        bolt = sorted(load.inputs)[fault.other % len(load.inputs)]
+        tasks = {bolt: 1 + fault.number % 4} if fault.size < 0.5 else {}
+        plan = apply_reshape(load.plan, Reshape(None, tasks), tasks)
+        request = Submit(name, plan.encode(), token=str(next(world.tokens)), replace=True, wait_s=fault.size * 3.0)
+        world.laws.deployed.add(name)
+        DeployingClient(world, request, world.time + (fault.lasts if fault.other % 4 == 0 else float("inf")))

@@ -62,7 +62,9 @@ def silent(state: State, restless: bool) -> list[State]:
     if state is None:
         return [None]
     if restless and state.status in RUNNING:
-        return [state, replace(state, status=TopologyStatus.REBALANCING, resume=state.status)]
+        # While it copies its state for more tasks, it can still be activated. Afterwards it has another id.
+        rebalancing = replace(state, status=TopologyStatus.REBALANCING, resume=state.status)
+        return [state, rebalancing, replace(state, topology_id="")]
     if state.status is TopologyStatus.REBALANCING:
         # With more tasks it has another id.
         return [state, *silent(replace(state, status=state.resume, topology_id=""), restless)]

@@ -18,6 +18,7 @@ from rainband.cluster.positions import MemoryPositions
 from rainband.errors import SupervisorReplaced
 from rainband.host.heartbeat_budget import PositionTurns
 from rainband.host.messages import FromWorker, ToWorker
+from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted
 from rainband.records.placement import Assignment
 from rainband.records.questions import Answer
@@ -29,6 +30,7 @@ from rainband.supervisor.nimbus_link import patience_s
 from rainband.supervisor.slot import SlotPhase, SlotTimeouts
 from rainband.supervisor.slot_controller import SlotController, worker_reports
 from rainband.supervisor.worker_liveness import ProcessSample, WorkerLiveness
+from simulation.deploys import LOAD_S, HostFiles
 from simulation.processes import BEAT_S, CONTROL_S, Handle, HostClock, WorkerProcess
 from simulation.stateful import SimStateFiles
 
@@ -58,6 +60,7 @@ class Host:
         self.positions: dict[str, MemoryPositions] = {}
         self.saved_positions: dict[str, MemoryPositions] = {}
         self.state_files: list[SimStateFiles] = []
+        self.files = HostFiles(world, name)
         self.saved_homes: set[str] = set()
         self.saved_memory = msgspec.json.encode(self.memory)
         self.processes: dict[int, WorkerProcess] = {}
@@ -94,6 +97,7 @@ class Host:
         for process in list(self.processes.values()):
             process.kill(from_outside=True)
         self.positions = copy.deepcopy(self.saved_positions)
+        self.files.lose_databases()
         if self.world.options.edition >= 2:
             self.homes = {name: home for name, home in self.homes.items() if name in self.saved_homes}
         self.world.note(f"host {self.name} off")
@@ -216,6 +220,7 @@ class Supervisor:
         )
         self.turns: PositionTurns[tuple[int, int]] = PositionTurns()
         self.localizing: set[str] = set()
+        self.load_results: dict[str, LoadResult | None] = {}
         self.heard: list[tuple[int, FromWorker]] = []
         self.ended: list[WorkerProcess] = []
         self.replies: list[tuple[int, Response | None]] = []
@@ -361,6 +366,11 @@ class Supervisor:
                     self._give(digest)
                 case core.UploadState(topology_id=topology_id, name=name) if self.world.options.edition >= 6:
                     self._upload_state(topology_id, name)
+                case core.WantLoadChecks(checks=checks):
+                    for check in checks:
+                        if check.token not in self.load_results:
+                            self.world.after(self.world.rpc.choice(LOAD_S), self._load, check)
+                    self.load_results = {check.token: self.load_results.get(check.token) for check in checks}
                 case core.SaveMemory():
                     self.remember()
                 case core.SaveAssignment(assignment=assignment):
@@ -368,6 +378,12 @@ class Supervisor:
                 case core.RemoveAssignment(topology_id=topology_id):
                     if topology_id in self.machine.homes:
                         self.machine.homes[topology_id] = None
+
+    def _load(self, check: CheckLoad) -> None:
+        if self.running and check.token in self.load_results:
+            self.load_results[check.token] = self.machine.files.load(check)
+            self.core.heartbeat_at = self.clock_now()
+            self.wake()
 
     def _save_assignment(self, assignment: Assignment) -> None:
         saved = self.machine.homes.get(assignment.topology_id)
@@ -382,6 +398,7 @@ class Supervisor:
         needed = self.core.needed()
         for topology_id in [name for name in self.machine.homes if name not in needed]:
             del self.machine.homes[topology_id]
+            self.machine.files.remove_home(topology_id)
 
     def _localized(self, topology_id: str, reason: str) -> None:
         """The code is here; or it is not, for `reason`."""
@@ -413,6 +430,9 @@ class Supervisor:
                 self.wake()
 
         beat = self.core.heartbeat(self.host, self.incarnation, worker_reports(controllers, self.turns))
+        if self.world.options.edition >= 7:
+            results = {token: result for token, result in self.load_results.items() if result is not None}
+            beat = msgspec.structs.replace(beat, load_results=results)
         self.world.ask(self.machine.name, beat, answered, UNANSWERED_S, self)
 
     def _give(self, digest: str) -> None:

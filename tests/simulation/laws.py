@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rainband.nimbus.drains import read_drained
 from rainband.nimbus.entries import TopologyEntry, read_entries
+from rainband.nimbus.lifecycle import Phase
 from rainband.nimbus.views import workers_wanted_by
 from rainband.records.placement import Slot, TopologyStatus
 from simulation.control import DAMAGED, POOR
@@ -50,7 +51,8 @@ class Laws:
         self.spent_s = 0.0
         self.foreign = {DAMAGED, POOR}
         self.followed: dict[str, str] = {}  # which topology each has taken the place of
-        self.rescaled = {}  # the plans of those that did so in a rebalance
+        self.rescaled = {}  # the plans of those that did so in a rebalance, or with state
+        self.deployed: set[str] = set()  # names of the topologies with state that a client has tried to replace
 
     def wrong(self, law: str, text: str) -> None:
         self.world.wrong(law, text)
@@ -77,7 +79,7 @@ class Laws:
             if successor is not None and successor.row.topology_id in new:
                 self.followed[successor.row.topology_id] = topology_id
                 changed.remove(topology_id)
-                if old[topology_id].is_rescaling:
+                if old[topology_id].is_rescaling or old[topology_id].plan.has_state:
                     self.rescaled[successor.row.topology_id] = new[successor.row.topology_id].plan
         if len(changed) > 1:
             self.wrong("A10", f"one write changes {changed}")
@@ -85,7 +87,7 @@ class Laws:
             self._waits(topology_id, old.get(topology_id), entry)
             self._versions(topology_id, entry)
             is_short = entry.plan.moves_state and 0 < len(entry.slots) < workers_wanted_by(entry)
-            if is_short or entry.supervisors & read_drained(after).keys():
+            if is_short or entry.phase is Phase.COPYING or entry.supervisors & read_drained(after).keys():
                 self.restless.add(entry.name)
             for slot in entry.slots - (old[topology_id].slots if topology_id in old else set()):
                 if slot.supervisor in read_drained(before):
@@ -93,7 +95,7 @@ class Laws:
             self._moves(writer, old.get(topology_id), entry, decided_at)
             if topology_id not in old and topology_id not in self.followed:
                 self._bundle(writer, topology_id, entry.plan.bundle, decided_at)
-            successor = None if entry.is_rescaling else entry.row.successor  # that one brings no code
+            successor = entry.row.successor if entry.phase is Phase.REPLACING else None  # others bring no code
             if successor is not None and (topology_id not in old or old[topology_id].row.successor != successor):
                 self._bundle(writer, successor.row.topology_id, successor.bundle, decided_at)
         for topology_id in sorted(old.keys() - new.keys() - self.foreign):

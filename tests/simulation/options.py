@@ -34,6 +34,7 @@ class Options:
     `id_bits`: so few that ids of edges collide. `steady`: clocks on the wall do not jump although faults say so.
     `stateful`: the topologies keep state, and are judged by other laws. `times`: so much longer than the seed says.
     `crowded`: workers treat a few tuples as they treat thousands, so frames wait for later passes, and spouts for room.
+    `on_disk`: only a few rows of that state fit into memory.
     """
 
     seed: int
@@ -68,6 +69,7 @@ class Options:
     id_bits: int = 62
     steady: bool = False
     stateful: bool = False
+    on_disk: bool = False
     times: int = 1
     crowded: bool = False
     faults: tuple[str, ...] = ()
@@ -192,6 +194,11 @@ def draw_more(rng: Random, kinds: tuple[str, ...], edition: int) -> dict[str, An
     if edition >= 6 and kinds:
         drawn = [kind for kind in ("rescale", "probe") if rng.random() < 0.15]
         more["faults"] = tuple(sorted((*more["faults"], *drawn)))
+    if edition >= 7:
+        more["on_disk"] = rng.random() < 0.5
+        if kinds and more.get("stateful"):
+            drawn = [kind for kind in ("replace_topology", "rescale", "drain") if rng.random() < 0.4]
+            more["faults"] = tuple(sorted({*more["faults"], *drawn}))
     return more
 
 

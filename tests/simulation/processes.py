@@ -215,7 +215,8 @@ class WorkerProcess:
                 pid=self.pid,
                 start=self.start,
                 state_files=files,
-                read_blob=self.world.uploaded.__getitem__,
+                read_blob=self.host.files.savepoint_files(assignment, submitted.load.plan, self.slot),
+                state_directory=self.host.files.home(self.topology_id),
             ),
             survivors,
         )
@@ -359,6 +360,8 @@ class WorkerProcess:
             self.network.close()
         if self.worker is not None and not self.is_closed:
             self.worker.offloop.close()
+        if self.worker is not None:
+            self.worker.keeper.close()
         self.world.disturb()
         self.world.laws.process_gone(self, how)
         self.world.deaths.setdefault(self.address, []).append(self.world.time)

@@ -159,6 +159,8 @@ class StatefulLoad(Load):
         # Simulated hosts read each other's files. Half of the topologies do not know that, and wait for their hosts.
         if options.seed % 2 == 0:
             config["topology.state.url"] = "memory://hosts"
+        if options.on_disk:
+            config["topology.state.memory.mb"] = 1
         builder = TopologyBuilder(self.name, config)
         total = max(1, options.roots // options.topologies)
         first = number * 10 * SPOUT_ROWS

@@ -10,20 +10,26 @@ import hashlib
 import heapq
 import logging
 import re
+import shutil
 import time
 import traceback
+import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import count
 from random import Random
+from tempfile import mkdtemp
 from typing import Any
+from unittest.mock import patch
 
+from rainband.nimbus import early_copies
 from rainband.nimbus.entries import read_entries
 from rainband.records.heartbeats import HeartbeatWanted, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Slot, TopologyStatus
 from rainband.records.requests import Kill, Request, Submit
 from simulation.bounds import Bounds
 from simulation.client import Answer, Caller, Client
+from simulation.dense import little_memory
 from simulation.disks import Disk, SimBlobs
 from simulation.ensemble import Ensemble
 from simulation.faults import Fault, Faults
@@ -77,6 +83,7 @@ class Outcome:
     trace: tuple[str, ...] = ()
     checkpoints: int = 0
     restores: int = 0
+    inherited: int = 0
 
 
 class World:
@@ -84,6 +91,9 @@ class World:
 
     def __init__(self, options: Options, faults: tuple[Fault, ...], trace: bool = False) -> None:
         self.options = options
+        self.directory = mkdtemp(prefix="rainband-simulation-")
+        self.remove_directory = weakref.finalize(self, shutil.rmtree, self.directory, True)
+        self.inherited = 0  # how many workers have found a database when they started from a savepoint
         self.time = START_S
         self.heap: list[tuple[float, float, int, Callable[..., object], tuple[Any, ...]]] = []
         self.serial = 0
@@ -313,6 +323,14 @@ class World:
         self._clear()
         self._check_history()
 
+    def close(self) -> None:
+        for client in list(self.client.deploying):
+            client.kill()
+        for process in self.processes():
+            if process.worker is not None:
+                process.worker.keeper.close()
+        self.remove_directory()
+
     def submission(self, name: str, replace: bool = False, wait_s: float | None = None) -> Submit:
         """A new one; when no answer comes, the client asks it again."""
         plan = self.loads[name].plan.encode()
@@ -370,11 +388,14 @@ class World:
     def _converge(self) -> None:
         """L1: what runs is what should CONVERGE_S after the last fault. L2: its rows are acked 2T later.
 
-        A source that had to begin anew gives its rows at its own pace: that time is its own.
+        A source that had to begin anew gives its rows at its own pace: that time is its own. So is the time that
+        the bolts need if a row becomes hundreds of tuples, of which the credit lets only a few through in each pass.
         """
         if not self.advance(self.healed_at + CONVERGE_S, self._in_place):
             raise Violation(f"L1: not in place {CONVERGE_S:.0f} s after the last fault: {self.describe()}")
-        pace_s = self.options.roots / self.options.rate
+        options = self.options
+        tuples = max(sum(map(load.most, load.inputs)) for load in self.loads.values())
+        pace_s = options.roots * (1.0 / options.rate + tuples / options.credit * options.pass_s)
         if not self.advance(self.healed_at + CONVERGE_S + 2 * self.options.timeout_s + pace_s, self._converged):
             late_s = self.time - self.healed_at
             raise Violation(f"L2: not all is acked {late_s:.0f} s after the last fault: {self.describe()}")
@@ -391,10 +412,15 @@ class World:
             raise Violation(f"A12: not everything is gone: {self.describe()}")
 
     def _check_history(self) -> None:
-        """A9, unless two may answer at once: from the disk of a lone one, or after a session was ended by force."""
+        """A9, unless two may answer at once: from the disk of a lone one, or after a session was ended by force.
+
+        The model knows no savepoints, so it cannot judge topologies with state that were deployed.
+        """
         if {"second_nimbus", "expire_session"} & set(self.options.faults):
             return
         for name, operations in sorted(self.client.history.items()):
+            if name in self.laws.deployed:
+                continue
             if not linearizable(operations, name, restless=name in self.laws.restless):
                 raise Violation(f"A9: no order explains what clients were told of {name}: {tell(operations, name)}")
 
@@ -457,17 +483,21 @@ def run(options: Options, faults: tuple[Fault, ...], trace: bool = False) -> Out
     begin = time.perf_counter()
     world = World(options, faults, trace)
     violation = ""
+    worth_bytes = 0 if options.edition >= 7 else early_copies.WORTH_BYTES
     try:
-        world.play()
+        with patch.object(early_copies, "WORTH_BYTES", worth_bytes), little_memory():
+            world.play()
     except Violation as error:
         violation = f"{error} (at {world.time - START_S:.3f} s, {world.phase})"
         world.note(violation.partition("\n")[0])
+    digest = world.digest_lines()
+    world.close()
     oracles = [submitted.oracle for submitted in world.submitted_topologies.values()]
     return Outcome(
         options,
         faults,
         violation,
-        world.digest_lines(),
+        digest,
         sum(sum(oracle.attempts.values()) for oracle in oracles),
         sum(oracle.executions for oracle in oracles),
         sum(sum(oracle.attempts.values()) - len(oracle.attempts) for oracle in oracles),
@@ -477,4 +507,5 @@ def run(options: Options, faults: tuple[Fault, ...], trace: bool = False) -> Out
         tuple(world.trace or ()),
         sum(oracle.judged for oracle in oracles if isinstance(oracle, StateOracle)),
         sum(oracle.restores for oracle in oracles if isinstance(oracle, StateOracle)),
+        world.inherited,
     )
