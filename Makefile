@@ -15,6 +15,7 @@
 # make soak           a random mix of faults: MINUTES=60 SEED=1
 # make recovery       how long a death is felt: KILLS=30
 # make exactly-once   count words while processes are killed: RUNS=50 SEED=1
+# make series         deploys, rescalings and drains while processes are killed: RUNS=10 SEED=1
 # make simulate       many seeds of the simulated cluster: SEEDS=5000 FIRST=1; also simulate-checkpoints, -speed, -bugs
 # Needs Python 3.11 or later. A C compiler makes rainband faster and is not required.
 
@@ -47,7 +48,7 @@ BUILT := RAINBAND_EXPECT=$(EXPECT) $(BIN)/python -P -m pytest
 BENCH := mkdir -p .venv/bench && ln -sfn ../../benchmarks .venv/bench/benchmarks && \
 	PYTHONPATH=$(CURDIR)/.venv/bench $(BIN)/python -P -m benchmarks
 
-.PHONY: help docs demo test test-deps test-full test-kubernetes smoke wheel release lock bench-faults lint types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery exactly-once exact bench bench-peers install clean
+.PHONY: help docs demo test test-deps test-full test-kubernetes smoke wheel release lock bench-faults lint types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery series exactly-once exact bench bench-peers install clean
 
 help:
 	@sed -n 's/^# \(make .*\)/\1/p' Makefile
@@ -143,6 +144,9 @@ soak: .venv/tools $(INSTALLED)
 
 recovery: .venv/tools $(INSTALLED)
 	PYTHONPATH=tests:examples $(BIN)/python -P -m faults.recovery --kills $(or $(KILLS),30) $(if $(SEED),--seed $(SEED))
+
+series: .venv/tools $(INSTALLED)
+	PYTHONPATH=tests:examples $(BIN)/python -P -m faults.series --runs $(or $(RUNS),10) $(if $(SEED),--seed $(SEED))
 
 exactly-once: .venv/tools $(INSTALLED)
 	PYTHONPATH=tests:examples $(BIN)/python -P -m faults.exactly_once --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
