@@ -30,6 +30,7 @@ COMPARISONS = {
     "drpc": "benchmarks.drpc",
     "kafka-job": "benchmarks.kafka_job.measure",
     "large-state": "benchmarks.large_state",
+    "moving-state": "benchmarks.moving_state",
     "streamparse": "benchmarks.streamparse_job.measure",
     "scaling": "benchmarks.scaling",
     "peers": "benchmarks.compare",
@@ -83,6 +84,6 @@ def flags() -> argparse.ArgumentParser:
     parser.add_argument("--json", action="store_true", help="one line; else indented")
     parser.add_argument("--only", default="", metavar="TEXT", help="all: those whose name contains it")
     parser.add_argument("--rounds", type=int, default=3, help="all, and comparisons: how often each runs")
-    parser.add_argument("--keys", type=int, help="large-state: how many keys")
-    parser.add_argument("--budget-mb", type=int, help="large-state: topology.state.memory.mb")
+    parser.add_argument("--keys", type=int, help="large-state, moving-state: how many keys")
+    parser.add_argument("--budget-mb", type=int, help="large-state, moving-state: topology.state.memory.mb")
     return parser
