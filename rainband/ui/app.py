@@ -35,13 +35,12 @@ from rainband.ui.answers import Problem
 from rainband.ui.audit import AuditLog
 from rainband.ui.cluster_view import ClusterView, LiveTuples
 from rainband.ui.endpoints import EVENTS, Endpoint, Question
-from rainband.ui.openapi import DESCRIBED
+from rainband.ui.openapi import DESCRIBED, described
 
 STATIC = Path(__file__).parent / "static"
 API = "/api"
 LIVE_S = 0.5
 QUERIES_AT_ONCE = 32
-BODY_BYTES_MAX = 64 * 1024
 # The first class that matches counts.
 STATUS: dict[type[RainbandError], int] = {
     TokenWanted: 401, TopologyNotFound: 404, UsageError: 400, NotAllowed: 403, Refused: 409, ClusterUnavailable: 503,
@@ -58,6 +57,14 @@ SAFE = {
 
 
 @dataclass(frozen=True)
+class Extension:
+    """More endpoints, and the `files` of their pages. Their `extension.js` stands in for that of the page."""
+
+    files: Path
+    endpoints: tuple[Endpoint, ...]
+
+
+@dataclass(frozen=True)
 class Served:
     """What the application serves. `find` looks up tokens. `exposed`: other machines can connect."""
 
@@ -66,17 +73,22 @@ class Served:
     find: Callable[[str], Caller | None]
     exposed: bool
     stopping: Callable[[], bool]
+    extension: Extension | None = None
 
 
 def make_app(served: Served) -> ASGIApp:
     """The application. Its streams end when `served.stopping()` is true."""
+    endpoints, files = DESCRIBED, StaticFiles(directory=STATIC, html=True)
+    if served.extension is not None:
+        endpoints = described(served.extension.endpoints)
+        files.all_directories.insert(0, served.extension.files)
     # Without a separate Mount, StaticFiles would answer requests with a wrong method.
-    api = [_route(endpoint, served) for endpoint in DESCRIBED if endpoint.path.startswith(API)]
+    api = [_route(endpoint, served) for endpoint in endpoints if endpoint.path.startswith(API)]
     routes = [
-        *(_route(endpoint, served) for endpoint in DESCRIBED if not endpoint.path.startswith(API)),
+        *(_route(endpoint, served) for endpoint in endpoints if not endpoint.path.startswith(API)),
         Mount(API, routes=api),
         Mount("/monitoring", StaticFiles(directory=STATIC.with_name("monitoring"))),
-        Mount("/", StaticFiles(directory=STATIC, html=True)),
+        Mount("/", files),
     ]
     gate = Middleware(Gate, find=served.find, exposed=served.exposed, audit=served.audit)
     return Starlette(routes=routes, middleware=[gate], exception_handlers={HTTPException: _http, Exception: _failed})
@@ -129,7 +141,8 @@ def _route(endpoint: Endpoint, served: Served) -> Route:
             response = _answer(endpoint, served, question, found)
         except RainbandError as error:
             problem, response = str(error), refusal(error)
-        if endpoint.method == "POST":
+        if endpoint.method == "POST" and (endpoint.is_audited or response.status_code == STATUS[NotAllowed]):
+            order = None if order is None else endpoint.for_audit(order)
             address = request.client.host if request.client is not None else ""
             audit = served.audit.add_query if is_query else served.audit.add
             audit(caller.name, address, request.url.path, order, response.status_code, problem)
@@ -155,8 +168,8 @@ async def _given(request: Request, endpoint: Endpoint) -> object:
         body = b""
         async for part in request.stream():
             body += part
-            if len(body) > BODY_BYTES_MAX:
-                raise UsageError(f"the body has more than {BODY_BYTES_MAX:,} bytes")
+            if len(body) > endpoint.body_bytes_max:
+                raise UsageError(f"the body has more than {endpoint.body_bytes_max:,} bytes")
         return msgspec.convert(_JSON.decode(decode_text(body) or "{}"), endpoint.given)
     except RecursionError:
         raise UsageError(f"the body of the request to {request.url.path} is nested too deeply") from None
@@ -198,7 +211,7 @@ def _tapped(tuples: LiveTuples, served: Served) -> Response:
                 found = await anyio.to_thread.run_sync(tuples.next, abandon_on_cancel=True)
                 if found is None:
                     return
-                yield f"data: {to_json(found)}\n\n"
+                yield "event: missed\n" * isinstance(found, int) + f"data: {to_json(found)}\n\n"
         except RainbandError as error:
             yield f"event: problem\ndata: {to_json(problem_of(error))}\n\n"
         finally:

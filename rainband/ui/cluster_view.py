@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Iterator
 from typing import TypeVar
 
 import msgspec
@@ -59,18 +58,28 @@ class LiveTuples:
     def __init__(self, name: str, control: Control, clock: Clock, wanted: WantedTuples) -> None:
         self._closed = threading.Event()
         running = Running(name, control, clock=clock, pause=self._pause)
-        self._tap: Iterator[TappedTuple] = running.tap(wanted.component, wanted.where, emitted=wanted.emitted)
+        self._tap = running.tap(wanted.component, wanted.where, emitted=wanted.emitted)
+        self._counts_missed = wanted.count_missed
+        self._missed = 0
 
-    def next(self) -> TappedTuple | None:
-        """The next tuple, or None at the end."""
-        return next(self._tap, None)
+    def next(self) -> TappedTuple | int | None:
+        """The next tuple, or None at the end. If it was asked for, the number of missed ones whenever that grows."""
+        if not self._has_missed_more():
+            found = next(self._tap, None)
+            if found is not None or not self._has_missed_more():
+                return found
+        self._missed = self._tap.left_out + self._tap.unread
+        return self._missed
+
+    def _has_missed_more(self) -> bool:
+        return self._counts_missed and self._tap.left_out + self._tap.unread > self._missed
 
     def close(self) -> None:
         """Let `next` return within a second."""
         self._closed.set()
 
     def _pause(self, seconds: float) -> None:
-        if self._closed.wait(seconds):
+        if self._has_missed_more() or self._closed.wait(seconds):
             raise StopIteration  # this is called in the __next__ of the tap
 
 

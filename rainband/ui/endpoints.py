@@ -60,6 +60,7 @@ class Endpoint:
     """One path. `respond` returns an `answer`. `given` is the type of the query, or of a POST's JSON body.
 
     `media` is the media type. With EVENTS, the client gets a stream of answers, and `respond` returns each as JSON.
+    The audit log has what `for_audit` makes of a POST's body. Unless it `is_audited`, it has only those not allowed.
     """
 
     path: str
@@ -69,6 +70,9 @@ class Endpoint:
     given: type = Nothing
     role: Role = Role.READ
     media: str = JSON
+    body_bytes_max: int = 64 * 1024
+    for_audit: Callable[[Any], object] = lambda given: given
+    is_audited: bool = True
 
     @property
     def method(self) -> str:

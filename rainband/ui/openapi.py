@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -83,7 +84,7 @@ def _operation(endpoint: Endpoint) -> dict[str, Any]:
             for name, schema in wanted["properties"].items()
         ]
     else:
-        found["requestBody"] = {"required": True, "content": {JSON: {"schema": wanted}}}
+        found["requestBody"] = {"required": True, "content": {JSON: {"schema": _written_out(wanted, types)}}}
     if parameters:
         found["parameters"] = parameters
     problem = {JSON: {"schema": {"$ref": REFERENCE.format(name=Problem.__name__)}}}
@@ -91,6 +92,17 @@ def _operation(endpoint: Endpoint) -> dict[str, Any]:
     found["responses"] = {"200": {"description": endpoint.summary, "content": content}}
     found["responses"] |= {status: {"description": text, "content": problem} for status, text in FAULTS.items()}
     return found
+
+
+def _written_out(schema: Any, types: dict[str, Any]) -> Any:
+    """The schema of a body, with those of its parts in place of references: the document lists only answers."""
+    if isinstance(schema, list):
+        return [_written_out(part, types) for part in schema]
+    if not isinstance(schema, dict):
+        return schema
+    if "$ref" in schema:
+        return _written_out(types[schema["$ref"].rpartition("/")[2]], types)
+    return {key: _written_out(part, types) for key, part in schema.items() if key != "discriminator"}
 
 
 def _content(endpoint: Endpoint) -> dict[str, Any]:
@@ -112,3 +124,9 @@ def _answer(_view: object, _asked: Question) -> object:
 DESCRIPTION = Endpoint("/api/openapi.json", "This document", dict, _answer)
 DESCRIBED = (*ENDPOINTS, DESCRIPTION)
 DOCUMENT = document(DESCRIBED)
+
+
+def described(more: Sequence[Endpoint]) -> tuple[Endpoint, ...]:
+    """All endpoints, those in `more` among them, and the one that describes them."""
+    whole = document([*DESCRIBED, *more])
+    return (*ENDPOINTS, *more, replace(DESCRIPTION, respond=lambda _view, _asked: whole))

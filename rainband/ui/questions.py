@@ -40,11 +40,15 @@ class WantedLogs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class WantedTuples(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The tuples that `component` receives, or with `emitted` those that it emits, if the condition `where` is true."""
+    """The tuples that `component` receives, or with `emitted` those that it emits, if the condition `where` is true.
+
+    With `count_missed`, events named `missed` say how many tuples the tap has left out or not looked at so far.
+    """
 
     component: str
     where: Annotated[str, msgspec.Meta(max_length=1000)] = ""
     emitted: bool = False
+    count_missed: bool = False
 
 
 class WantedLetters(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -17,7 +17,7 @@ from rainband.config.sources import expand_home
 from rainband.errors import NotAllowed
 from rainband.messaging.sockets import cannot_listen, is_loopback
 from rainband.supervisor.ports import listen_on
-from rainband.ui.app import Served, make_app
+from rainband.ui.app import Extension, Served, make_app
 from rainband.ui.audit import AuditLog
 from rainband.ui.cluster_view import ClusterView
 from rainband.ui.tokens import TokenFile
@@ -68,7 +68,9 @@ class WebServer:
 class PageServer(WebServer):
     """Serves the page of the cluster behind `control`."""
 
-    def __init__(self, control: Control, config: Config, state: Path | None = None) -> None:
+    def __init__(
+        self, control: Control, config: Config, state: Path | None = None, extension: Extension | None = None
+    ) -> None:
         """Listen on `ui.host` and `ui.port`. If the default port is in use and no other was chosen, use any free port.
 
         The audit log is written to `state` (default: state.dir).
@@ -77,4 +79,5 @@ class PageServer(WebServer):
         super().__init__(config["ui.host"], config["ui.port"], config["ui.tokens.file"], or_any_port=not chosen)
         self.audit = AuditLog((state or expand_home(config["state.dir"])) / "audit.log", SystemClock())
         view = ClusterView(control)
-        self.app = make_app(Served(view, self.audit, self.tokens.find, self.exposed, lambda: self._server.should_exit))
+        served = Served(view, self.audit, self.tokens.find, self.exposed, lambda: self._server.should_exit, extension)
+        self.app = make_app(served)

@@ -31,6 +31,7 @@ class TokenFile:
 
     def __init__(self, path: Path) -> None:
         self.path = path
+        self._passing: list[StoredToken] = []
 
     def read(self) -> tuple[StoredToken, ...]:
         """All tokens. Raises Refused if the file cannot be read."""
@@ -47,7 +48,7 @@ class TokenFile:
     def find(self, token: str) -> Caller | None:
         """The caller with this token, or None."""
         digest = _digest(token)
-        found = [stored for stored in self.read() if secrets.compare_digest(stored.sha256, digest)]
+        found = [stored for stored in [*self._passing, *self.read()] if secrets.compare_digest(stored.sha256, digest)]
         return Caller(found[0].name, found[0].role) if found else None
 
     def create(self, name: str, role: Role) -> str:
@@ -57,6 +58,12 @@ class TokenFile:
             raise UsageError(f"there already is a token {name!r}", "Choose another --name, or revoke it first")
         token = secrets.token_urlsafe(32)
         self._write((*known, StoredToken(name, role, _digest(token))))
+        return token
+
+    def create_passing(self, name: str, role: Role) -> str:
+        """Create a token that is stored nowhere, and so ends with this process."""
+        token = secrets.token_urlsafe(32)
+        self._passing.append(StoredToken(name, role, _digest(token)))
         return token
 
     def revoke(self, name: str) -> None:

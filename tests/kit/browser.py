@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 PATIENCE_S = 60.0
+KEYS = {"Enter": 13, "Escape": 27, "ArrowLeft": 37, "ArrowRight": 39, "ArrowDown": 40, "Delete": 46, "F2": 113}
 
 
 def chromium() -> str:
@@ -89,9 +90,23 @@ class Browser:
             raise AssertionError(f"{script}: {answer['exceptionDetails']}")
         return answer["result"].get("value")
 
-    def mouse(self, event: str, x: int, y: int, **more: int) -> None:
+    def mouse(self, event: str, x: float, y: float, **more: object) -> None:
         """An event such as `mouseMoved` at that place of the window."""
         self._call("Input.dispatchMouseEvent", type=event, x=x, y=y, **more)
+
+    def press(self, key: str, *, ctrl: bool = False) -> None:
+        """A key such as `a`, `Enter` or `ArrowLeft`."""
+        code = KEYS.get(key) or ord(key.upper())
+        text = "" if ctrl else "\r" if key == "Enter" else key if len(key) == 1 else ""
+        for event in ("keyDown", "keyUp"):
+            self._call(
+                "Input.dispatchKeyEvent", type=event, key=key, windowsVirtualKeyCode=code, modifiers=2 * ctrl,
+                text=text * (event == "keyDown"),
+            )  # fmt: skip
+
+    def type(self, text: str) -> None:
+        """Into the element that has the focus."""
+        self._call("Input.insertText", text=text)
 
     def text(self) -> str:
         """What can be read on the page."""

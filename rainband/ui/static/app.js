@@ -2,7 +2,9 @@
 
 import { ClusterPage } from "./cluster.js";
 import { h, render } from "./dom.js";
+import { PAGES } from "./extension.js";
 import { LettersPage } from "./letters.js";
+import { takeToken } from "./live.js";
 import { LogsPage } from "./logs.js";
 import { SettingsPage } from "./settings.js";
 import { StacksPage } from "./stacks.js";
@@ -10,7 +12,7 @@ import { TopologiesPage } from "./topologies.js";
 import { TopologyPage } from "./topology.js";
 import { VersionsPage } from "./versions.js";
 
-const MENU = [["#/", "Topologies"], ["#/cluster", "Cluster"]];
+const MENU = [["#/", "Topologies"], ["#/cluster", "Cluster"], ...Object.entries(PAGES).map(([kind, { title }]) => [`#/${kind}`, title])];
 const OF_TOPOLOGY = { topology: TopologyPage, letters: LettersPage, logs: LogsPage, stacks: StacksPage, settings: SettingsPage, versions: VersionsPage };
 let page = null;
 let drawn = false;
@@ -31,7 +33,7 @@ function draw() {
 
 function header() {
   const here = location.hash || "#/";
-  const current = (link) => (link === "#/" ? !here.startsWith("#/cluster") : here.startsWith(link));
+  const current = (link) => (link === "#/" ? !MENU.slice(1).some(([other]) => here.startsWith(other)) : here.startsWith(link));
   return h("nav", { class: "menu", "aria-label": "Pages" },
     h("a", { class: "brand", href: "#/" }, h("img", { src: "icon.svg", alt: "", width: 22, height: 22 }), "rainband"),
     MENU.map(([link, name]) => h("a", { href: link, "aria-current": current(link) && "page" }, name)),
@@ -50,7 +52,8 @@ function turn() {
 
 function open() {
   const [kind, ...rest] = location.hash.replace(/^#\/?/, "").split("/").map(decodeURIComponent);
-  const wanted = { type: (rest[0] && OF_TOPOLOGY[kind]) || (kind === "cluster" ? ClusterPage : TopologiesPage), name: rest[0], part: rest[1] };
+  if (takeToken()) return location.replace(`#/${Object.keys(PAGES)[0] ?? ""}`);
+  const wanted = { type: PAGES[kind]?.typeOf(rest[0]) || (rest[0] && OF_TOPOLOGY[kind]) || (kind === "cluster" ? ClusterPage : TopologiesPage), name: rest[0], part: rest[1] };
   if (page instanceof wanted.type && page.name === wanted.name) {
     page.part = wanted.part;
   } else {
@@ -70,5 +73,5 @@ try {
   if (theme) document.documentElement.dataset.theme = theme;
 } catch { /* as above */ }
 addEventListener("hashchange", open);
-system.addEventListener("change", draw);
+system.addEventListener("change", () => page && draw());
 open();

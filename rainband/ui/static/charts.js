@@ -56,7 +56,7 @@ function deploysOf(points, end, span) {
 }
 
 /** Zero, a round number above all values, and half of it. */
-function evenTicks(values) {
+export function evenTicks(values) {
   const most = values.length ? Math.max(...values, 0.1) : 1;
   const top = [1, 2, 4, 6, 8, 10].map((digit) => digit * 10 ** Math.floor(Math.log10(most))).find((round) => round >= most);
   return [0, top / 2, top];

@@ -30,6 +30,7 @@ function update(node, view) {
     if (node.data !== String(view)) node.data = String(view);
     return;
   }
+  if (node.view === view) return; // a view that was kept, because its data is the same
   const before = node.view.props;
   for (const name in before) if (!(name in view.props)) set(node, name, undefined, before[name]);
   reconcile(node, view.children, node.namespaceURI === SVG);
@@ -46,7 +47,7 @@ function set(element, name, value, before) {
     // Set each property separately, because the Content-Security-Policy forbids style attributes.
     for (const rule in before) if (!(rule in (value ?? {}))) element.style.removeProperty(rule);
     for (const rule in value) if (value[rule] !== before?.[rule]) element.style.setProperty(rule, value[rule]);
-  } else if (name === "value" || name === "checked") {
+  } else if ((name === "value" && element.localName !== "option") || name === "checked") {
     if (element[name] !== value) element[name] = value ?? "";
   } else if (value === undefined || value === null || value === false) {
     element.removeAttribute(name);

@@ -4,6 +4,18 @@ const KEPT = 1200; // points of history: ten minutes at two a second
 const SILENT_MS = 5000;
 const SILENT = "Is `rainband ui` running?";
 
+let token = "";
+try { token = sessionStorage.getItem("token") ?? ""; } catch { /* Without storage, a token lasts as long as the page. */ }
+
+/** Whether the address has a token, which is then sent with each request of this tab. */
+export function takeToken() {
+  const given = /^#token=([\w-]+)/.exec(location.hash)?.[1];
+  if (!given) return false;
+  token = given;
+  try { sessionStorage.setItem("token", token); } catch { /* as above */ }
+  return true;
+}
+
 /** The JSON answer. Throws an Error with the server's `message` and `fix`, and `status`, which is 0 without an answer. */
 export async function ask(path, options) {
   return (await request(path, options)).json();
@@ -31,7 +43,7 @@ export class Requested {
 }
 
 async function request(path, options) {
-  const answer = await fetch(path, options).catch(() => null);
+  const answer = await fetch(path, { ...options, headers: { ...options?.headers, ...(token && { Authorization: `Bearer ${token}` }) } }).catch(() => null);
   if (answer?.ok) return answer;
   const told = await answer?.json().catch(() => null);
   const text = told?.message ?? (answer ? `The server answered ${answer.status}.` : "The server does not answer.");
@@ -43,9 +55,10 @@ const order = (body, signal) => ({ method: "POST", headers: { "Content-Type": "a
 /** Sends a request for a change. */
 export const tell = (path, body) => ask(path, order(body));
 
-/** Sends a request whose answer is a stream, and calls `heard` with each message until `signal` ends it. */
-export async function follow(path, body, signal, heard) {
+/** Sends a request whose answer is a stream, and calls `heard` with each message until `signal` ends it. `opened` is called first. */
+export async function follow(path, body, signal, heard, opened) {
   const answer = await request(path, order(body, signal));
+  opened?.();
   let rest = "";
   for await (const part of streamed(answer.body.pipeThrough(new TextDecoderStream()))) {
     const messages = (rest + part).split("\n\n");

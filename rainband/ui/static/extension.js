@@ -1,0 +1,3 @@
+// Further pages, by the first part of their address. A server with an editor of flows sends its own file instead of this one.
+
+export const PAGES = {};
