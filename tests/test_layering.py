@@ -37,7 +37,7 @@ LAYERS = (
     ("streams",),
     ("", "storm"),  # the names users import
     ("demo",),
-    ("cli", "ui", "drpc"),
+    ("cli", "ui", "drpc", "editor"),
     ("__main__",),
 )
 RANK = {room: rank for rank, line in enumerate(LAYERS) for room in line}
@@ -50,16 +50,16 @@ WORKER_FOLDERS = ("letters", "flow", "trees", "tasks", "offloop", "reporting", "
 
 HOMES = {
     "duckdb": {"sql"},
-    "sqlglot": {"sql"},
-    "sqlalchemy": {"connections", "sinks", "sources", "sql"},
+    "sqlglot": {"sql", "editor"},
+    "sqlalchemy": {"connections", "editor", "sinks", "sources", "sql"},
     "confluent_kafka": {"connections", "formats", "sinks", "sources"},
     "zmq": {"messaging", "host"},  # host: the channel between a supervisor and its workers
     "kazoo": {"cluster"},
     "fsspec": {"cluster", "sinks", "sources"},
     "pathspec": {"packaging"},
     "sqlite3": {"cluster", "demo"},  # demo: its bolts stand for a user's own, with the user's own database
-    "psutil": {"supervisor", "storm"},
-    "subprocess": {"supervisor", "storm"},
+    "psutil": {"supervisor", "storm", "editor"},
+    "subprocess": {"supervisor", "storm", "editor"},
     "multiprocessing": {"supervisor"},
     "click": {"cli"},
     "rich": {"cli"},

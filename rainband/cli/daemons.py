@@ -23,7 +23,7 @@ from rainband.host.signals import handle_signals
 
 if TYPE_CHECKING:
     from rainband.config.settings import Config
-    from rainband.supervisor.embedded import Ended
+    from rainband.supervisor.embedded import EmbeddedCluster, Ended
 
 PARENT_POLL_S = 0.5
 SLOTS = 4
@@ -185,19 +185,38 @@ def up_command(
     """
     from rainband.cli.recall import Here, remembered
     from rainband.cli.ui import served_page
-    from rainband.config.sources import expand_home
-    from rainband.supervisor.embedded import EmbeddedCluster
 
     config = daemon_config(
         config_file, settings, nimbus_port=port, state_dir=state, supervisor_secrets_dir=secrets,
         supervisor_worker_env=passed or None,
     )  # fmt: skip
     config = with_resources(config, resources)
-    directory = expand_home(config["state.dir"]).resolve()
+    cluster = embedded_cluster(config, supervisors, slots, verbose)
+    try:
+        with (
+            stopped_by_signals(),
+            cluster,
+            remembered(Here(cluster.address, str(cluster.state))) as known,
+            served_page(cluster, config) as page,
+        ):
+            announce(cluster, as_json, known, page)
+            while True:
+                for end in cluster.tend(wait_s=1.0):
+                    report_end(end, as_json)
+    except KeyboardInterrupt:
+        print_note(f"stopped; state is kept in {cluster.state}")
+        raise
+
+
+def embedded_cluster(config: Config, supervisors: int, slots: int | None, verbose: bool) -> EmbeddedCluster:
+    """The cluster of `up`, not started yet. Raises UsageError."""
+    from rainband.config.sources import expand_home
+    from rainband.supervisor.embedded import EmbeddedCluster
+
     shared = {key: value for key, value in config.plain().items() if key not in OWN_KEYS}
     slots, ports = shared_ports(config, supervisors, slots)
-    cluster = EmbeddedCluster(
-        directory,
+    return EmbeddedCluster(
+        expand_home(config["state.dir"]).resolve(),
         supervisors=supervisors,
         slots=slots,
         host=config["nimbus.host"],
@@ -206,20 +225,6 @@ def up_command(
         settings=shared,
         verbose=verbose,
     )
-    try:
-        with (
-            stopped_by_signals(),
-            cluster,
-            remembered(Here(cluster.address, str(directory))) as known,
-            served_page(cluster, config) as page,
-        ):
-            announce(cluster, as_json, known, page)
-            while True:
-                for end in cluster.tend(wait_s=1.0):
-                    report_end(end, as_json)
-    except KeyboardInterrupt:
-        print_note(f"stopped; state is kept in {directory}")
-        raise
 
 
 # `up` sets these itself, and differently for each daemon.

@@ -28,6 +28,7 @@ COMMANDS = {
     "monitor": ("monitor", "Show every second what a topology does."),
     "top": ("top", "Show a topology live in the terminal."),
     "ui": ("ui", "Serve the web page and the REST API of the cluster."),
+    "edit": ("edit", "Draw SQL flows in the browser, see their rows at each step, and deploy them."),
     "errors": ("monitor", "Show the errors of a topology's components."),
     "dead-letters": ("dead_letters", "List the rows that a topology has given up, or replay them."),
     "logs": ("logs", "Show the output of a topology's workers on this machine."),

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 @click.command("ui")
 @click.option("--host", metavar="ADDRESS", help="Address to listen on (ui.host).")
 @click.option("--port", type=click.IntRange(0, 65535), help="Port to listen on (ui.port; 0: any free port).")
+@click.option("--flows", type=click.Path(exists=True, file_okay=False), metavar="DIRECTORY",
+              help="Also serve the editor for the flows there, to tokens with the role deploy.")  # fmt: skip
 @options.nimbus_option
 @options.settings_options
 @options.json_option
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
 def ui_command(
     host: str | None,
     port: int | None,
+    flows: str | None,
     seeds: tuple[str, ...],
     config_file: str | None,
     settings: tuple[str, ...],
@@ -36,6 +39,7 @@ def ui_command(
 ) -> None:
     """Serve the web page and the REST API of the cluster until Ctrl-C. Stopping it does not affect topologies."""
     from rainband.cli.daemons import log_to_stderr, stopped_by_signals
+    from rainband.cli.edit import editor_for
     from rainband.config.settings import Config
     from rainband.ui.server import PageServer
 
@@ -43,7 +47,11 @@ def ui_command(
     log_to_stderr(verbose)
     control = options.control_of(config, seeds)
     try:
-        with stopped_by_signals(), PageServer(control, config) as server:
+        with (
+            stopped_by_signals(),
+            editor_for(flows, config, seeds) if flows else contextlib.nullcontext() as editor,
+            PageServer(control, config, extension=editor and editor.extension()) as server,
+        ):
             if as_json:
                 print_json({"page": server.address})
             else:

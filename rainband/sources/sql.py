@@ -133,7 +133,7 @@ class QueryReader(Reader):
         self.source = source
         self.position = position
         self.engine = source.engine()
-        _check_file(self.engine.url)
+        check_file(self.engine.url)
         self.dialect = dialect_of(self.engine, source.query, is_copied(source.context))
         self.resources = ExitStack()
         self.resources.callback(self.engine.dispose)
@@ -341,7 +341,7 @@ class GrowingReader(QueryReader):
         return tuple([row[place] for place in self.places])
 
 
-def _check_file(url: Any) -> None:
+def check_file(url: Any) -> None:
     """SQLite would make an empty one, and then miss the table."""
     is_file = url.get_backend_name() == "sqlite" and url.database not in (None, "", ":memory:")
     if is_file and "uri" not in url.query and not (path := Path(url.database).absolute()).exists():

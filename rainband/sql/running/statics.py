@@ -60,7 +60,7 @@ class Statics:
             log.warning("bad static rows left out: %d, the first in %s: %s", len(self.bad), first.table, first.reason)
 
     def _read(self, table: Table) -> Iterator[Arrow]:
-        spout = TableSpout(replace(table, spout=table.spout or _database_spout(table)), self.functions)
+        spout = TableSpout(replace(table, spout=table.spout or database_spout(table)), self.functions)
         with closing(spout.make_source()) as source:
             source.start(replace(spout.source_context(self.context), is_alone=True))
             yield source.decoder.no_rows
@@ -108,7 +108,7 @@ class Statics:
         return bool(found)
 
 
-def _database_spout(table: Table) -> SqlSpout:
+def database_spout(table: Table) -> SqlSpout:
     import sqlalchemy  # slow to import
 
     options = table.options

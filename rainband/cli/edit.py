@@ -1,0 +1,112 @@
+"""`rainband edit`: serve the editor of flows, and start a cluster for them unless one runs."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import threading
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from rainband.cli import options
+from rainband.cli.output import print_json, print_text
+from rainband.errors import ClusterUnavailable
+
+if TYPE_CHECKING:
+    from rainband.config.settings import Config
+    from rainband.editor.routes import Editor
+
+ANSWER_S = 1.0
+SECRETS = "supervisor.secrets.dir"
+
+
+@click.command("edit")
+@click.argument("folder", type=click.Path(file_okay=False), default=".")
+@click.option("--port", type=click.IntRange(0, 65535), help="Port of the page (ui.port; 0: any free port).")
+@click.option(
+    "--state", type=click.Path(), metavar="DIRECTORY", help="Where a new cluster keeps its state (state.dir)."
+)
+@options.secrets_option
+@options.nimbus_option
+@options.settings_options
+@options.json_option
+@options.verbose_option
+def edit_command(
+    folder: str,
+    port: int | None,
+    state: str | None,
+    secrets: str | None,
+    seeds: tuple[str, ...],
+    config_file: str | None,
+    settings: tuple[str, ...],
+    as_json: bool,
+    verbose: bool,
+) -> None:
+    """Draw the flows in FOLDER in the browser, see their rows at each step, and deploy them. A flow is a .sql file.
+
+    It prints an address with a token, which is valid until Ctrl-C. Unless a cluster runs, it starts one like
+    `rainband up`, and Ctrl-C stops that too.
+    """
+    from rainband.cli import daemons
+    from rainband.cli.recall import Here, recall, remembered
+    from rainband.ui.access import Role
+    from rainband.ui.server import PageServer
+
+    config = daemons.daemon_config(config_file, settings, ui_port=port, state_dir=state, supervisor_secrets_dir=secrets)
+    daemons.log_to_stderr(verbose)
+    with daemons.stopped_by_signals(), contextlib.ExitStack() as stack:
+        Path(folder).mkdir(parents=True, exist_ok=True)
+        cluster, here = None, recall()
+        if not (seeds or "nimbus.seeds" in config.explicit or here or _answers(config)):
+            cluster = stack.enter_context(daemons.embedded_cluster(config, 1, None, verbose))
+            here = Here(cluster.address, str(cluster.state))
+            stack.enter_context(remembered(here))
+        seeds = (cluster.address,) if cluster else seeds or options.seeds_of(config)
+        control = stack.enter_context(contextlib.closing(options.control_of(config, seeds)))
+        editor = stack.enter_context(editor_for(folder, config, seeds))
+        server = stack.enter_context(PageServer(control, config, extension=editor.extension()))
+        token = server.tokens.create_passing("editor", Role.DEPLOY)
+        page = f"{server.address}/#token={token}"
+        if as_json:
+            print_json({"page": page, "token": token, "flows": str(editor.folder.path), "nimbus": seeds[0]})
+        else:
+            print_text(f"flows       {editor.folder.path}")
+            print_text(f"nimbus      {', '.join(seeds)}" + "     (started now; Ctrl-C stops it too)" * bool(cluster))
+            print_text(f"page        {page}")
+        while True:
+            for end in cluster.tend(wait_s=1.0) if cluster else ():
+                daemons.report_end(end, as_json)
+            threading.Event().wait(0.0 if cluster else 60.0)
+
+
+def _answers(config: Config) -> bool:
+    """Whether a Nimbus listens at the default address. A port of one's own asks for a new cluster."""
+    from rainband.records.requests import GetCluster
+
+    if "nimbus.port" in config.explicit:
+        return False
+    impatient = config.layer(config.plain(), {"nimbus.client.timeout.secs": ANSWER_S})
+    with contextlib.suppress(ClusterUnavailable), contextlib.closing(options.control_of(impatient)) as control:
+        control.call(GetCluster())
+        return True
+    return False
+
+
+def editor_for(folder: str, config: Config, seeds: Sequence[str]) -> Editor:
+    """An editor that deploys to the same cluster as this command. Raises UsageError."""
+    from rainband.config.options import COMPONENT, TOPOLOGY
+    from rainband.config.settings import select_scopes
+    from rainband.config.sources import expand_home
+    from rainband.editor.routes import Editor
+    from rainband.topology.secrets import Secrets
+
+    # `submit` runs in the folder, so paths must be whole.
+    paths = {key: str(expand_home(config[key]).absolute()) for key in ("keys.dir", SECRETS) if config[key]}
+    passed = {**select_scopes(config.plain(), TOPOLOGY, COMPONENT), **paths}
+    arguments = [f"--nimbus={seed}" for seed in seeds]
+    arguments += [f"-c{key}={value if isinstance(value, str) else json.dumps(value)}" for key, value in passed.items()]
+    Secrets.here(paths.get(SECRETS))  # checks the directory
+    return Editor(Path(folder), arguments, paths.get(SECRETS))

@@ -1,0 +1,78 @@
+"""Deploys a flow by running `rainband submit`, so that its modules are imported in a process of their own."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import threading
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+from rainband.editor.folder import Folder, version_of
+from rainband.editor.process import PYTHON
+from rainband.editor.records import DeployOrder
+from rainband.errors import ClusterUnavailable, NotAllowed, NotReached, RainbandError, Refused, UsageError
+from rainband.sql.topology import component_name
+
+SUBMIT_S = 600.0
+DRY_RUN_S = 60.0
+ERRORS = {kind.exit_code: kind for kind in (UsageError, Refused, ClusterUnavailable, NotAllowed, NotReached)}
+
+
+class Deployer:
+    """`arguments` tell `rainband submit` where the cluster is. It deploys one flow at a time."""
+
+    def __init__(self, folder: Folder, arguments: Sequence[str]) -> None:
+        self.folder = folder
+        self.arguments = arguments
+        self._lock = threading.Lock()
+
+    def deploy(self, order: DeployOrder) -> dict[str, Any]:
+        """What `submit --json` prints, and the `version` of the file. That is saved if the cluster accepts the flow."""
+        file = self.folder.file(order.name)
+        self.folder.check_modules(order.text)
+        with self._lock:
+            if not order.overwrite:
+                self.folder.check_unchanged(file, order.text, order.version, trusts_unseen=order.replace)
+            before = version_of(file.read_bytes() if file.exists() else None)
+            with self.folder.scratch(order.text.encode(), ".sql") as scratch:
+                document, error = self._submit(scratch.name, order)
+            if document is not None and not order.dry_run:
+                document["version"] = self.folder.save(order.name, order.text, before, order.overwrite).version
+        if error is not None:
+            raise error
+        return document or {}
+
+    def _submit(self, file: str, order: DeployOrder) -> tuple[dict[str, Any] | None, RainbandError | None]:
+        options = [f"--{flag.replace('_', '-')}" for flag in ("dry_run", "replace", "inactive") if getattr(order, flag)]
+        options += [f"--drop-state={name}" for name in order.drop_state]
+        options += [f"--rename-state={old}={new}" for old, new in order.rename_state.items()]
+        name = f"--name={component_name(order.name)}"
+        command = [*PYTHON, "-m", "rainband", "submit", file, name, "--json", *options, *self.arguments]
+        limit_s = DRY_RUN_S if order.dry_run else SUBMIT_S
+        try:
+            done = subprocess.run(
+                command, cwd=self.folder.path, stdin=subprocess.DEVNULL, capture_output=True, timeout=limit_s
+            )
+        except subprocess.TimeoutExpired:
+            raise NotReached(
+                f"rainband submit has not ended within {limit_s:g} s", "See the list of topologies"
+            ) from None
+        except ValueError:
+            raise UsageError("the name of a state has a character that no name can have") from None
+        document, problem = _last_document(done.stdout), _last_document(done.stderr) or {}
+        if not done.returncode or (order.dry_run and document):  # a dry run that says "refused" has answered
+            return document, None
+        message = problem.get("message") or f"rainband submit ended with the exit code {done.returncode}"
+        error = ERRORS.get(done.returncode, Refused)(message.replace(file, f"{order.name}.sql"), problem.get("fix", ""))
+        error.code = problem.get("code", error.code)
+        return document, error
+
+
+def _last_document(output: bytes) -> dict[str, Any] | None:
+    for line in reversed(output.splitlines()):
+        with suppress(ValueError):
+            if isinstance(found := json.loads(line), dict):
+                return found
+    return None

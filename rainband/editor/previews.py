@@ -1,0 +1,343 @@
+"""`Previewer`: runs the statements of a flow one by one on samples, and goes on after those that fail."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, TypeVar, cast
+
+import msgspec
+from sqlglot import exp
+
+from rainband.editor.connector_forms import connector_forms
+from rainband.editor.flow import NEWLINE, Flow, Statement, Step, upstream
+from rainband.editor.lexing import source_of
+from rainband.editor.records import PreviewOrder, StepError, StepPreview
+from rainband.editor.sampled import Result, StepPlanner, run
+from rainband.editor.samples import (
+    NeedsRows,
+    Pasted,
+    Sample,
+    columns_of_rows,
+    columns_of_source,
+    pasted_sample,
+    read_sample,
+)
+from rainband.editor.showing import shown
+from rainband.editor.spelling import MISSING
+from rainband.errors import RainbandError, UsageError, describe_error
+from rainband.sql.connectors import CONNECTORS
+from rainband.sql.plan import Table
+from rainband.sql.planning.keyed import as_source
+from rainband.sql.planning.relations import Relation
+from rainband.sql.planning.script import Script, located
+from rainband.sql.planning.size import SizeLimit
+from rainband.sql.planning.windows import ADD_WATERMARK
+from rainband.sql.syntax import Node, parse, unique
+from rainband.topology.secrets import Secrets
+
+PLACE = re.compile(r"line (\d+), column (\d+): ")
+IN_FORMS = {ADD_WATERMARK: "Choose the event time in the form of its source, which gives it a WATERMARK"}
+
+T = TypeVar("T")
+Progress = tuple[str, StepPreview | None]
+"""A step, first without its preview when it begins. The name "" stands for a statement that is no step."""
+
+
+class Memory:
+    """What the last preview has read or computed, by what it depends on."""
+
+    def __init__(self) -> None:
+        self.before: dict[str, Any] = {}
+        self.now: dict[str, Any] = {}
+
+    def turn(self, keeps: bool) -> None:
+        self.before, self.now = self.now if keeps else {}, {}
+
+    def recall(self, key: str, make: Callable[[], T]) -> T:
+        """That a server cannot be read is remembered too, because it may take seconds to find out."""
+        if key not in self.now:
+            try:
+                self.now[key] = self.before[key] if key in self.before else make()
+            except NeedsRows as error:
+                self.now[key] = error
+        if isinstance(self.now[key], NeedsRows):
+            raise self.now[key]
+        return cast(T, self.now[key])
+
+
+def _key(*parts: object) -> str:
+    return sha256(repr(parts).encode()).hexdigest()
+
+
+class SampleScript(Script):
+    """A script whose sources are their samples. These end, unless it `is_endless` like the flow after a deploy."""
+
+    def __init__(self, trial: Trial, is_endless: bool = False) -> None:
+        super().__init__((), (), trial.by_majority)
+        self.trial = trial
+        self.is_endless = is_endless
+        self.expansion.limit = SizeLimit(trial.flow.text)
+        self.written = {step.name.lower() for step in trial.flow.steps.values() if step.is_sink}
+
+    def execute(self, node: Node) -> None:
+        self.expansion.weight = 0
+        with located(node):
+            self._statement(node)
+
+    def rows_of(self, query: Node) -> Relation:
+        self.expansion.weight = 0
+        with located(query):
+            return self._plan(self._expanded(query), as_totals=False)
+
+    def _plan(self, query: Node, as_totals: bool) -> Relation:
+        self.binder.checked(query)
+        return StepPlanner(self.binder, self.expansion.tables, self.statics, as_totals).plan_statement(query)
+
+    def _guess(self, table: Table) -> None:
+        def guessed() -> Table:
+            blank = replace(table, columns={})
+            if pasted is None and table.connector == "file":
+                Script._guess(self, blank)
+                return blank
+            found = columns_of_source(blank, self.trial.secrets) if pasted is None else columns_of_rows(blank, pasted)
+            for field, kind in found.items():
+                blank.columns[name := unique(field, blank.columns)] = kind
+                blank.renamed += ((name, field),) * (name != field)
+            return blank
+
+        pasted = self.trial.pasted.get(table.name.lower())
+        known = self.trial.memory.recall(
+            _key(table.name, table.connector, table.options, pasted, self.by_majority), guessed
+        )
+        table.columns.update(known.columns)
+        table.renamed, table.is_guessed = known.renamed, known.is_guessed
+        self.trial.guessed.add(table.name.lower())
+
+    def _opened(self, table: Table) -> Table:
+        if table.sample is not None:
+            return table
+        if not table.columns:
+            self._guess(table)
+        pasted = self.trial.pasted.get(table.name.lower())
+        key = _key(table, pasted, self.trial.functions if table.computed else "")
+        opened, sample = self.trial.memory.recall(key, lambda: self._sampled(replace(table), pasted))
+        self.trial.samples[table.name.lower()] = sample
+        self.trial.has_endless |= not opened.ends or "cache_s" in opened.options
+        if self.is_endless:
+            return opened
+        options = {name: value for name, value in opened.options.items() if name != "cache_s"}
+        return replace(opened, options=options, ends=True, spout=None, sample=sample.rows)
+
+    def _sampled(self, table: Table, pasted: Pasted | None) -> tuple[Table, Sample]:
+        if pasted is None:
+            table = super()._opened(table)
+            return table, read_sample(table, self.functions, self.trial.secrets)
+        options = table.options
+        table.ends = table.is_database or {"file": not options.get("follow"), "sql": not options.get("growing")}.get(
+            table.connector, False
+        )
+        table = as_source(table, table.ends, is_written=table.name.lower() in self.written)
+        return table, pasted_sample(table, pasted, self.functions)
+
+
+class Trial:
+    """One pass over the statements of a flow. `results` has the rows of each step so far."""
+
+    def __init__(
+        self, flow: Flow, order: PreviewOrder, memory: Memory, secrets: Secrets, by_majority: frozenset[str]
+    ) -> None:
+        self.flow, self.order, self.memory, self.secrets, self.by_majority = flow, order, memory, secrets, by_majority
+        self.pasted: Mapping[str, Pasted] = {name.lower(): rows for name, rows in order.samples.items()}
+        self.functions = [source_of(statement.tokens) for statement in flow.functions.values()]
+        self.samples: dict[str, Sample] = {}
+        self.guessed: set[str] = set()
+        self.has_endless = False
+        self.script = SampleScript(self)
+        self.keys: dict[Step, str] = {}
+        self.results: dict[Step, list[Result]] = {}
+        self.previews: dict[Step, StepPreview] = {}
+        self.failed: dict[Statement, StepError] = {}
+
+    def steps(self) -> Iterator[Progress]:
+        """A step may come again, with more rows or with an error."""
+        for statement in self.flow.statements:
+            step = statement.step
+            if step is None:
+                yield (
+                    next(
+                        (one.name for one in self.flow.steps.values() if statement in self.flow.called_by(one.first)),
+                        "",
+                    ),
+                    None,
+                )
+                try:
+                    self.script.execute(self._parsed(statement))
+                except Exception as error:
+                    self.failed[statement] = self._error(error, statement)
+                    yield "", StepPreview(error=self.failed[statement])
+            elif not self._is_stuck(step):
+                yield step.name, None
+                self.previews[step] = self._preview(statement, step)
+                yield step.name, self.previews[step]
+        yield from self._as_deployed()
+
+    def _is_stuck(self, step: Step) -> bool:
+        return step in self.previews and bool(self.previews[step].error or self.previews[step].waits_for)
+
+    def _preview(self, statement: Statement, step: Step) -> StepPreview:
+        for _, source in statement.reads:
+            if self._is_stuck(source):
+                return StepPreview(waits_for=self.previews[source].waits_for or source.name)
+        for function in self.flow.called_by(statement):
+            if function in self.failed:
+                return StepPreview(error=self.failed[function])
+        inputs = [self.keys[source] for _, source in statement.reads]
+        self.keys[step] = _key(
+            self.keys.get(step), source_of(statement.tokens), inputs, self.functions, self.by_majority,
+            self.pasted.get(step.name.lower()), step.is_sink,
+        )  # fmt: skip
+        try:
+            self._check_filled(statement, step)
+            self._run(statement, step)
+            key = _key(self.keys[step], self.order.rows_max, self.order.as_text)
+            found = self.memory.recall(key, lambda: shown(self.results.get(step, []), self.order))
+        except Exception as error:
+            needs_rows = isinstance(error, NeedsRows) or isinstance(error.__context__, NeedsRows)
+            declared = self.script.tables.get(step.name.lower())
+            found = StepPreview() if declared is None else shown([], self.order, declared.columns)
+            return msgspec.structs.replace(found, error=self._error(error, statement), needs_rows=needs_rows)
+        return msgspec.structs.replace(found, is_guessed=step.name.lower() in self.guessed, note=_note(step))
+
+    def _check_filled(self, statement: Statement, step: Step) -> None:
+        if missing := next((token for token in statement.tokens if token.text == MISSING), None):
+            line, column = self.flow.place(missing.start)
+            what = f"line {line}, column {column}: an input or a column of this step is not chosen yet"
+            raise UsageError(what, "Choose it in the step's form")
+        form = connector_forms().get((step.connector, "sink" if step.is_sink else "source"))
+        for field in form.fields if form and step.name.lower() not in self.pasted else ():
+            inner = CONNECTORS[step.connector].for_sink.get(field.label)
+            if field.is_required and field.label not in step.options and inner not in step.options:
+                raise UsageError(f"the option {field.label} is missing", "Enter it in the step's form")
+
+    def _run(self, statement: Statement, step: Step) -> None:
+        script, name = self.script, statement.name.value if statement.name else step.name
+        if statement.kind != "insert" and statement.name and step.is_view:
+            is_replaced = any(token.word == "replace" for token in statement.tokens[:3]) and name != step.name
+            if name.lower() in script.tables and not is_replaced:
+                raise UsageError(f"{name} exists already", "Choose another name")
+            result = self.memory.recall(self.keys[step], lambda: self._view(statement))
+            script.tables[name.lower()] = result.table
+            self.results[step] = [result]
+            return
+        outputs = len(script.outputs)
+        script.execute(self._parsed(statement))
+        if script.outputs[outputs:]:
+            written = self.memory.recall(self.keys[step], lambda: run(name, script.outputs[-1].rows, script))
+            self.results.setdefault(step, []).append(written)
+        elif statement is step.statements[-1] and not step.is_sink:
+            query = exp.select("*").from_(exp.Table(this=exp.to_identifier(name, quoted=True)))
+            rows = script.rows_of(query)
+            result = self.memory.recall(self.keys[step], lambda: run(name, rows, script))
+            sample = self.samples.get(name.lower())
+            self.results[step] = [replace(result, bad=[*(sample.bad if sample else ()), *result.bad])]
+
+    def _view(self, statement: Statement) -> Result:
+        create = self._parsed(statement)
+        if create.expression is None:
+            raise UsageError("this view has no query", "Write AS SELECT ... after its name")
+        rows, names = self.script.rows_of(create.expression), [name.name for name in create.this.expressions]
+        rows = rows.renamed([*names, *list(rows.columns)[len(names) :]][: len(rows.columns)])
+        return run(statement.name.value if statement.name else "", rows, self.script)
+
+    def _as_deployed(self) -> Iterator[Progress]:
+        """Samples end, and so allow queries that an endless stream does not. Plan each end of the flow for that too."""
+        for step in self.flow.steps.values() if self.has_endless else ():
+            is_end = step.is_sink or all(map(self._is_stuck, step.readers))
+            if is_end and step.inputs and not self._is_stuck(step):
+                yield step.name, None
+                try:
+                    self.memory.recall(_key("endless", self.keys[step]), lambda step=step: self._plan_endless(step))  # type: ignore[misc]
+                except Exception as error:
+                    problem = self._error(error, step.statements[-1], upstream([step]))
+                    blamed = self._step_at(problem.line, problem.column) or step
+                    yield blamed.name, msgspec.structs.replace(self.previews[blamed], error=problem)
+
+    def _plan_endless(self, end: Step) -> None:
+        script, needed = SampleScript(self, is_endless=True), upstream([end])
+        for statement in self.flow.statements:
+            if statement.step is None and statement not in self.failed:
+                script.execute(self._parsed(statement))
+            elif statement.step in needed and statement.step.is_view and statement.name:
+                create = self._parsed(statement)
+                if statement.step is end:
+                    script.rows_of(create.expression)
+                else:  # the preview has checked it already
+                    script.expansion.weight = 0
+                    view = script.expansion.view(create.expression, create.this.expressions, script.views)
+                    script.views[statement.name.value.lower()] = view
+            elif statement.step in needed:
+                script.execute(self._parsed(statement))
+
+    def _parsed(self, statement: Statement) -> Node:
+        """With its lines and columns in the whole text."""
+        line, column = self.flow.place(statement.start)
+        return parse("\n" * (line - 1) + " " * (column - 1) + source_of(statement.tokens))[0]
+
+    def _step_at(self, line: int, column: int) -> Step | None:
+        before = [one for one in self.flow.statements if self.flow.place(one.start) <= (line, column)]
+        return before[-1].step if before else None
+
+    def _error(self, error: Exception, statement: Statement, others: set[Step] | None = None) -> StepError:
+        """It lies in the statement, or in one of the `others`."""
+        message, fix = (error.message, error.fix) if isinstance(error, RainbandError) else (describe_error(error), "")
+        place = self.flow.place(statement.start)
+        if found := PLACE.match(message):
+            said, message = (int(found[1]), int(found[2])), message[found.end() :]
+            is_own = place <= said <= self.flow.place(statement.end)
+            place = said if is_own or (said != (1, 1) and self._step_at(*said) in (others or ())) else place
+        return StepError(message, *place, IN_FORMS.get(fix, fix))
+
+
+def _note(step: Step) -> str:
+    """Workers run in a copy of the folder, which each deploy replaces."""
+    path = step.options["path"][0].value if step.connector == "file" and "path" in step.options else "/"
+    url = step.options["url"][0].value if "url" in step.options else ""
+    prefix = "sqlite:///" * url.startswith("sqlite:///")
+    path = url.removeprefix(prefix) if prefix else path
+    if step.is_sink and not re.match(r"[/~\[:]|\w+://", path):
+        whole = prefix + str(Path(path).absolute())
+        return f"On the cluster, {path} lies in a copy of the folder that each deploy replaces. Write {whole} instead."
+    return ""
+
+
+class Previewer:
+    """Keeps what it has read and computed from one preview to the next."""
+
+    def __init__(self, secrets: Secrets) -> None:
+        self.secrets = secrets
+        self.memory = Memory()
+
+    def steps(self, order: PreviewOrder) -> Iterator[Progress]:
+        flow = Flow(NEWLINE.sub("\n", order.text.removeprefix("\ufeff")))
+        self.memory.turn(order.keep_samples)
+        trial = Trial(flow, order, self.memory, self.secrets, frozenset())
+        yield from trial.steps()
+        # As in a deploy: if a query makes no sense because of a few odd cells, those are bad rows.
+        guessed = [table for table in trial.script.tables.values() if table.is_guessed]
+        texts = {
+            name.lower() for table in guessed for name, kind in table.columns.items() if kind in ("VARCHAR", "JSON")
+        }
+        names = frozenset(texts & {token.value.lower() for one in flow.statements for token in one.tokens})
+        if names and _errors(trial.previews.values()):
+            again = Trial(flow, order, self.memory, self.secrets, names)
+            progress = list(again.steps())
+            if _errors(again.previews.values()) < _errors(trial.previews.values()):
+                yield from [(name, preview) for name, preview in progress if name]
+
+
+def _errors(previews: Any) -> int:
+    return sum([bool(preview.error or preview.waits_for) for preview in previews])

@@ -1,0 +1,165 @@
+"""The routes of the editor, which all need the role `deploy`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from functools import partial
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, Self
+
+import msgspec
+
+from rainband.editor import starters
+from rainband.editor.connector_forms import connector_forms
+from rainband.editor.deploys import Deployer
+from rainband.editor.edits import Add
+from rainband.editor.flow import Flow, Step
+from rainband.editor.folder import Folder
+from rainband.editor.process import PreviewProcess
+from rainband.editor.records import (
+    DeployOrder,
+    DrawnFlow,
+    DrawnStep,
+    EditOrder,
+    FlowFile,
+    ListedFlows,
+    NamedFile,
+    Preview,
+    PreviewOrder,
+    SaveOrder,
+    StartOrder,
+)
+from rainband.editor.step_forms import KINDS
+from rainband.errors import without_passwords
+from rainband.sql.connectors import CONNECTORS
+from rainband.sql.topology import component_name
+from rainband.ui.access import Role
+from rainband.ui.app import Extension
+from rainband.ui.endpoints import Endpoint
+from rainband.ui.questions import Nothing
+
+BODY_BYTES_MAX = 8 << 20
+MENU = ("filter", "compute", "split", "window", "total", "top", "join", "lookup", "merge", "python", "sql")
+NEW_FUNCTION = '''\
+def {name}(text: str) -> str:
+    """The annotations give the types of the arguments and of the new column."""
+    return text.upper()
+'''
+
+
+class Editor:
+    """Edits the flows in `folder`, inside `with`. `arguments` tell `rainband submit` where the cluster is.
+
+    `secrets` is the directory of the secrets for previews.
+    """
+
+    def __init__(self, folder: Path, arguments: Sequence[str], secrets: str | None = None) -> None:
+        self.folder = Folder(folder)
+        self.deployer = Deployer(self.folder, arguments)
+        self.secrets = secrets
+
+    def __enter__(self) -> Self:
+        self.process = PreviewProcess(self.folder.path, self.secrets)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.process.close()
+
+    def extension(self) -> Extension:
+        """What it adds to the page and the API."""
+        # fmt: off
+        return Extension(Path(__file__).with_name("static"), (
+            _route("list", "The flows in the folder, and the forms of steps", Nothing, ListedFlows, self.list, False),
+            _route("open", "The text of a flow or a module", NamedFile, FlowFile, self.open, False),
+            _route("save", "Save a flow or a module", SaveOrder, FlowFile, self.save),
+            _route("start", "Create a starting flow", StartOrder, FlowFile, self.start),
+            _route("edit", "The text and the steps of a flow after an edit", EditOrder, DrawnFlow, self.edit, False),
+            _route("preview", "The rows of each step, for samples of the sources", PreviewOrder, Preview, self.preview),
+            _route("deploy", "Submit a flow, and save it", DeployOrder, dict, self.deployer.deploy),
+        ))
+        # fmt: on
+
+    def list(self, _: Nothing) -> ListedFlows:
+        forms = (*[KINDS[kind].form for kind in MENU], *connector_forms().values())
+        folder = self.folder
+        return ListedFlows(
+            str(folder.path), tuple(folder.flows()), tuple(folder.data()), forms, tuple(starters.STARTERS)
+        )
+
+    def open(self, order: NamedFile) -> FlowFile:
+        return self.folder.open(order.name, order.is_module)
+
+    def save(self, order: SaveOrder) -> FlowFile:
+        return self.folder.save(order.name, order.text, order.version, order.overwrite, order.is_module)
+
+    def start(self, order: StartOrder) -> FlowFile:
+        return starters.start(self.folder, order.name)
+
+    def preview(self, order: PreviewOrder) -> Preview:
+        self.folder.check_modules(order.text)
+        return self.process.preview(order)
+
+    def edit(self, order: EditOrder) -> DrawnFlow:
+        edit, text, chosen = order.edit, order.text, ""
+        if isinstance(edit, Add):
+            edit = msgspec.structs.replace(edit, module=_module_of(order.name), folder=str(self.folder.path))
+        if edit is not None:
+            text, chosen = edit.apply(Flow(text))
+        flow = Flow(text)
+        if isinstance(edit, Add) and edit.kind == "python":
+            self._add_function(edit.module, flow.steps[chosen].form[1]["_function"])
+        return DrawnFlow(
+            text, tuple(map(partial(_drawn, flow), flow.steps.values())), chosen, component_name(order.name)
+        )
+
+    def _add_function(self, module: str, name: str) -> None:
+        file = self.folder.open(module, is_module=True)
+        if not re.search(rf"^def {name}\b", file.text, re.MULTILINE):
+            text = file.text + "\n\n" * bool(file.text) + NEW_FUNCTION.format(name=name)
+            self.folder.save(module, text, file.version, overwrite=False, is_module=True)
+
+
+def _module_of(flow: str) -> str:
+    """A name that hides no installed module."""
+    return re.sub(r"\W|^(?=\d)", "_", flow.lower(), flags=re.ASCII) + "_steps"
+
+
+def _route(
+    name: str, summary: str, given: type, answer: type, respond: Callable[[Any], object], is_audited: bool = True
+) -> Endpoint:
+    return Endpoint(
+        f"/api/flows/{name}", summary, answer, lambda _, asked: respond(asked.given), given, Role.DEPLOY,
+        body_bytes_max=BODY_BYTES_MAX, for_audit=_for_audit, is_audited=is_audited,
+    )  # fmt: skip
+
+
+def _for_audit(order: msgspec.Struct) -> object:
+    """Texts and samples are long, and may be private. A checksum says which text it was."""
+    fields = {name: value for name, value in msgspec.structs.asdict(order).items() if name not in ("samples", "edit")}
+    if "text" in fields:
+        fields["sha256"] = sha256(fields.pop("text").encode()).hexdigest()
+    return fields
+
+
+def _drawn(flow: Flow, step: Step) -> DrawnStep:
+    kind, values = step.form
+    options = {name: value[0].value for name, value in step.options.items() if len(value) == 1}
+    if step.is_view:
+        summary = KINDS[kind].summary(values)
+    else:
+        places = [options.get(name) for name in ("path", getattr(CONNECTORS.get(step.connector), "named", ""), "url")]
+        summary = without_passwords(next(filter(None, places), "")).rstrip("/").rpartition("/")[2]
+    state_name = options.get("state_name") or step.name
+    return DrawnStep(
+        step.name,
+        kind,
+        step.connector,
+        tuple([source.name for source in step.inputs]),
+        summary,
+        values,
+        flow.place(step.first.start)[0],
+        component_name(state_name) if step.connector or step.first.kind == "select" else "",
+        flow.module_of(flow.functions[values["_function"].lower()]) if kind == "python" else "",
+    )

@@ -1,0 +1,202 @@
+"""Reads the first rows of a source, and guesses its columns. Nothing is committed, acknowledged or created there."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
+from functools import cache
+from typing import Any
+
+from rainband import TopologyBuilder, TopologyContext
+from rainband.clock import SystemClock
+from rainband.editor.records import SAMPLE_ROWS, RowSetAside
+from rainband.errors import RainbandError, UsageError, describe_error
+from rainband.sources import Block, IterableSpout
+from rainband.sql.connectors import CONNECTORS, is_debezium, spout_of
+from rainband.sql.database import Function
+from rainband.sql.plan import END, SECOND, Table
+from rainband.sql.planning.guessing import Guesser
+from rainband.sql.running.decoding import TableDecoder
+from rainband.sql.running.reading import AHEAD_MAX_S, TableSpout, with_watermarks
+from rainband.sql.running.statics import database_spout
+from rainband.sql.running.tables import Arrow, combined
+from rainband.sql.wording import in_sql
+from rainband.topology.plan import Plan
+from rainband.topology.secrets import Secrets
+
+READ_S = 8.0
+POLL_S = 0.01
+PASTE = "Paste a few rows for the preview"
+
+Pasted = Sequence[Mapping[str, Any] | Sequence[Any]]
+
+
+class NeedsRows(UsageError):
+    """A source cannot be read for a preview."""
+
+
+@dataclass(frozen=True)
+class Sample:
+    rows: Arrow
+    bad: tuple[RowSetAside, ...]
+
+
+@cache
+def _plan() -> Plan:
+    builder = TopologyBuilder("preview")
+    builder.set_spout("preview", IterableSpout([], outputs=["row"]))
+    return builder.create_topology().plan
+
+
+def task_context(secrets: Secrets) -> TopologyContext:
+    """For a source or a static table, outside a topology."""
+    return TopologyContext(_plan(), _plan().tasks["preview"].start, secrets=secrets)
+
+
+def read_sample(table: Table, functions: Sequence[Function], secrets: Secrets) -> Sample:
+    """Of a table that a script has opened. Raises NeedsRows or UsageError."""
+    spout = _bounded(table, functions)
+    decoder = TableDecoder(table, spout.table.spout.outputs, functions)
+    parts, bad = [_timed(decoder.no_rows, table)], []
+    for blocks in _partitions(spout, secrets):
+        rows, errors = decoder.decode(blocks)
+        parts.append(_timed(rows, table))
+        for block, at, error in errors:
+            record = block.raw(at) if block.raw else block.records[at]
+            shown = record.decode(errors="replace") if isinstance(record, bytes) else record
+            bad.append(RowSetAside(shown, f"{block.origin(at)}: {in_sql(str(error))}"))
+    return Sample(combined(parts), tuple(bad))
+
+
+def pasted_sample(table: Table, pasted: Pasted, functions: Sequence[Function]) -> Sample:
+    """A row has its values by column, or in the order of the columns."""
+    names, pasted = list(table.as_in_source().stored), pasted[:SAMPLE_ROWS]
+    rows: list[Any] = []
+    for row in pasted:
+        if isinstance(row, Mapping):
+            lower = {name.lower(): value for name, value in row.items()}
+            row = [row.get(name, lower.get(name.lower())) for name in names]
+        elif table.hidden:
+            row = [*row, *[None] * (len(names) - len(row))]
+        problem = ValueError(f"it has {len(row)} values, but {table.name} has {len(names)} columns")
+        rows.append((*row, *[1] * table.replaces) if len(row) == len(names) else problem)
+    good, errors = TableDecoder(table, names, functions).of_rows(rows, "either")
+    return Sample(_timed(good, table), tuple([RowSetAside(pasted[at], str(errors[at])) for at in sorted(errors)]))
+
+
+def _timed(rows: Arrow, table: Table) -> Arrow:
+    latest = round((SystemClock().wall() + AHEAD_MAX_S) * SECOND)
+    return with_watermarks(rows, table, -END, latest)[0] if table.times else rows
+
+
+def _bounded(table: Table, functions: Sequence[Function]) -> TableSpout:
+    if table.connector == "file" and table.options.get("path") == "-":
+        raise NeedsRows("a preview cannot read standard input", PASTE)
+    spout = TableSpout(replace(table, spout=table.spout or database_spout(table)), functions)
+    try:
+        return spout.bounded(SAMPLE_ROWS)
+    except UsageError:
+        raise NeedsRows(f"a preview cannot read from {table.connector} without taking its rows away", PASTE) from None
+
+
+def _partitions(spout: TableSpout, secrets: Secrets) -> Iterator[list[Block]]:
+    """The blocks of each partition that has any."""
+    clock = SystemClock()
+    until = clock.now() + READ_S
+    task = task_context(secrets)
+
+    def wait() -> None:
+        if clock.now() > until:
+            raise TimeoutError(task.metrics.outage or f"it has not answered for {READ_S:g} s")
+        threading.Event().wait(POLL_S)
+
+    try:
+        with closing(spout.make_source()) as source:
+            source.start(replace(spout.source_context(task), is_alone=True))
+            while (names := source.partitions()) is None:
+                wait()
+            left = SAMPLE_ROWS
+            for name in names:
+                blocks = []
+                with closing(source.inner.open(name, None)) as reader:
+                    while not reader.ended:
+                        if records := reader.read(SAMPLE_ROWS):
+                            blocks.append(source.block_of(records))
+                        elif not reader.ended:
+                            wait()
+                yield from [blocks] if blocks else []
+                if (left := left - sum(map(len, blocks))) <= 0:
+                    break
+    except Exception as error:
+        raise _unreadable(spout.table, error) from error
+
+
+def _unreadable(table: Table, error: Exception) -> NeedsRows:
+    problem = error.message if isinstance(error, RainbandError) else describe_error(error).partition("\n")[0]
+    fix = error.fix if isinstance(error, RainbandError) else ""
+    return NeedsRows(
+        f"{table.name} cannot be read: {problem}", fix or "Check its options, or paste rows for the preview"
+    )
+
+
+def columns_of_rows(table: Table, rows: Sequence[Any], is_text: bool = False) -> dict[str, str]:
+    """Raises UsageError."""
+    named = [row for row in rows if isinstance(row, Mapping)]
+    guesser, names = Guesser(is_text), dict.fromkeys([name for row in named for name in row])
+    if not names:
+        raise NeedsRows(f"{table.name} has no rows with named fields that show its columns", "List them, or paste rows")
+    return {name: guesser.type_of([row.get(name) for row in named]) for name in names}
+
+
+def columns_of_source(table: Table, secrets: Secrets) -> dict[str, str]:
+    """For a connector other than `file`, whose columns SQL guesses itself. Raises UsageError."""
+    if table.is_database or CONNECTORS[table.connector].has_schema:
+        return columns_of_rows(table, _database_rows(table, secrets))
+    blank = replace(table, columns={"value": "JSON"})
+    spout = _bounded(replace(blank, spout=spout_of(blank)), ())
+    records = [record for blocks in _partitions(spout, secrets) for block in blocks for record in block.records]
+    if table.connector == "redis":
+        records = [dict(zip(map(bytes.decode, record[::2]), record[1::2], strict=True)) for record in records]
+        if "format" not in table.options:
+            rows = [{name: value.decode(errors="replace") for name, value in record.items()} for record in records]
+            return columns_of_rows(table, rows, is_text=True)
+        records = [record.get(table.options.get("field", "data")) for record in records]
+    rows = []
+    for record in records:
+        with suppress(ValueError, TypeError, AttributeError):
+            row = json.loads(record)
+            rows.append(row.get("payload", row).get("after") if is_debezium(table) else row)
+    return columns_of_rows(table, rows)
+
+
+def _database_rows(table: Table, secrets: Secrets) -> list[Mapping[str, Any]]:
+    import sqlalchemy  # slow to import
+
+    from rainband.connections.databases import engine_of
+    from rainband.sources.sql import check_file
+
+    options = table.options
+    if bool(options.get("url")) == bool(options.get("secret")):
+        raise UsageError(f"{table.name} needs either a url or a secret", "Enter one of them")
+    schema, _, name = str(options.get("table", table.name)).rpartition(".")
+    stored = sqlalchemy.table(name, schema=options.get("schema") or schema or None)
+    source = (
+        sqlalchemy.text(f"({options['query'].rstrip('; ')}) AS sampled".replace(":", r"\:"))
+        if "query" in options
+        else stored
+    )
+    try:
+        url = options.get("url") or secrets.find(options["secret"])
+        check_file(sqlalchemy.make_url(url))
+        engine = engine_of(table.name, url)
+        try:
+            with engine.connect() as connection:  # which rolls back
+                query = sqlalchemy.select(sqlalchemy.text("*")).select_from(source).limit(SAMPLE_ROWS)
+                return [dict(row) for row in connection.execute(query).mappings()]
+        finally:
+            engine.dispose()
+    except Exception as error:
+        raise _unreadable(table, error) from error

@@ -1,0 +1,159 @@
+// One flow: its canvas or its text, the form of the chosen step, and that step's rows.
+
+import { Canvas } from "./canvas.js";
+import { Deploy } from "./deploy.js";
+import { h } from "./dom.js";
+import { Draft } from "./draft.js";
+import { call, refusal } from "./flows.js";
+import { Inspector } from "./inspector.js";
+import { menu } from "./menu.js";
+import { Rows } from "./rows.js";
+import { Text } from "./text.js";
+import { problem } from "./words.js";
+
+export class EditorPage {
+  constructor({ name }, draw) {
+    Object.assign(this, { name, title: name, draw, shown: "Canvas", chosen: "", adding: null });
+    this.draft = Draft.of(name, draw);
+    this.canvas = new Canvas(this);
+    this.text = new Text(this);
+    this.inspector = new Inspector(this);
+    this.rows = new Rows(this);
+    this.deploy = new Deploy(this);
+    addEventListener("keydown", this.press);
+    this.attempt(async () => {
+      this.listed = await call("list");
+      if (!this.draft.file) await this.draft.open();
+      this.chosen = this.draft.steps[0]?.name ?? "";
+    });
+  }
+
+  close() {
+    this.flush();
+    removeEventListener("keydown", this.press);
+    this.deploy.close();
+  }
+
+  get step() {
+    return this.draft.step(this.chosen);
+  }
+
+  formOf({ kind, connector }) {
+    return this.listed.forms.find((form) => form.kind === kind && form.connector === connector);
+  }
+
+  async attempt(action) {
+    try {
+      await action();
+      this.failed = null;
+    } catch (error) {
+      this.failed = error;
+    }
+    this.draw();
+  }
+
+  /** Typing becomes an edit after a pause, or before anything else happens. */
+  later(action) {
+    clearTimeout(this.pending?.timer);
+    this.pending = { action, timer: setTimeout(() => this.flush(), 300) };
+  }
+
+  flush() {
+    const { action, timer } = this.pending ?? {};
+    clearTimeout(timer);
+    this.pending = null;
+    action?.();
+  }
+
+  choose(name) {
+    this.flush();
+    if (name !== this.chosen) this.inspector.reset();
+    this.chosen = name;
+    this.draw();
+  }
+
+  /** Makes an edit, and shows the step that it names. `focus` is the selector of what gets the focus then. */
+  edit(edit, focus) {
+    this.flush();
+    return this.attempt(async () => {
+      const chosen = await this.draft.edit(edit);
+      this.inspector.reset();
+      this.chosen = chosen || (this.draft.steps[0]?.name ?? "");
+      this.focus(focus);
+    });
+  }
+
+  /** After the next frame, in which the element may be new. */
+  focus(selector) {
+    this.draw();
+    if (selector) requestAnimationFrame(() => document.querySelector(selector)?.focus());
+  }
+
+  /** Opens the menu for a step that reads `after`, and that the step `before` reads. */
+  offer(after = "", before = "") {
+    this.adding = { after, before };
+    this.draw();
+  }
+
+  async add({ kind, connector }, after, before) {
+    await this.draft.previewing; // which has the columns that fill the new form
+    await this.edit({ do: "add", kind, connector, after, before, columns: this.draft.columns.get(after) ?? [] }, ".fields :is(input, select, textarea, button):not([name=input])");
+  }
+
+  travel(from, to) {
+    this.flush();
+    this.attempt(async () => {
+      const place = this.draft.steps.indexOf(this.step);
+      await this.draft.travel(from, to);
+      this.inspector.reset();
+      if (!this.step) this.chosen = (this.draft.steps[place] ?? this.draft.steps.at(-1))?.name ?? "";
+    });
+  }
+
+  save(overwrite) {
+    document.activeElement?.dispatchEvent(new Event("change")); // what is being typed into a field
+    this.flush();
+    this.attempt(() => this.draft.save(overwrite));
+  }
+
+  press = (event) => {
+    const key = event.key?.toLowerCase();
+    if (!(event.ctrlKey || event.metaKey) || !this.draft.file || document.querySelector("dialog[open]")) return;
+    const isTyping = event.target.matches?.("textarea, input:not([type=checkbox])");
+    if (key === "s") this.save();
+    else if (key === "z" && !event.shiftKey && !isTyping) this.travel("past", "future");
+    else if ((key === "y" || key === "z") && !isTyping) this.travel("future", "past");
+    else return;
+    event.preventDefault();
+  };
+
+  view() {
+    const { draft, failed, shown } = this;
+    if (!this.listed || !draft.file) return failed ? refusal(failed) : h("p", { class: "none" }, `Opening ${this.name} …`);
+    return h("article", { class: "editor", "aria-busy": String(!!(draft.previewing || draft.waiting || this.pending)) }, this.head(), h("div", { class: "alerts" }, this.alerts()),
+      h("div", { class: "sheets" }, shown !== "SQL" && this.canvas.view(), shown !== "Canvas" && this.text.view()),
+      this.inspector.view(), this.rows.view(), this.adding && menu(this), this.deploy.dialog());
+  }
+
+  head() {
+    const { draft } = this;
+    const button = (text, onclick, more) => h("button", { type: "button", onclick, ...more }, text);
+    return h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), this.deploy.status(),
+      h("span", { class: "facts", role: "status" }, draft.isChanged ? "not saved" : draft.file.version ? `saved as ${this.name}.sql` : ""),
+      h("div", { class: "spans", role: "group", "aria-label": "Shown as" }, ["Canvas", "SQL", "Both"].map((name) =>
+        button(name, () => { this.shown = name; this.draw(); }, { "aria-pressed": String(this.shown === name) }))),
+      h("div", { class: "actions" },
+        button("Undo", () => this.travel("past", "future"), { disabled: !draft.past.length, title: "Ctrl+Z" }),
+        button("Redo", () => this.travel("future", "past"), { disabled: !draft.future.length, title: "Ctrl+Y" }),
+        button("Save", () => this.save(), { title: "Ctrl+S" }),
+        button("Deploy", () => this.deploy.open(), { class: "sure", disabled: !draft.steps.length })));
+  }
+
+  alerts() {
+    const { failed, draft } = this;
+    const reload = () => this.attempt(async () => { await draft.open(); this.inspector.reset(); });
+    const choices = failed?.code === "file_changed" && h("p", { class: "actions" },
+      h("button", { type: "button", onclick: reload }, "Open the file on disk"), h("button", { type: "button", class: "danger", onclick: () => this.save(true) }, "Overwrite it"));
+    return [failed && h("div", null, problem(failed), choices), draft.errors.slice(0, 2).map((error) => h("div", null, this.text.mistake(error)))];
+  }
+}

@@ -1,0 +1,62 @@
+// The flows in the folder, a new one, and those to start from.
+
+import { h } from "./dom.js";
+import { verdict } from "./health.js";
+import { poll, tell } from "./live.js";
+import { problem } from "./words.js";
+
+export const call = (route, body = {}) => tell(`/api/flows/${route}`, body);
+
+const linkTo = (name) => `#/flows/${encodeURIComponent(name)}`;
+
+/** The reason why a page cannot be shown. If it is the token, one can be entered. */
+export function refusal(error) {
+  const enter = (event) => { event.preventDefault(); location.hash = `token=${new FormData(event.target).get("token").trim()}`; };
+  return [problem(error), error.status === 403 && h("form", { class: "seek", onsubmit: enter },
+    h("label", null, "Token ", h("input", { name: "token", type: "password", autocomplete: "off", required: true })), h("button", null, "Use it"))];
+}
+
+export class FlowsPage {
+  constructor(_, draw) {
+    Object.assign(this, { title: "Flows", draw, running: [] });
+    this.close = poll("/api/topologies", 3, ({ topologies }) => { this.running = topologies; draw(); }, () => {});
+  }
+
+  async attempt(action) {
+    try {
+      await action();
+      this.failed = null;
+    } catch (error) {
+      this.failed = error;
+    }
+    this.draw();
+  }
+
+  create(event) {
+    event.preventDefault();
+    const name = new FormData(event.target).get("name").trim().replace(/\.sql$/, "");
+    this.attempt(async () => { await call("open", { name }); location.hash = linkTo(name); });
+  }
+
+  start(name) {
+    this.attempt(async () => { await call("start", { name }); location.hash = linkTo(name); });
+  }
+
+  view() {
+    const { folder, flows = [], starters = [] } = this.listed ?? {};
+    const list = () => this.attempt(async () => { this.listed = await call("list"); });
+    return h("article", { key: "flows", class: "flows", ref: list }, h("h1", { tabindex: -1 }, "Flows"), this.failed && refusal(this.failed), this.listed && [
+      h("p", { class: "facts" }, "A flow reads rows, changes them step by step, and writes them somewhere. Each flow is a .sql file in ", h("code", null, folder), "."),
+      flows.length > 0 && h("ul", { class: "cards" }, flows.map((name) => {
+        const running = this.running.find((one) => one.name === name);
+        return h("li", { key: name }, h("a", { href: linkTo(name) }, h("strong", null, name), running ? verdict(running.health) : h("span", null, "not running")));
+      })),
+      h("h2", null, "Begin with an empty canvas"),
+      h("form", { class: "seek", onsubmit: (event) => this.create(event) },
+        h("label", null, "Name of the new flow ", h("input", { name: "name", required: true, placeholder: "my-flow", autocomplete: "off" })), h("button", { class: "sure" }, "Create")),
+      h("h2", null, "Or start from an example"),
+      h("ul", { class: "cards" }, starters.map(({ name, title, help }) =>
+        h("li", null, h("button", { type: "button", onclick: () => this.start(name) }, h("strong", null, title), h("span", null, help))))),
+      h("p", { class: "facts" }, "An example writes its own data into the folder.")]);
+  }
+}

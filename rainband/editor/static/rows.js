@@ -1,0 +1,94 @@
+// What the chosen step makes of the samples, and what a sink gets on the cluster.
+
+import { h } from "./dom.js";
+import { count, number } from "./format.js";
+import { problem } from "./words.js";
+
+const LIVE = "Live results";
+
+export class Rows {
+  constructor(page) {
+    Object.assign(this, { page, tab: "rows", pasting: "" });
+  }
+
+  showLive() {
+    this.tab = LIVE;
+  }
+
+  view() {
+    const { page } = this;
+    const { step, draft } = page;
+    if (!step) return h("section", { key: "rows", class: "rows" }, h("p", { class: "none" }, "The rows of the chosen step appear here, after each change."));
+    const preview = draft.previews.get(step.name);
+    const tabs = {
+      rows: preview && !preview.error && !preview.waits_for ? `Preview: ${count(preview.count, "row")}` : "Preview",
+      bad: preview?.bad.length && `${number(preview.bad.length)} bad`, late: preview?.late.length && `${number(preview.late.length)} late`,
+      [LIVE]: page.deploy.runs(step) && LIVE,
+    };
+    const tab = tabs[this.tab] ? this.tab : "rows";
+    const isPasted = Object.hasOwn(draft.samples, step.name);
+    const button = (text, onclick, more) => h("button", { type: "button", onclick: () => { onclick(); page.draw(); }, ...more }, text);
+    return h("section", { key: "rows", class: "rows", "aria-label": `Rows of ${step.name}` },
+      h("header", { class: "title" }, h("h3", null, step.name),
+        h("div", { class: "spans" }, Object.entries(tabs).filter(([, text]) => text).map(([name, text]) => button(text, () => { this.tab = name; }, { key: name, class: name, "aria-pressed": String(name === tab) }))),
+        tab !== LIVE && [h("small", { role: "status" }, draft.previewing ? "running …" : isPasted ? "from pasted rows" : "from the first 1,000 rows of each source"),
+          h("div", { class: "actions" }, step.kind === "source" && button("Paste rows", () => { this.pasting = this.pasting === step.name ? "" : step.name; page.focus(".paste textarea"); }),
+            button("Read again", () => draft.preview(false), { title: "Read new samples from the sources" }))]),
+      h("div", { key: `${step.name} ${tab}`, class: "body", tabindex: 0 }, tab === LIVE ? page.deploy.results(step) : !preview ? null : tab === "rows" ? this.previewed(step, preview) : setAside(preview[tab])));
+  }
+
+  previewed(step, preview) {
+    const { page } = this;
+    const isPasting = this.pasting === step.name || (preview.needs_rows && preview.error.fix.startsWith("Paste"));
+    if (preview.waits_for) return h("p", { class: "none" }, "This step has no rows until the error in ", h("button", { type: "button", onclick: () => page.choose(preview.waits_for) }, preview.waits_for), " is corrected.");
+    return [preview.error && page.text.mistake(preview.error), preview.note && h("p", { class: "finding degraded" }, preview.note), isPasting && this.paste(step),
+      preview.columns.length > 0 && table(preview), !preview.error && !preview.count && h("p", { class: "none" }, "No row of the sample gets here."),
+      preview.count > preview.rows.length && h("p", { class: "none" }, `The first ${number(preview.rows.length)} of ${count(preview.count, "row")}`)];
+  }
+
+  paste({ name, connector }) {
+    const { draft, inspector } = this.page;
+    const use = (event) => {
+      event.preventDefault();
+      try {
+        const rows = rowsIn(new FormData(event.target).get("rows"));
+        draft.samples = Object.fromEntries([...Object.entries(draft.samples).filter(([other]) => other !== name), ...(rows.length ? [[name, rows]] : [])]);
+        Object.assign(this, { pasting: "", failed: null });
+        draft.preview();
+        if (connector !== "file") this.page.attempt(() => inspector.listColumns(name));
+      } catch (error) {
+        this.failed = { message: `These rows are not JSON: ${error.message}`, fix: "Put one object on each line." };
+      }
+      this.page.draw();
+    };
+    const before = Object.hasOwn(draft.samples, name) ? draft.samples[name].map((row) => JSON.stringify(row)).join("\n") : "";
+    return h("form", { key: "paste", class: "paste", onsubmit: use }, this.failed && problem(this.failed),
+      h("textarea", { name: "rows", class: "code", rows: 4, value: before, spellcheck: "false", "aria-label": "Rows as JSON", placeholder: 'One JSON object on each line, such as\n{"item": "tea", "cents": 450, "placed": "2025-06-02T09:00:00Z"}' }),
+      h("button", { class: "sure" }, "Use these rows"), h("small", null, " They serve only the preview, and are not saved."));
+  }
+}
+
+function rowsIn(text) {
+  try {
+    return [JSON.parse(text)].flat();
+  } catch {
+    return text.split("\n").filter((line) => line.trim()).map((line) => JSON.parse(line));
+  }
+}
+
+const tables = new WeakMap(); // so that a page that is drawn twice a second does not make these anew
+
+function table(preview) {
+  const side = preview.types.map((type) => /^(U?\w*INT(EGER)?|DOUBLE|FLOAT|DECIMAL\(.*\))$/.test(type) && "number");
+  if (!tables.has(preview)) {
+    tables.set(preview, h("table", { key: "table" },
+      h("thead", null, h("tr", null, preview.columns.map((name, index) => h("th", { scope: "col", class: side[index], title: preview.types[index] }, name, h("small", null, preview.types[index].replace(/\(.*\)/, "").toLowerCase()))))),
+      h("tbody", null, preview.rows.map((row) => h("tr", null, row.map((cell, index) =>
+        h("td", { class: cell === null ? `nothing ${side[index] || ""}` : side[index], "data-name": preview.columns[index], title: cell?.length > 40 && cell }, cell ?? "NULL")))))));
+  }
+  return tables.get(preview);
+}
+
+function setAside(rows) {
+  return h("ul", { class: "letters" }, rows.slice(0, 100).map(({ row, reason }) => h("li", null, h("strong", null, reason), h("p", null, h("code", null, typeof row === "string" ? row : JSON.stringify(row))))));
+}

@@ -1,0 +1,74 @@
+// The flow as SQL: a text area, over a copy of its text in colours.
+
+import { h } from "./dom.js";
+import { sentence, words } from "./words.js";
+
+const PARTS = /(--.*|\/\*[^]*?\*\/)|('(?:[^']|'')*')|"[^"]*"|\b(\d[\d.]*)\b|\b(create|table|view|function|language|insert|into|with|as|select|from|where|group|order|by|all|having|qualify|limit|union|left|join|on|using|and|or|not|is|null|in|between|over|partition|desc|distinct|interval|watermark|for|primary|key|case|when|then|else|end|set|values|true|false|exclude)\b/gi;
+const KINDS = ["comment", "string", "number", "keyword"];
+
+export class Text {
+  constructor(page) {
+    Object.assign(this, { page, typed: null, coloured: {} });
+  }
+
+  /** `typed` is what the server has not taken over yet. */
+  type(text) {
+    const { page } = this;
+    this.typed = text;
+    page.later(() => page.attempt(async () => {
+      await page.draft.edit({ do: "type", text }, "typing");
+      if (this.typed === text) this.typed = null;
+      page.inspector.reset();
+      this.follow();
+    }));
+    page.draw();
+  }
+
+  /** Chooses the step in which the cursor is. */
+  follow() {
+    const { page, area } = this;
+    if (document.activeElement !== area || this.typed !== null) return;
+    const line = area.value.slice(0, area.selectionStart).split("\n").length;
+    const step = page.draft.steps.findLast((one) => one.line <= line) ?? page.draft.steps[0];
+    if (step && step.name !== page.chosen) page.choose(step.name);
+  }
+
+  /** An error, with a button that leads to its place. */
+  mistake(error) {
+    const go = () => {
+      if (this.page.shown === "Canvas") this.page.shown = "Both";
+      this.page.focus(".sql textarea");
+      requestAnimationFrame(() => {
+        const at = this.area.value.split("\n").slice(0, error.line - 1).reduce((sum, line) => sum + line.length + 1, error.column - 1);
+        this.area.setSelectionRange(at, at + /^\w*/.exec(this.area.value.slice(at))[0].length);
+      });
+    };
+    return h("p", { class: "problem", role: "alert" }, h("strong", null, words(sentence(error.message))), " ", error.fix && words(sentence(error.fix)), " ",
+      error.line && h("button", { type: "button", onclick: go }, `Line ${error.line}, column ${error.column}`));
+  }
+
+  view() {
+    const { draft, step } = this.page;
+    const text = this.typed ?? draft.text.replace(/\r\n?/g, "\n");
+    if (this.coloured.text !== text) this.coloured = { text, parts: coloured(text), numbers: text.split("\n").map((_, index) => index + 1).join("\n") };
+    const errors = [...draft.errors, ...[...draft.previews.values()].map((preview) => preview.error)].filter((error) => error?.line);
+    const row = (line, column = 1) => ({ "--line": line - 1, "--column": column - 1 });
+    const reveal = (mark) => document.activeElement === this.area || mark.scrollIntoView({ block: "center" });
+    return h("section", { key: "sql", class: "sql" }, h("pre", { class: "numbers", "aria-hidden": "true" }, this.coloured.numbers),
+      h("div", { class: "lines" }, h("pre", { "aria-hidden": "true" }, this.coloured.parts, "\n"),
+        h("textarea", { key: "area", "aria-label": "The flow as SQL", value: text, wrap: "off", spellcheck: "false", autocapitalize: "off", ref: (area) => { this.area = area; },
+          oninput: (event) => this.type(event.target.value), onclick: () => this.follow(), onkeyup: () => this.follow() }),
+        step && h("i", { key: `at ${step.name}`, class: "here", style: row(step.line), ref: reveal }),
+        this.typed === null && errors.map(({ line, column }) => h("i", { class: "wrong", style: row(line, column) }))));
+  }
+}
+
+function coloured(text) {
+  const parts = [];
+  let done = 0;
+  for (const found of text.matchAll(PARTS)) {
+    parts.push(text.slice(done, found.index), h("span", { class: KINDS[found.slice(1).findIndex(Boolean)] }, found[0]));
+    done = found.index + found[0].length;
+  }
+  return [...parts, text.slice(done)];
+}

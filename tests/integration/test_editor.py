@@ -1,0 +1,186 @@
+"""The editor in a real browser, in front of the cluster that `rainband edit` has started."""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+import subprocess
+import sys
+import time
+from collections import Counter
+from contextlib import closing, suppress
+from pathlib import Path
+
+import pytest
+
+from kit.browser import PATIENCE_S, Browser, chromium
+from kit.editing import User, rainband_edit
+from kit.own_network import own_network
+
+MARKUP = "<img src=x onerror=alert(1)>'\""
+
+
+@pytest.fixture(scope="module")
+def served(tmp_path_factory):
+    chromium()  # first of all: without one there is nothing to start
+    home = tmp_path_factory.mktemp("home")
+    with own_network(), rainband_edit(home / "flows", home, "-ctopology.checkpoint.interval.secs=0.2") as found:
+        yield found
+
+
+@pytest.fixture(scope="module")
+def user(served):
+    """In the end: no script has failed, and no other host was asked for anything."""
+    with Browser(chromium()) as browser:
+        yield User(browser)
+        assert [line for line in browser.console if "the server responded with a status of 4" not in line] == []
+        assert [url for url in browser.requests if not url.startswith(served.address)] == []
+
+
+def create(user, served, name):
+    user.browser.open(served.page)
+    user.enter("name", name)
+    user.click("Create")
+
+
+def post(second, language, *tags):
+    posted = f"2025-06-02T09:{second // 60:02}:{second % 60:02}Z"
+    return {"posted": posted, "author": {"name": "ada", "language": language}, "tags": list(tags)}
+
+
+def append(file, posts):
+    with file.open("a") as lines:
+        lines.writelines(json.dumps(one) + "\n" for one in posts)
+
+
+def counts(posts):
+    return Counter((one["posted"][14:16], tag) for one in posts for tag in one["tags"])
+
+
+def until_stored(database, expected):
+    end, found = time.monotonic() + PATIENCE_S, None
+    while found != expected and time.monotonic() < end:
+        time.sleep(0.1)
+        with (
+            suppress(sqlite3.OperationalError),
+            closing(sqlite3.connect(f"file:{database}?mode=ro", uri=True)) as reader,
+        ):
+            found = {
+                (start[14:16], tag): n for start, tag, n in reader.execute("SELECT window_start, tag, n FROM trending")
+            }
+    assert found == expected
+
+
+def deploy(user, button, *says):
+    user.click("Deploy")
+    for text in ("The cluster would accept this flow", *says):
+        user.browser.until_text(text)
+    user.click(button)
+    user.browser.until_true("!document.querySelector('dialog')")
+
+
+def test_trending_tags_are_built_without_sql_deployed_and_changed(user, served):
+    folder, browser = Path(served.flows), user.browser
+    first = [post(7 * n, ("en", "en", "de")[n % 3], *("rain", "tea", MARKUP)[: n % 4]) for n in range(25)]  # up to 2:48
+    english = [one for one in first if one["author"]["language"] == "en"]
+    append(folder / "posts.jsonl", first)
+    create(user, served, "trending-tags")
+
+    user.click("Add a source")
+    user.click("File")
+    user.click("posts.jsonl")
+    user.click(selector="[name='option.follow']")
+    user.select("time", "posted")
+    user.enter("step", "posts")
+    assert [row["posted"] for row in user.rows()] == [one["posted"] for one in first]
+
+    user.click("+ Step or sink")
+    user.click("Filter")
+    user.select("column", "author.language")
+    user.enter("value", "en")
+    assert [row["posted"] for row in user.rows()] == [one["posted"] for one in english]
+
+    user.click(selector="[data-step=filtered] + .port")
+    user.click("Split a list")
+    assert [row["tag"] for row in user.rows()] == [tag for one in english for tag in one["tags"]]
+
+    user.click("+ Step or sink")
+    user.click("Window")
+    user.click("tag")
+    assert {(row["window_start"][14:16], row["tag"]): int(row["n"]) for row in user.rows()} == counts(english)
+
+    user.click("+ Step or sink")
+    user.click("SQLite")
+    user.enter("step", "trending")
+    user.enter("option.table", "trending")
+    assert len(user.rows()) == len(counts(english))
+    assert not (folder / "results.db").exists()
+
+    deploy(user, "Deploy", "posts starts over")
+    browser.until_true("document.querySelectorAll('.results .legend li').length === 3")
+    assert MARKUP in browser.text()
+    closed = {key: n for key, n in counts(english).items() if key[0] < "02"}
+    until_stored(folder / "results.db", closed)
+
+    user.choose_step("filtered")
+    user.enter("value", "de")
+    user.choose_step("posts")
+    user.enter("step", f"new {MARKUP}")
+    deploy(user, "Replace", "posts continues", "trending-group continues")
+    later = [post(170, "de", "rain"), post(171, "en", "rain"), post(300, "de", "tea")]
+    append(folder / "posts.jsonl", later)
+    until_stored(folder / "results.db", counts([*english, later[0]]))  # the open window has the rows of both versions
+    assert browser.run("document.querySelectorAll('img[src=x]').length") == 0
+
+    saved = (folder / "trending-tags.sql").read_text()
+    (folder / "again.sql").write_text(saved.replace("results.db", "again.db").replace("'de'", "'en'"))
+    submit = [sys.executable, "-m", "rainband", "submit", "again.sql", "--nimbus", served.nimbus]
+    subprocess.run([*submit, "-ctopology.checkpoint.interval.secs=0.2"], cwd=folder, check=True, capture_output=True)
+    until_stored(folder / "again.db", counts([*english, later[1]]))
+    for name in ("again", "trending-tags"):
+        assert served.post(f"/api/topologies/{name}/kill", {"wait_s": 0})[0] == 200
+
+
+def test_a_starting_flow_is_changed_with_the_keyboard_and_by_dragging(user, served):
+    browser, file = user.browser, Path(served.flows) / "sensor-alerts.sql"
+    browser.open(served.page)
+    user.click("Sensor alerts")
+    user.choose_step("readings")
+    before, steps = file.read_text(), user.steps()
+    user.click("2 bad")
+    browser.until_text("line 350: field 'celsius': 'error' is not a number")
+
+    user.choose_step("readings")
+    user.press("ArrowRight", "a", "c", "Enter")  # after per_minute, Compute
+    assert user.steps() == ["readings", "per_minute", "computed", "too_warm", "temperatures", "alerts"]
+    user.press("Escape", "F2", *"same")
+    user.press("Enter", "ArrowRight", "Delete")
+    assert user.steps() == ["readings", "per_minute", "same", "temperatures", "alerts"]
+    user.drag("readings", "temperatures")
+    user.press("s", ctrl=True)
+    assert "INSERT INTO alerts SELECT * FROM same;" in file.read_text()
+    assert "INSERT INTO temperatures SELECT * FROM readings;" in file.read_text()
+    user.press("z", "z", "z", "z", ctrl=True)
+    assert user.steps() == steps
+
+    file.write_text("-- somebody else's\n")
+    user.click("Save")
+    browser.until_text("has changed on disk since it was opened")
+    assert file.read_text() == "-- somebody else's\n"
+    user.click("Overwrite it")
+    assert file.read_text() == before
+
+
+def test_a_mistake_in_the_text_marks_its_step_line_and_column_on_any_screen(user, served):
+    browser = user.browser
+    create(user, served, "typed")
+    user.click("Both")
+    browser.run("document.querySelector('.sql textarea').focus()")
+    browser.type("CREATE VIEW one AS SELECT 1 AS n;\nCREATE VIEW two AS SELECT m FROM one;\n")
+    user.settle()
+    browser.until_text("Line 2, column 27")
+    assert browser.run("[...document.querySelectorAll('.step.failing')].map((one) => one.dataset.step)") == ["two"]
+    user.click("Save")
+    browser.resize(390, 844, dark=True)
+    assert browser.run("document.documentElement.scrollWidth - innerWidth") <= 0
+    browser.resize(1280, 900)
