@@ -33,6 +33,7 @@ LAYERS = (
     ("local", "testing"),
     ("formats", "connections"),
     ("windows", "joins", "patterns", "sinks", "sources"),
+    ("tables",),
     ("sql",),
     ("streams",),
     ("", "storm"),  # the names users import
@@ -42,7 +43,10 @@ LAYERS = (
 )
 RANK = {room: rank for rank, line in enumerate(LAYERS) for room in line}
 # Written as a user would: they know the names users import and the formats, and no other room.
-LIBRARIES = {"connections", "formats", "sql", "streams", "windows", "joins", "patterns", "sinks", "sources"}
+LIBRARIES = {
+    "connections", "formats", "sql", "streams", "windows", "joins", "patterns", "sinks", "sources",
+    "tables",
+}
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary
 
 # Each folder of the worker may import those before it; "" are the files beside the folders.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import Any
 
 from rainband.connections.addresses import TIMEOUT_S, Server
@@ -31,16 +32,21 @@ class RedisConnection:
 
     def run(self, *commands: tuple[Any, ...]) -> list[Any]:
         """The replies to commands that run as one transaction. Raises ConnectionError."""
-        pipeline = self.client.pipeline(transaction=len(commands) > 1)
+        replies = self.replies(commands, transaction=len(commands) > 1)
+        for reply in replies:
+            if isinstance(reply, Exception):
+                raise self.server.failure(reply)
+        return replies
+
+    def replies(self, commands: Sequence[tuple[Any, ...]], *, transaction: bool = False) -> list[Any]:
+        """For each command its reply, which may be an error. Raises ConnectionError."""
+        pipeline = self.client.pipeline(transaction=transaction)
         for command in commands:
             pipeline.execute_command(*command)
         try:
             replies: list[Any] = pipeline.execute(raise_on_error=False)  # its own error would quote all rows
         except self.errors as error:
             raise self.server.failure(error) from None
-        for reply in replies:
-            if isinstance(reply, Exception):
-                raise self.server.failure(reply)
         return replies
 
     def close(self) -> None:

@@ -72,6 +72,10 @@ class Decoder:
         """Decode values by name. Unlike `objects`, it never takes a whole dict as the value of the only field."""
         return self.fields.validated([attempt(self._of_mapping, record) for record in records])
 
+    def models(self, records: Sequence[Mapping[str, Any]]) -> list[Any]:
+        """The same, but as instances of the model instead of rows."""
+        return [attempt(lambda one: self.fields.instance(self._of_mapping(one) or ()), record) for record in records]
+
     @cached_property
     def _parse(self) -> Callable[[Any], Any]:
         if isinstance(self.format, Lines):

@@ -85,13 +85,16 @@ class Fields:
             return rows
         return [attempt(self._through_model, row) if isinstance(row, tuple) else row for row in rows]
 
-    def _through_model(self, row: Row) -> Row:
+    def instance(self, row: Row) -> Any:
+        """The model of a row of the fields in `read`."""
         assert self.model is not None
         if self.is_pydantic:
             given = {field.key: value for field, value in zip(self.read, row, strict=True) if value is not UNSET}
-            made = self.model.model_validate(given)
-        else:
-            made = self.model(**dict(zip(self._read_names(), row, strict=True)))
+            return self.model.model_validate(given)
+        return self.model(**dict(zip(self._read_names(), row, strict=True)))
+
+    def _through_model(self, row: Row) -> Row:
+        made = self.instance(row)
         return tuple([made[name] if isinstance(made, dict) else getattr(made, name) for name in self.names])
 
     def is_parsed_by_model(self, name: str) -> bool:

@@ -161,12 +161,19 @@ class RedisSink(Sink):
         return [(command, key, *rest) for command, rest in arguments.items() if rest]
 
     def _key_of(self, tup: Tuple) -> bytes:
-        parts = [part for name in self.key if (part := _bytes(tup[name])) is not None]
-        if len(parts) < len(self.key):
+        if (name := hash_name(self.name, [tup[name] for name in self.key])) is None:
             raise ValueError("a field of its key is None")
-        if len(parts) > 1:  # or ("a:b", "c") and ("a", "b:c") would be one key
-            parts = [part.replace(b"\\", b"\\\\").replace(b":", b"\\:") for part in parts]
-        return b":".join([self.name.encode(), *parts])
+        return name
+
+
+def hash_name(name: str, key: Sequence[object]) -> bytes | None:
+    """Where the row with these values in its key is. None if one of them is None."""
+    parts = [part for value in key if (part := _bytes(value)) is not None]
+    if len(parts) < len(key):
+        return None
+    if len(parts) > 1:  # or ("a:b", "c") and ("a", "b:c") would be one key
+        parts = [part.replace(b"\\", b"\\\\").replace(b":", b"\\:") for part in parts]
+    return b":".join([name.encode(), *parts])
 
 
 def _bytes(value: object) -> bytes | None:

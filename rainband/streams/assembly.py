@@ -152,7 +152,7 @@ class Assembly:
         elif isinstance(bolt, PaneWindow) and PARTIALS in self.fields[inputs[0][0]]:
             inputs.append((inputs[0][0], PARTIALS))
         title = " → ".join([title_of(step) for step in stage.steps if step.method not in ("yes", "no")])
-        key = ("key",) if has_state(first) else ()
+        key = first.key if isinstance(first, Head) and has_state(first) else ()
         keyed_by = tuple([(field_read_by(step.function), self.fields_of(step)) for step in first.inputs if key])
         return Assembled(stage.name, bolt, stage.parallelism, inputs, key, first.site, title, config, keyed_by)
 

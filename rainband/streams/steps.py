@@ -97,9 +97,13 @@ class Read(Step):
 
 @dataclass(eq=False, kw_only=True)
 class Head(Step):
-    """A step that needs a `bolt` of its own kind. The steps after it may run there too."""
+    """A step that needs a `bolt` of its own kind. The steps after it may run there too.
+
+    If that bolt is stateful, its input is grouped by the fields in `key`.
+    """
 
     bolt: Any
+    key: tuple[str, ...] = ("key",)
     config: dict[str, object] = field(default_factory=dict)
 
 

@@ -9,11 +9,13 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeGuar
 from rainband import Bolt, InvalidTopology, Sink, StatefulBolt, Tuple
 from rainband.sinks import PrintSink
 from rainband.streams.bolts import AsyncBatchSteps, BatchSteps
-from rainband.streams.elements import fields_of
+from rainband.streams.elements import Joined, fields_of
+from rainband.streams.enriching import enriching
 from rainband.streams.frames import Batches, table_kind
 from rainband.streams.functions import argument_type, function_of, needs_loop, result_class
 from rainband.streams.keyed import KeyedStream
-from rainband.streams.steps import Address, BatchOptions, Calls, Head, Options, Read, Shape, Step, Write
+from rainband.streams.steps import Address, BatchOptions, Calls, Head, Options, Placement, Read, Shape, Step, Write
+from rainband.tables.cache import CACHE_ROWS, CACHE_S
 
 if TYPE_CHECKING:
     from typing_extensions import TypeIs
@@ -135,6 +137,23 @@ class Stream(Generic[T]):
     def key_by(self, f: Callable[[T], Any] | str, /, **options: Unpack[Options]) -> KeyedStream[Any, T]:
         """Give each element a key: what `f` returns, or the field of that name."""
         return KeyedStream(self.builder, Step("key_by", self.steps, self.shape, function_of(f, "key_by"), **options))
+
+    def enrich(
+        self,
+        table: Callable[[list[Any]], Any],
+        /,
+        on: str | Callable[[T], Any],
+        *,
+        cache_s: float = CACHE_S,
+        cache_rows: int = CACHE_ROWS,
+        **options: Unpack[Placement],
+    ) -> Stream[Joined[Any, T, Any]]:
+        """Each element with the row that `table` has for its key, or with None. `on` is a field or a function.
+
+        `table` is a SqlTable, a RedisTable, or a function from a list of keys to a dict of their rows. An answer is
+        used for `cache_s`, and a task keeps those of `cache_rows` keys. While the table is unavailable, elements wait.
+        """
+        return self.builder.add_step(enriching(self, table, on, cache_s, cache_rows, options))
 
     def pipe(self, f: Callable[Concatenate[Stream[T], P], U], /, *args: P.args, **kwargs: P.kwargs) -> U:
         """`f(self, ...)`, for steps of your own."""

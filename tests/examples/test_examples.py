@@ -150,3 +150,9 @@ def test_async_http() -> None:
     assert len(result.emitted("fetch")) == 100
     assert set(result.emitted("fetch")) >= {("/", 200, 1), ("/weather", 200, 8)}
     assert len(result.acked("paths")) == 100
+
+
+def test_download_speed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    speeds = {(cell, end): mbit for cell, mbit, _, end in complete_topology(example("download_speed")).emitted("speed")}
+    assert [speeds["harbour", 300], speeds["harbour", 360], speeds["harbour", 600], speeds["park", 300]] == [30, 40, 60, 12]

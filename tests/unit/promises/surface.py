@@ -13,7 +13,7 @@ from rainband.cli.main import rainband as commands
 from rainband.config.options import OPTIONS
 from rainband.ui.endpoints import ENDPOINTS
 
-LIBRARIES = ("drpc", "formats", "sinks", "sources", "sql", "storm", "streams", "testing")
+LIBRARIES = ("drpc", "formats", "sinks", "sources", "sql", "storm", "streams", "tables", "testing")
 MODULES = ("rainband", *(f"rainband.{name}" for name in LIBRARIES))
 PLAIN = (str, int, float, tuple, type(None))
 

@@ -1,0 +1,61 @@
+"""What the tables of all servers share."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cached_property
+from typing import Any
+
+from rainband import RainbandError, TopologyContext
+from rainband.formats import Decoder, Fields
+
+Found = list[tuple[Any, Any]]
+"""Keys, each with one of its rows as a dict, or with the error that makes dead letters of those who ask for it."""
+
+
+class TableUnavailable(RainbandError):
+    """A table cannot answer, whatever the keys are. Rows wait until it does. A function of yours may raise it too."""
+
+    code = "table_unavailable"
+
+
+class ServerTable:
+    """It connects when it is first asked, and again after a failure. Each task has its own copy."""
+
+    def __init__(self, name: str, of: type[Any] | None) -> None:
+        self.name = name
+        self.of = of
+        if of is not None:
+            Fields(of=of)
+
+    def prepare(self, context: TopologyContext) -> None:
+        """Raises UsageError if this host lacks the client or the secret."""
+        self.context = context
+
+    def cleanup(self) -> None:
+        """Close the connection."""
+
+    def find(self, keys: Sequence[Any]) -> Found:
+        """All rows of these keys, which are distinct and not None. Raises TableUnavailable."""
+        raise NotImplementedError
+
+    def __call__(self, keys: Sequence[Any]) -> dict[Any, Any]:
+        """The row of each key that has one, or the error that says why that row is of no use."""
+        found = self.find(keys)
+        rows = dict(found)
+        if len(rows) < len(found):
+            seen = set()
+            for key, _ in found:
+                if key in seen:
+                    rows[key] = ValueError(f"{self.name} has several rows with the key {key!r:.80}. Use a unique key")
+                seen.add(key)
+        if self.of is not None:
+            good = {key: row for key, row in rows.items() if not isinstance(row, Exception)}
+            for key, made in zip(good, self._decoder.models(list(good.values())), strict=True):
+                is_bad = isinstance(made, Exception)
+                rows[key] = ValueError(f"the row {key!r:.80} of {self.name}: {made}") if is_bad else made
+        return rows
+
+    @cached_property
+    def _decoder(self) -> Decoder:
+        return Decoder(Fields(of=self.of))

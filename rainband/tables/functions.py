@@ -1,0 +1,101 @@
+"""A user's function as a table: plain or async, with or without `prepare` and `cleanup`."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import threading
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from rainband import TopologyContext
+from rainband.tables.contract import TableUnavailable
+
+WITNESSES = 3
+STOP_S = 2.0
+
+
+class FunctionTable:
+    """Any error may be the fault of a key, or mean that the function's server is down. So after an error it is asked
+    for `witnesses`, which are keys that it has answered before. If those fail as well, the table is unavailable.
+    """
+
+    def __init__(self, function: Callable[[list[Any]], Any]) -> None:
+        self.function = function
+        self.owner: Any = function
+        while isinstance(self.owner, partial):
+            self.owner = self.owner.func
+        self.name = getattr(self.owner, "__name__", type(self.owner).__name__)
+        self.witnesses: list[Any] = []
+        self.loop: LoopThread | None = None
+
+    def prepare(self, context: TopologyContext) -> None:
+        if hasattr(self.owner, "prepare"):
+            self._result(self.owner.prepare(context))
+
+    def cleanup(self) -> None:
+        try:
+            if hasattr(self.owner, "cleanup"):
+                self._result(self.owner.cleanup())
+        finally:
+            if self.loop is not None:
+                self.loop.stop()
+
+    def __call__(self, keys: list[Any]) -> Mapping[Any, Any]:
+        some = keys[:WITNESSES]
+        try:
+            rows = self._rows(keys)
+        except TableUnavailable:
+            raise
+        except Exception as error:
+            is_network = isinstance(error, ConnectionError | TimeoutError)
+            if any(map(self._answers, self.witnesses)) or not (self.witnesses or is_network):
+                raise
+            raise TableUnavailable(f"{self.name} does not answer: {type(error).__name__}: {error}") from error
+        self.witnesses = list(dict.fromkeys([*some, *self.witnesses]))[:WITNESSES]
+        return rows
+
+    def _answers(self, key: Any) -> bool:
+        with suppress(Exception):
+            self._rows([key])
+            return True
+        return False
+
+    def _rows(self, keys: list[Any]) -> Mapping[Any, Any]:
+        rows = self._result(self.function(keys))
+        if not isinstance(rows, Mapping):
+            raise TypeError(f"{self.name} returned {rows!r:.80}, but a table returns a dict of rows by their keys")
+        return rows
+
+    def _result(self, returned: Any) -> Any:
+        if not inspect.isawaitable(returned):
+            return returned
+        self.loop = self.loop or LoopThread()
+        return self.loop.run(returned)
+
+
+class LoopThread:
+    """An asyncio loop that also runs between calls, because clients keep their connections alive on it."""
+
+    def __init__(self) -> None:
+        self.loop = asyncio.new_event_loop()
+        self.stopped = self.loop.create_future()
+        self.thread = threading.Thread(target=self._serve, name="rainband-table", daemon=True)
+        self.thread.start()
+
+    def _serve(self) -> None:
+        with asyncio.Runner(loop_factory=lambda: self.loop) as runner:
+            runner.run(_awaited(self.stopped))
+
+    def run(self, awaitable: Awaitable[Any]) -> Any:
+        return asyncio.run_coroutine_threadsafe(_awaited(awaitable), self.loop).result()
+
+    def stop(self) -> None:
+        self.loop.call_soon_threadsafe(self.stopped.set_result, None)
+        self.thread.join(STOP_S)
+
+
+async def _awaited(awaitable: Awaitable[Any]) -> Any:
+    return await awaitable

@@ -1,0 +1,65 @@
+"""`RedisTable` reads hashes of Redis by their keys."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from rainband import TopologyContext, UsageError
+from rainband.connections.addresses import REDIS, Address
+from rainband.connections.redis import RedisConnection
+from rainband.sinks.redis import hash_name
+from rainband.sources.messages import text_or_bytes
+from rainband.tables.contract import Found, ServerTable, TableUnavailable
+
+
+class RedisTable(ServerTable):
+    """The row of a key is the hash `name:KEY`, as `RedisSink` writes it. A key of several parts is a tuple.
+
+    `url` is like `redis://:password@host/0`, and `secret` names a secret with that URL. `rediss://` uses TLS, with the
+    files in `tls`. A row is a dict of text, or an instance of `of`, whose fields give the types.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        *,
+        url: str = "",
+        secret: str = "",
+        of: type[Any] | None = None,
+        tls: Mapping[str, str] | None = None,
+    ) -> None:
+        if not (isinstance(name, str) and name) or name.endswith((":", "*")):
+            raise UsageError(f"RedisTable: name is {name!r:.80}", 'For the hash customers:17, write "customers"')
+        super().__init__(name, of)
+        self.address = Address("RedisTable", REDIS, url, secret, tls)
+        self._redis: RedisConnection | None = None
+
+    def prepare(self, context: TopologyContext) -> None:
+        super().prepare(context)
+        self.address.check(context)
+
+    def cleanup(self) -> None:
+        if self._redis is not None:
+            self._redis.close()
+            self._redis = None
+
+    def find(self, keys: Sequence[Any]) -> Found:
+        names = {key: name for key in keys if (name := hash_name(self.name, key if isinstance(key, tuple) else [key]))}
+        try:
+            self._redis = redis = self._redis or RedisConnection(self.address.server(self.context))
+            replies = redis.replies([("HGETALL", name) for name in names.values()])
+            for reply in replies:
+                if isinstance(reply, Exception) and not str(reply).startswith("WRONGTYPE"):
+                    raise redis.server.failure(reply)
+        except ConnectionError as error:
+            self.cleanup()
+            raise TableUnavailable(f"the table {self.name} cannot be read: {error}") from None
+        return [(key, _row(names[key], reply)) for key, reply in zip(names, replies, strict=True) if reply]
+
+
+def _row(name: bytes, reply: Any) -> Any:
+    if isinstance(reply, Exception):
+        return ValueError(f"the key {text_or_bytes(name)!r:.80} of Redis holds no hash")
+    texts = map(text_or_bytes, reply)
+    return dict(zip(texts, texts, strict=True))

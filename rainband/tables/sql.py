@@ -1,0 +1,72 @@
+"""`SqlTable` reads rows by their keys, in any database that SQLAlchemy supports."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+from rainband import TopologyContext, UsageError
+from rainband.connections.addresses import checked_names
+from rainband.tables.contract import Found, ServerTable
+
+if TYPE_CHECKING:
+    from rainband.tables.sql_reader import KeyReader
+
+
+class SqlTable(ServerTable):
+    """The table or view `name`, which may begin with its schema. `key` is a column with an index, or a list of columns.
+
+    `url` is an SQLAlchemy URL, and `secret` names a secret with that URL. A row is a dict of all columns or of
+    `columns`, or an instance of `of`. A key is converted to the type of its column, and must then be equal to the
+    value there, whatever the column's collation says. A key of several columns is a tuple.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        *,
+        key: str | Sequence[str],
+        url: str = "",
+        secret: str = "",
+        of: type[Any] | None = None,
+        columns: Sequence[str] = (),
+    ) -> None:
+        if bool(url) == bool(secret):
+            raise UsageError("SqlTable needs either url= or secret=", 'Write url="postgresql://user@host/shop"')
+        if not (isinstance(name, str) and name) or name.lower().startswith("select "):
+            raise UsageError(f"SqlTable: name is {name!r:.80}", "Write the name of a table or a view")
+        super().__init__(name, of)
+        self.key = checked_names("SqlTable", "key", key)
+        self.columns = checked_names("SqlTable", "columns", columns) if columns else []
+        self.url = url
+        self.secret = secret
+        self._reader: KeyReader | None = None
+
+    def prepare(self, context: TopologyContext) -> None:
+        super().prepare(context)
+        self._new_reader().close()
+
+    def cleanup(self) -> None:
+        if self._reader is not None:
+            self._reader.close()
+            self._reader = None
+
+    def find(self, keys: Sequence[Any]) -> Found:
+        if self._reader is not None:
+            try:
+                return self._reader.find(keys)
+            except Exception:  # the server may have closed an idle connection, or the table may have other columns
+                self.cleanup()
+        reader = self._new_reader()
+        try:
+            found = reader.find(keys)
+        except BaseException:
+            reader.close()
+            raise
+        self._reader = reader
+        return found
+
+    def _new_reader(self) -> KeyReader:
+        from rainband.tables.sql_reader import KeyReader  # SQLAlchemy is slow to import
+
+        return KeyReader(self, self.url or self.context.secret(self.secret))
