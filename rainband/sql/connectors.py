@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
 from math import ceil
@@ -14,6 +14,7 @@ from rainband import Sink, UsageError, formats
 from rainband.sql.database import connect, empty
 from rainband.sql.plan import Columns, JsonForm, Table
 from rainband.sql.types import python_type
+from rainband.tables import RedisTable, SqlTable
 
 
 @dataclass(frozen=True)
@@ -54,6 +55,7 @@ FORMATS: dict[str, Any] = {
 }
 OWN_OPTIONS = {"batch_s": 1.0, "batch_rows": 200_000, "idle_s": 30.0, "parallelism": 1}
 READING_OPTIONS = ("delete_if", "ttl_s")  # which some sinks have too, with their own meaning
+OTHER_OPTIONS = ("op_field", "state_name", "cache_s", "cache_rows")
 FROM_COLUMNS = ("of", "outputs", "event_time")
 
 
@@ -61,7 +63,7 @@ def option_names(table: Table) -> list[str]:
     connector = CONNECTORS[table.connector]
     classes = [_class("sources", connector.spout), _class("sinks", connector.sink), _format_class(table)]
     names = {name for kind in classes if kind for name in inspect.signature(kind).parameters}
-    return sorted(names.union(OWN_OPTIONS, READING_OPTIONS, ["op_field", "state_name"]).difference(FROM_COLUMNS))
+    return sorted(names.union(OWN_OPTIONS, READING_OPTIONS, OTHER_OPTIONS).difference(FROM_COLUMNS))
 
 
 def own_option(table: Table, name: str) -> Any:
@@ -90,6 +92,16 @@ def spout_of(table: Table) -> Any:
     if table.connector == "kafka" and isinstance(given := options.get("settings", {}), dict):
         options["settings"] = {"fetch.min.bytes": 65_536, "fetch.wait.max.ms": poll_ms(table), **given}
     return _made(kind, table, options)
+
+
+def server_table(table: Table, keys: Sequence[str]) -> SqlTable | RedisTable:
+    """What a lookup join asks for the rows with certain values in the columns `keys`. Raises UsageError."""
+    options = table.options
+    name = options.get(CONNECTORS[table.connector].named, options.get("name", table.name))
+    if table.connector == "redis":
+        return RedisTable(name, **_accepted(RedisTable, {key: options[key] for key in options.keys() - {"name"}}))
+    name = f"{options['schema']}.{name}" if "schema" in options else name
+    return SqlTable(name, key=keys, columns=list(table.columns), **_accepted(SqlTable, options))
 
 
 def takes_deletions(table: Table) -> bool:

@@ -32,6 +32,7 @@ HASH = "__hash"  # of the row's key in that step
 WEIGHED = {HASH: "UBIGINT", WEIGHT: "BIGINT"}
 SEQUENCE = "__sequence"  # grows with the order of arrival
 EXPIRES = "__expires"  # when the watermark is here, the row is deleted
+PASSING = {name: f"{name}_passing" for name in (WATERMARK, TIME)}  # these companions, on their way through a step
 SUMMARY, CHANGED = "__summary", "__changed"  # what a step has kept for the keys of a batch, and the changes to that
 
 # Columns of the rows on their way into a stage, and of those that it releases.
@@ -91,6 +92,10 @@ class Table:
         return {name: kind for name, kind in self.columns.items() if name not in self.hidden}
 
     @property
+    def is_looked_up(self) -> bool:
+        return "cache_s" in self.options
+
+    @property
     def changes(self) -> bool:
         return self.replaces or bool(self.ttl)
 
@@ -100,11 +105,24 @@ class Table:
 
 
 @dataclass(frozen=True)
+class Lookup:
+    """`table` is asked for the rows with certain values in its columns `keys`.
+
+    `questions` has, by the statement of each branch that joins it, the statement for those values.
+    """
+
+    table: Table
+    keys: tuple[str, ...]
+    questions: Mapping[str, str]
+
+
+@dataclass(frozen=True)
 class Static:
     """A query over finite `tables`, which a task computes at its start, and then knows as the table `name`.
 
     `check` computes its keys for a join. A row that fails there would make all rows of the stream fail.
     `may_fail`: there may be bad rows that the spout of a file does not report.
+    With a `lookup` there is no query: the table `name` is made for each batch.
     """
 
     name: str
@@ -112,6 +130,7 @@ class Static:
     tables: tuple[Table, ...]
     check: str = ""
     may_fail: bool = False
+    lookup: Lookup | None = None
 
 
 @dataclass(frozen=True)
@@ -194,7 +213,7 @@ class Revision:
     `grows` says with what the state does. With `answers_empty` there is a result even without rows.
     """
 
-    kind: Literal["latest", "aggregate", "top", "recompute", "join", "tail", "computed", "keys"]
+    kind: Literal["latest", "aggregate", "top", "recompute", "join", "tail", "computed", "keys", "versions"]
     meaning: str
     sides: tuple[Side, ...]
     grows: str

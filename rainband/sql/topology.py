@@ -16,7 +16,7 @@ from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.script import Script
 from rainband.sql.running.hold import Hold, StageBolt
 from rainband.sql.running.keep import Distribute, Keep, KeepComputed, KeepJoined
-from rainband.sql.running.latest import KeepLatest
+from rainband.sql.running.latest import KeepLatest, KeepVersions
 from rainband.sql.running.reading import TableSpout
 from rainband.sql.running.run import Feed, Prepare, Results, Run, Stream
 from rainband.sql.running.sessions import HoldSessions
@@ -27,7 +27,12 @@ from rainband.sql.running.totals import Totals
 from rainband.sql.syntax import listed, unique
 
 STAGE_BOLTS: dict[str, type[StageBolt]] = {"session": HoldSessions, "totals": Totals}
-KEEP_BOLTS: dict[str, type[Keep]] = {"latest": KeepLatest, "join": KeepJoined, "computed": KeepComputed}
+KEEP_BOLTS: dict[str, type[Keep]] = {
+    "latest": KeepLatest,
+    "versions": KeepVersions,
+    "join": KeepJoined,
+    "computed": KeepComputed,
+}
 # Checkpoints save the batches under way, so there should be few. But small ones of several partitions share a call.
 PENDING_ENDLESS = 4
 # The batches of a source that is ahead wait in memory for the others, and are then released at once.
@@ -37,6 +42,11 @@ COLLECTING = {"topology.batch.timeout.ms": 200}
 
 def component_name(name: str) -> str:
     return re.sub(r"[^A-Za-z0-9_.-]+", "-", name).strip("-_.")[:40] or "table"
+
+
+def _asks(statics: Sequence[Static]) -> list[str]:
+    lookups = [static.lookup for static in statics if static.lookup]
+    return [f"asks {lookup.table.name} for the {', '.join(lookup.keys)} of each batch" for lookup in lookups]
 
 
 class Assembly:
@@ -113,6 +123,7 @@ class Assembly:
 
     def _add_run(self, wanted: str, bolt: Run, does: str, missing: Sequence[str] = ()) -> str:
         loads = [f"loads {table.name} at its start" for static in bolt.statics for table in static.tables]
+        loads += _asks(bolt.statics)
         name = self._describe(wanted, f"reads {', '.join([source for source, _ in bolt.feeds])}", *loads, does)
         collects = any(table.stream in bolt.feeds for table in self.script.tables.values())
         declarer = self.builder.set_bolt(name, bolt, self.parallelism, config=COLLECTING if collects else None)
@@ -207,6 +218,7 @@ class Assembly:
         if revision.grows:
             self._note_growth(name, revision.grows)
         statics, digest = self._statics([], revision.output), self.digest if step.deletes else "any"
+        self.described[name][:0] = _asks(statics)
         keeper = KEEP_BOLTS.get(revision.kind, Keep)(revision, statics, script.functions, script.buckets, digest)
         declarer = self.builder.set_bolt(name, keeper, self.parallelism).fields_grouping(above, ["bucket"])
         if revision.answers_empty:

@@ -21,7 +21,8 @@ GROUPING_SETS = (exp.Rollup, exp.Cube, exp.GroupingSets, exp.Tuple)
 class Item:
     """A table or subquery in FROM. `names` maps its columns to their names in the clauses.
 
-    `kind` is the join with the items before it, such as "LEFT". A lateral item uses their columns.
+    `kind` is the join with the items before it, such as "LEFT". A lateral item uses their columns. If one side
+    `is_single`, it has one row at most, and the join needs no key.
     """
 
     node: Node
@@ -29,6 +30,7 @@ class Item:
     is_lateral: bool = False
     kind: str = "INNER"
     on: list[Node] = field(default_factory=list)
+    is_single: bool = False
 
 
 class Clauses:

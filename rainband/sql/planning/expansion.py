@@ -90,7 +90,7 @@ class Expansion:
 
     def _source(self, node: exp.Table, views: Views) -> Node | None:
         """What stands for a table in FROM. None for a table function of DuckDB."""
-        if node.args.get("version"):
+        if node.args.get("version") and not getattr(self.find(node.name, node), "is_looked_up", False):
             raise QueryRefused(at(node, "FOR SYSTEM_TIME is not supported"), self._as_asof(node))
         if function_name(node.this) in FILE_READERS:
             fix = "Write FROM 'path', or CREATE TABLE with connector = 'file' for options"
@@ -112,7 +112,7 @@ class Expansion:
         join, moment = node.parent, node.args["version"].expression
         table = self.find(node.name, node) if isinstance(join, exp.Join) and moment else None
         if not isinstance(join, exp.Join) or not isinstance(table, Table) or table.is_database:
-            return "Leave it out to read the table once; to follow it, give it a PRIMARY KEY and 'postgres-changes'"
+            return "Add cache_s = 60 to the table for a lookup join, or leave this out to read the table once"
         time = f"{node.alias_or_name}.{table.times[0] if table.times else 'time'}"
         on = " AND ".join([*map(text, filter(None, [join.args.get("on")])), f"{text(moment)} >= {time}"])
         return f"Write {' '.join(filter(None, ['ASOF', join.side, 'JOIN', node.name, node.alias]))} ON {on}"

@@ -44,6 +44,7 @@ from rainband.sql.syntax import (
     cast,
     column,
     columns_in,
+    conjuncts,
     function_name,
     label,
     listed,
@@ -89,7 +90,9 @@ def joined(left: Relation, right: Relation, item: Item, needed: set[str]) -> Rel
     bound = _bound(sides, conditions)
     has_key = any(key not in sides[0].times for key in keys[0])
     if not (left.ends and right.ends) and not (bound and (bound.window or has_key)):
-        if not keys[0]:
+        if not keys[0] and not item.is_single:
+            if shared := [part for condition in item.on for part in _in_every_case(condition) if part not in item.on]:
+                return joined(left, right, replace(item, on=[*item.on, *shared]), needed)
             raise QueryRefused(at(item.node, "this join of streams has no equal key"), "Add one, as in ON a.id = b.id")
         return _without_bound(sides, keys, conditions, item, needed)
     schedules, lingers, times, meaning = [Schedule(), Schedule()], [0, 0], dict[str, Time](), "all input"
@@ -106,6 +109,12 @@ def joined(left: Relation, right: Relation, item: Item, needed: set[str]) -> Rel
     inputs = [rows.scheduled(when, rows.columns) for rows, when in zip(sides, schedules, strict=True)]
     pairs = staged(Holding("join", f"{item.kind} JOIN, {meaning}", kept, release, order=(TIME,)), inputs, sides, times)
     return _checked(pairs, risky, needed)
+
+
+def _in_every_case(condition: Node) -> list[Node]:
+    """The equalities that all parts of an OR have."""
+    first, *others = map(conjuncts, condition.flatten()) if isinstance(condition, exp.Or) else [[]]
+    return [part.copy() for part in first if isinstance(part, exp.EQ) and all(part in other for other in others)]
 
 
 def _checked(pairs: Relation, risky: list[Node], needed: set[str]) -> Relation:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from rainband import UsageError
@@ -10,13 +11,14 @@ from rainband.sql.plan import (
     DUE,
     EXPIRES,
     LAST,
+    PASSING,
     SECOND,
     SEQUENCE,
     SUMMARY,
     TIME,
-    TRUNCATE,
     WATERMARK,
     WEIGHT,
+    Columns,
     Holding,
     Revision,
     Side,
@@ -27,7 +29,7 @@ from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.relations import Relation, Schedule, compacting, released, revised, staged
 from rainband.sql.planning.times import Time
 from rainband.sql.planning.windows import ADD_WATERMARK, seconds
-from rainband.sql.syntax import column, listed, literal, quote, spelling, verbatim
+from rainband.sql.syntax import column, listed, quote, spelling, verbatim
 from rainband.sql.types import SQL_TYPES
 from rainband.sql.weights import negated, netted, scan, together
 
@@ -75,14 +77,18 @@ def current_rows(binder: Binder, table: Table) -> Relation:
     return _latest(rows.keep(table.shown, expires), table).keep(table.shown)
 
 
+def _newest(columns: Columns, keys: Sequence[str]) -> str:
+    """The statement for the changes that a batch makes to the current rows."""
+    batch = scan(side_name(0), columns, SEQUENCE)
+    last = f"(SELECT max({SEQUENCE}) FROM {batch} GROUP BY {listed(keys)})"
+    new = f"(SELECT * EXCLUDE ({SEQUENCE}) FROM {batch} WHERE {SEQUENCE} IN {last} AND {WEIGHT} > 0)"
+    old = f"(SELECT * FROM {scan(SUMMARY, columns)} SEMI JOIN {batch} USING ({listed(keys)}))"
+    return f"SELECT * FROM {netted(together(new, negated(old)), columns)}"
+
+
 def _latest(rows: Relation, table: Table) -> Relation:
-    keys, fold, columns = table.key if table.replaces else [], "", rows.columns
-    if keys:
-        batch = scan(side_name(0), columns, SEQUENCE)
-        last = f"(SELECT max({SEQUENCE}) FROM {batch} GROUP BY {listed(keys)})"
-        new = f"(SELECT * EXCLUDE ({SEQUENCE}) FROM {batch} WHERE {SEQUENCE} IN {last} AND {WEIGHT} > 0)"
-        old = f"(SELECT * FROM {scan(SUMMARY, columns)} SEMI JOIN {batch} USING ({listed(keys)}))"
-        fold = f"SELECT * FROM {netted(together(new, negated(old)), columns)}"
+    keys, columns = table.key if table.replaces else [], rows.columns
+    fold = _newest(columns, keys) if keys else ""
     meaning = f"the current rows of {table.state_name}" + (f", for {seconds(table.ttl)}" if table.ttl else "")
     grows = "" if table.ttl or table.ends else f"every distinct {', '.join(keys)}"
     side = Side(columns, tuple(keys or table.times))
@@ -109,12 +115,19 @@ def _at_the_end(rows: Relation, table: Table) -> Relation:
 def versions(binder: Binder, table: Table) -> Relation:
     """All rows of a table with a key, for an ASOF JOIN. A deletion is no older than the newest time so far."""
     rows = Relation.of(binder, table, table.columns, table.ends)
+    if table.truncation or is_debezium(table):
+        rows = _with_truncations_as_deletions(rows.keep(table.shown), table)
     values = {name: column(name) for name in table.shown}
     for name in table.times:
         newest = f"CAST(make_timestamp({WATERMARK} + {table.delay}) AS {table.columns[name]})"
-        problem = literal(f"{table.name} was truncated, which an ASOF JOIN cannot follow: its keys keep their versions")
-        values[name] = verbatim(
-            f"CASE WHEN {WEIGHT} = {TRUNCATE} THEN error({problem}) "
-            f"WHEN {WEIGHT} < 0 THEN greatest({quote(name)}, {newest}) ELSE {quote(name)} END"
-        )
+        values[name] = verbatim(f"CASE WHEN {WEIGHT} < 0 THEN greatest({quote(name)}, {newest}) ELSE {quote(name)} END")
     return replace(rows.select(values), times=dict.fromkeys(table.times, Time()))
+
+
+def _with_truncations_as_deletions(rows: Relation, table: Table) -> Relation:
+    """The same rows, through a step that knows the current ones."""
+    passing = rows.keep(rows.columns, {kept: verbatim(name) for name, kept in PASSING.items()})
+    side, meaning = Side(passing.columns, tuple(table.key)), f"the current rows of {table.state_name}"
+    fold, grows = _newest(rows.columns, table.key), "" if table.ends else f"every distinct {', '.join(table.key)}"
+    revision = Revision("versions", meaning, (side,), grows, rows.columns, fold, is_numbered=True)
+    return revised(revision, [passing], rows.columns, deletes=False)

@@ -21,9 +21,11 @@ from rainband.sql.planning.expansion import window_of
 from rainband.sql.planning.grouping import Grouping
 from rainband.sql.planning.joins import joined, key_check
 from rainband.sql.planning.keyed import current_rows, versions
+from rainband.sql.planning.lookups import looked_up, read_whole
 from rainband.sql.planning.ordering import check_unordered, in_order, with_window_functions
 from rainband.sql.planning.ranking import limit_ranks
 from rainband.sql.planning.relations import Relation, Schedule, released, staged, union
+from rainband.sql.planning.subqueries import USE_JOIN, Subqueries, has_one_row_at_most, in_order_of_keys
 from rainband.sql.planning.times import Time
 from rainband.sql.planning.waiting import joined_as_of
 from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, with_sessions, with_windows
@@ -47,7 +49,6 @@ from rainband.sql.syntax import (
 
 QUERIES = (exp.Select, exp.SetOperation)
 BY_BATCH = ("INNER", "LEFT", "SEMI", "ANTI", "ASOF", "ASOF LEFT")  # joins that need all rows of their right side only
-USE_JOIN = "Write it as a JOIN, SEMI JOIN or ANTI JOIN"
 
 
 class Planner:
@@ -151,16 +152,20 @@ class Planner:
                 fix = "Put SESSION first in the FROM of a query with GROUP BY or PARTITION BY key, window_end"
                 raise QueryRefused(at(window.time, "sessions are per group, but there is none here"), fix)
             return with_sessions(rows, window, {}, set(rows.columns))
-        if select.args.get("from_") and not self._ends(select):
-            limit_ranks(select)
+        if select.args.get("from_"):
+            if not self._ends(select):
+                limit_ranks(select)
             self._join_subqueries(select)
-        self._replace_subqueries(select)
+        subqueries = self._replace_subqueries(select)
+        if subqueries.values and not select.args.get("from_"):
+            select.from_("(SELECT 1) AS __one", copy=False)
         if not select.args.get("from_") or any(_matches_columns(part) for part in _own_parts(select)):
             raise NeedsAllRows(at(select, "patterns of columns need finite input"), "Name the columns")
         if collated := next(filter(_collates_rows, _own_parts(select)), None):
             raise NeedsAllRows(at(collated, "COLLATE needs finite input here"), "Use lower() or strip_accents()")
         clauses = Clauses(select, self.binder)
-        rows = self._grouped(clauses)
+        rows = self._grouped(clauses, subqueries)
+        rows = subqueries.joined_to(rows, clauses, clauses.results)
         if select.args.get("distinct") and not (clauses.is_distinct or rows.ends or select.args.get("limit")):
             clauses.order = []  # it has chosen the row for DISTINCT ON, and an endless result has no order
             select.set("order", None)
@@ -170,20 +175,21 @@ class Planner:
         rows = with_window_functions(rows.where(clauses.having), clauses)
         return _projected(rows.where(clauses.qualify), clauses, columns, self.as_totals)
 
-    def _grouped(self, clauses: Clauses) -> Relation:
+    def _grouped(self, clauses: Clauses, subqueries: Subqueries) -> Relation:
         """FROM, WHERE and GROUP BY."""
         if clauses.groups is None:
-            return self._ungrouped(clauses).where(clauses.where)
+            return _filtered(self._ungrouped(clauses), clauses, subqueries)
         groups, calls, window = clauses.groups, aggregates_in(*clauses.results), _deferred_window(clauses)
+        if window and window.kind == "hop" and subqueries.values:  # rows that can be deleted share no panes
+            window = None
         rows = self._from(clauses, window)
         if window and window.kind == "session":
             rows = _in_sessions(rows, window, clauses, keys_in(groups))
             # Sessions of one group are a gap apart, so either bound tells them apart. But only the end is ever due.
             apart = dict.fromkeys(BOUNDS, Time(grain=window.size, window=str(window)))
             groups = [*groups, column(STOP)] if any(bounds_behind(group, apart) for group in groups) else groups
-        grouping = Grouping(
-            rows.where(clauses.where), groups, calls, window if window and window.kind == "hop" else None
-        )
+        rows = subqueries.joined_to(_filtered(rows, clauses, subqueries), clauses, [*groups, *calls])
+        grouping = Grouping(rows, groups, calls, window if window and window.kind == "hop" else None)
         rows = grouping.result(self.as_totals)
         clauses.substitute(grouping.computed)
         return rows
@@ -201,7 +207,9 @@ class Planner:
 
     def _from(self, clauses: Clauses, deferred: Window | None = None) -> Relation:
         """The joined items, the first one without its `deferred` window. Conditions of WHERE move into inner joins."""
-        first, *others = self._stream_first(clauses.items)
+        first, *others = items = self._stream_first(clauses.items)
+        if not all(self._ends(item.node) for item in items):
+            first, *others = in_order_of_keys(clauses, items, self._is_static)
         if deferred and (windowed := window_of(first.node)):
             rows = self._final(windowed[1])
         else:
@@ -211,7 +219,7 @@ class Planner:
             later, names = others[place + 1 :], list(item.names.values())
             if item.is_lateral:
                 rows = _beside(rows, item, f"LATERAL ({_as_query(item.node)})")
-            elif item.kind in BY_BATCH and self._is_static(item.node) and _looks_up(rows, item):
+            elif item.kind in BY_BATCH and self._is_static(item.node) and self._is_joined_in_place(rows, item):
                 rows = self._with_static(rows, item, [*item.on, *(clauses.where if item.kind == "INNER" else ())])
             else:
                 if item.kind == "INNER" and all(other.kind in BY_BATCH for other in later):
@@ -224,6 +232,8 @@ class Planner:
                     *([deferred.time] if deferred else ()),
                 ]
                 uses += [part for other in later for part in [*other.on, *[other.node] * other.is_lateral]]
+                before = [one.node for one in (first, *others[:place])]
+                item.is_single = has_one_row_at_most(item.node) or all(map(has_one_row_at_most, before))
                 rows = self._joined(rows, item, columns_in(*uses))
         return rows
 
@@ -236,15 +246,25 @@ class Planner:
         return (joined_as_of if is_temporal else joined)(left, right, item, needed)
 
     def _with_static(self, rows: Relation, item: Item, conditions: list[Node]) -> Relation:
+        if table := self._looked_up(item.node):
+            static, source = looked_up(rows, item, conditions, table, f"__static{len(self.statics)}_")
+            self.statics.append(static)
+            return _beside(rows, item, source)
         name, names = self._static(item.node), list(item.names.values())
         pairs = _beside(rows, replace(item, kind="INNER"), name)
         if check := key_check(pairs, name, names, conditions):
             self.statics[-1] = replace(self.statics[-1], check=check, may_fail=True)
         return _beside(rows, item, name)
 
+    def _is_joined_in_place(self, rows: Relation, item: Item) -> bool:
+        """For a static item. If all waits for the end anyway, a subquery runs in steps instead."""
+        is_table = not isinstance(item.node, exp.Subquery) or self._looked_up(item.node) is not None
+        return not rows.ends or bool(rows.times) or is_table
+
     def _stream_first(self, items: list[Item]) -> list[Item]:
         """`table JOIN stream` as `stream JOIN table`."""
-        place = next((place for place, item in enumerate(items) if not self._is_static(item.node)), 0)
+        ranks = [bool(self._looked_up(item.node)) + 1 if self._is_static(item.node) else 0 for item in items]
+        place = ranks.index(min(ranks))
         kinds = [item.kind for item in items[1 : place + 1]]
         if (set(kinds) != {"INNER"} and kinds != ["RIGHT"]) or items[place - 1].is_lateral:
             return items
@@ -253,11 +273,11 @@ class Planner:
         return [stream, *before, last, *items[place + 1 :]]
 
     def _join_subqueries(self, select: exp.Select) -> None:
-        """`WHERE value IN (a query over a stream)` is a semi join."""
+        """`WHERE value IN (a query over a stream, or over a table with cache_s)` is a semi join."""
         where = select.args.get("where")
         for number, test in enumerate(conjuncts(where and where.this)):
             query = test.args.get("query") if isinstance(test, exp.In) else None
-            if query and not self._is_static(query):
+            if query and (self._looked_up(query) or not (self._is_static(query) or self._ends(select))):
                 values = test.this.expressions if isinstance(test.this, exp.Tuple) else [test.this]
                 names = [exp.to_identifier(f"__in{number}_{place}") for place in range(len(values))]
                 on = exp.and_(
@@ -267,12 +287,19 @@ class Planner:
                 test.replace(exp.true())
                 select.append("joins", exp.Join(this=query, kind="SEMI", on=on))
 
-    def _replace_subqueries(self, select: exp.Select) -> None:
-        """Subqueries in expressions become static tables."""
-        for query in [part for part in _own_parts(select) if isinstance(part, QUERIES) and self._tables_in(part)]:
-            if not self._is_static(query):
-                raise NeedsAllRows(at(query, "a subquery in an expression cannot read an endless stream"), USE_JOIN)
-            query.replace(exp.select(verbatim("*")).from_(self._static(query)))
+    def _replace_subqueries(self, select: exp.Select) -> Subqueries:
+        """Subqueries in expressions become static tables, or over an endless stream columns that are joined later."""
+        subqueries = Subqueries(self._final)
+        found = [part for part in _own_parts(select) if isinstance(part, QUERIES) and self._tables_in(part)]
+        ends = self._ends(select)
+        for query in sorted(found, key=lambda part: -part.depth):  # the left side of an IN before that IN
+            if self._is_static(query):
+                query.replace(exp.select(verbatim("*")).from_(self._static(query)))
+            elif ends or query.find_ancestor(exp.Join, exp.Select) is not select:
+                raise NeedsAllRows(at(query, "a subquery in ON cannot read an endless stream"), USE_JOIN)
+            else:
+                subqueries.replace(query)
+        return subqueries
 
     def _check_uncorrelated(self, query: Node) -> None:
         """Raises QueryRefused if a subquery that reads a table uses columns of the query around it."""
@@ -292,12 +319,19 @@ class Planner:
 
     def _is_static(self, node: Node) -> bool:
         has_windows = any(window_of(query) for query in node.find_all(exp.Select))
-        return not has_windows and all(
-            table.is_database or (table.ends and not table.times and not table.changes)
-            for table in self._tables_in(node)
-        )
+        tables = self._tables_in(node)
+        if has_windows or (len(tables) > 1 and any(table.is_looked_up for table in tables)):
+            return False
+        return all(table.is_database or (table.ends and not table.times and not table.changes) for table in tables)
+
+    def _looked_up(self, node: Node) -> Table | None:
+        """The table with cache_s, if that is all that the node reads."""
+        tables = self._tables_in(node)
+        return tables[0] if len(tables) == 1 and tables[0].is_looked_up else None
 
     def _static(self, node: Node) -> str:
+        if table := self._looked_up(node):
+            raise read_whole(node.find(exp.Table) or node, table)
         tables = tuple(self._tables_in(node))
         may_fail = any(table.is_database or not isinstance(node, exp.Table) for table in tables)
         static = Static(f"__static{len(self.statics)}_", _as_query(node), tables, may_fail=may_fail)
@@ -379,9 +413,12 @@ def _repeats_or_ranks(value: Node) -> bool:
     return any(isinstance(part, exp.Window) or function_name(part) == "unnest" for part in value.walk())
 
 
-def _looks_up(rows: Relation, item: Item) -> bool:
-    """Whether to load a static item whole. If all waits for the end anyway, a subquery runs in steps instead."""
-    return not rows.ends or bool(rows.times) or not isinstance(item.node, exp.Subquery)
+def _filtered(rows: Relation, clauses: Clauses, subqueries: Subqueries) -> Relation:
+    """WHERE. The conditions without a subquery come first, so that its join keeps fewer rows."""
+    later = [part for part in clauses.where if not subqueries.values.keys().isdisjoint(columns_in(part))]
+    rows, clauses.where = rows.where([part for part in clauses.where if part not in later]), later
+    rows, clauses.where = subqueries.joined_to(rows, clauses, later).where(later), []
+    return rows
 
 
 def _beside(rows: Relation, item: Item, source: str) -> Relation:

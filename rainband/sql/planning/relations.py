@@ -124,10 +124,14 @@ class Relation:
 
     def _kept(self, before: str, after: str, columns: Columns) -> Relation:
         """The same as a step that keeps its results, so that it can take back exactly these."""
-        (own,) = Relation.of(self.binder, None, self.columns, self.ends)._around(before, after)
+        (own,) = self.as_computed()._around(before, after)
         side, fold = Side(self.columns, tuple(sorted(self.columns))), replacing(CHANGED, columns)
         revision = Revision("computed", "results of functions", (side,), "every row", columns, fold, output=own.sql)
         return revised(revision, [self], columns)
+
+    def as_computed(self) -> Relation:
+        """These rows as the input of such a step."""
+        return Relation.of(self.binder, None, self.columns, self.ends)
 
     def live(self) -> str:
         """A subquery for the rows that count, among all that a step has kept of these."""

@@ -29,6 +29,7 @@ from rainband.sql.planning.expansion import Expansion
 from rainband.sql.planning.guessing import check_header, guessed_columns
 from rainband.sql.planning.inner_tables import InnerTable
 from rainband.sql.planning.keyed import as_source
+from rainband.sql.planning.lookups import as_looked_up
 from rainband.sql.planning.planner import Planner, fitted
 from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.size import SizeLimit
@@ -283,14 +284,17 @@ class Script:
         if table not in self.sources:
             with located(node):
                 self.sources[table] = self._opened(table)
-        if table.is_database and (table.times or table.computed):
-            problem = f"{name} is read once, as a static table, so it has no watermark and no computed columns"
+        if self.sources[table].is_database and (table.times or table.computed):
+            how = "is asked for single keys" if table.is_looked_up else "is read once, as a static table"
+            problem = f"{name} {how}, so it has no watermark and no computed columns"
             raise QueryRefused(at(node, problem), "Leave them out")
         return self.sources[table]
 
     def _opened(self, table: Table) -> Table:
         if not table.columns:
             self._guess(table)
+        if table.is_looked_up:
+            return as_looked_up(table)
         if table.is_database:
             sink_of(table, table.columns)  # checks the options
         elif table.connector:

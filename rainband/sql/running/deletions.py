@@ -6,18 +6,18 @@ import json
 from base64 import b64decode
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from decimal import Decimal
 from typing import Any
 
 from rainband.formats import Decoder, Fields, Json
+from rainband.formats.plain import EPOCH
 from rainband.sources import Block
 from rainband.sql.connectors import is_debezium, model_of
 from rainband.sql.plan import TRUNCATE, Table
 from rainband.sql.running.tables import EXACT
 from rainband.sql.syntax import spelling
 
-EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 UNAVAILABLE = "__debezium_unavailable_value"
 NUMBERED: dict[str, Callable[[int], object]] = {  # by the last part of the name that a schema gives the type
     "Date": lambda days: (EPOCH + timedelta(days)).date(),

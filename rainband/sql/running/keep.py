@@ -33,7 +33,7 @@ from rainband.sql.plan import (
 )
 from rainband.sql.running.bad_rows import ROW_ERRORS, by_halving
 from rainband.sql.running.hashing import buckets_of, hashes_of
-from rainband.sql.running.run import ENDLESS_RETRIES, Feeds, Run, RunOperator, Stream
+from rainband.sql.running.run import ENDLESS_RETRIES, Run, RunOperator, Stream, ToBuckets
 from rainband.sql.running.statements import Statement
 from rainband.sql.running.steps import Step, as_table
 from rainband.sql.running.store import DISK_PAGE_BYTES, PAGE_BYTES, Store
@@ -43,34 +43,27 @@ from rainband.sql.running.tables import BUCKETS_MAX, Arrow, bucket_key, combined
 ALL_ROWS = -1  # as the side of a piece: the table was truncated
 
 
-class Distribute(Run):
+class Distribute(ToBuckets):
     """Sends the results of its statements to the buckets of a `Keep`, with the hash of each side's `keys`."""
 
     outputs = PIECE
     max_retries = ENDLESS_RETRIES  # without a batch of changes, the results would be wrong for good
 
-    def __init__(
-        self,
-        feeds: Feeds,
-        statics: Sequence[Static],
-        functions: Sequence[Function],
-        keys: Sequence[Sequence[str]],
-        buckets: int,
-    ) -> None:
-        super().__init__(feeds, statics, functions)
-        self.keys = keys
-        self.buckets = buckets
-
     def process(self, stream: Stream, table: Arrow, time: float) -> None:
         for side, rows in zip(self.feeds[stream].sides, self.computed(stream, table, as_table), strict=True):
-            if len(truncates := np.flatnonzero(rows[WEIGHT].to_numpy() == TRUNCATE)):
-                rows = rows[int(truncates[-1]) + 1 :]
+            start = 0
+            for place in np.flatnonzero(rows[WEIGHT].to_numpy() == TRUNCATE).tolist():
+                self._send(rows[start:place], side, stream, time)
                 for bucket in range(self.buckets):
-                    self.emit([bucket_key(bucket), ALL_ROWS, stream[0], rows[:0]], time=time)
-            hashes = hashes_of(rows, self.keys[side])
-            for bucket, piece in in_buckets(with_column(rows, HASH, hashes), buckets_of(hashes, self.buckets)):
-                self.emit([bucket, side, stream[0], piece], time=time)
-                self.context.count_rows(emitted=len(piece) - 1)
+                    self.emit([bucket_key(bucket), ALL_ROWS, stream[0], rows.take([place])], time=time)
+                start = place + 1
+            self._send(rows[start:], side, stream, time)
+
+    def _send(self, rows: Arrow, side: int, stream: Stream, time: float) -> None:
+        hashes = hashes_of(rows, self.keys[side])
+        for bucket, piece in in_buckets(with_column(rows, HASH, hashes), buckets_of(hashes, self.buckets)):
+            self.emit([bucket, side, stream[0], piece], time=time)
+            self.context.count_rows(emitted=len(piece) - 1)
 
 
 class KeepOperator(RunOperator):
@@ -253,7 +246,7 @@ class ComputedOperator(KeepOperator):
         (rows,) = sides
         hashes = distinct_hashes(rows)
         live = self.kept[0].net(combined([self.kept[0].get(hashes), rows]))
-        (results,), bad = self.step.compute(live, as_table)
+        (results,), bad = self.bolt.run_step(self.step, live, as_table)
         if bad:
             for watch in self.bolt.watches:
                 watch.check(len(bad))

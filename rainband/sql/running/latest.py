@@ -9,9 +9,10 @@ from math import inf
 from typing import Any
 
 import numpy as np
+import pyarrow as pa
 
 from rainband import State, Tuple
-from rainband.sql.plan import EXPIRES, HASH, WEIGHT
+from rainband.sql.plan import EXPIRES, HASH, PASSING, TIME, WATERMARK, WEIGHT
 from rainband.sql.running.hashing import BUCKET_SHIFT, buckets_of, hashes_of, lowest_hash
 from rainband.sql.running.hold import FOREVER, closed_at, moment
 from rainband.sql.running.keep import ALL_ROWS, Keep, SummaryOperator
@@ -42,8 +43,12 @@ class LatestOperator(SummaryOperator):
                 continue
             for tup in some:
                 self.scope.select(tup)
-                self.expiring.clear()
-                self._take_back(self.summaries.net(self.summaries.clear()), tup.time)
+                self.truncate(self.summaries.net(self.summaries.clear()), tup)
+
+    def truncate(self, rows: Arrow, tup: Tuple) -> None:
+        """These were the rows of the bucket."""
+        self.expiring.clear()
+        self._take_back(rows, tup.time)
 
     def revise(self, *sides: Arrow) -> Arrow:
         (rows,) = sides
@@ -99,6 +104,18 @@ class LatestOperator(SummaryOperator):
             self.emit(_negated(rows.take(np.arange(start, min(len(rows), start + EMITTED_ROWS)))), time)
 
 
+class VersionsOperator(LatestOperator):
+    """Passes every change on, with its watermark. The current rows are only needed to delete each at a TRUNCATE."""
+
+    def revise(self, *sides: Arrow) -> Arrow:
+        super().revise(*sides)
+        return sides[0].rename_columns({kept: name for name, kept in PASSING.items()})
+
+    def truncate(self, rows: Arrow, tup: Tuple) -> None:
+        watermarks = pa.repeat(tup["arrow_rows"][PASSING[WATERMARK]][0], len(rows))
+        self._take_back(with_column(with_column(rows, WATERMARK, watermarks), TIME, watermarks), tup.time)
+
+
 def _negated(rows: Arrow) -> Arrow:
     return with_column(rows, WEIGHT, -rows[WEIGHT].to_numpy())
 
@@ -108,3 +125,7 @@ class KeepLatest(Keep, operator=LatestOperator):
 
     lateness_s = 0
     done = State(-FOREVER)
+
+
+class KeepVersions(Keep, operator=VersionsOperator):
+    pass

@@ -12,7 +12,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from rainband import Operator, StatefulBolt, TopologyContext, Tuple, ValueRefused
+from rainband import Operator, Scope, StatefulBolt, TopologyContext, Tuple, ValueRefused
 from rainband.sql.database import Function, connect
 from rainband.sql.plan import (
     DEADLINE,
@@ -29,10 +29,12 @@ from rainband.sql.plan import (
     Static,
 )
 from rainband.sql.running.broken_functions import FunctionWatch
+from rainband.sql.running.lookups import LookupTable
 from rainband.sql.running.statics import Statics
 from rainband.sql.running.steps import Release, Result, Step, as_rows, as_table
 from rainband.sql.running.streams import BATCH, CHANGES, MISSED, MISSED_FIELDS, PIECE, RELEASE, visible
 from rainband.sql.running.tables import Arrow, TableMaker, by_bucket, combined, with_column
+from rainband.tables import TableUnavailable
 
 Stream = tuple[str, str]
 SMALL_ROWS = 50_000
@@ -65,6 +67,10 @@ class RunOperator(Operator):
         super().__init__(bolt)
         self.keyed = self.waits = False
 
+    def open(self, scope: Scope) -> None:
+        super().open(scope)
+        self.bolt.now = scope.now
+
     def receive_batch(self, tups: list[Tuple]) -> None:
         failure = None
         try:
@@ -83,10 +89,14 @@ class RunOperator(Operator):
 class Run(StatefulBolt, operator=RunOperator):
     """Makes tables of what it is given: batches of a source, releases of a stage, or ordinary tuples."""
 
+    waits_out = (TableUnavailable,)
+    now: Callable[[], float]
+
     def __init__(self, feeds: Feeds, statics: Sequence[Static], functions: Sequence[Function]) -> None:
         self.feeds = feeds
         self.statics = statics
         self.functions = functions
+        self.blocking = any(static.lookup for static in statics)
         if functions:  # batches wait for corrected code
             self.max_retries = ENDLESS_RETRIES
 
@@ -94,7 +104,12 @@ class Run(StatefulBolt, operator=RunOperator):
         self.context = context
         self.watches = [FunctionWatch(function) for function in self.functions]
         self.connection = connect([watch.function for watch in self.watches])
-        Statics(self.connection, self.functions, context).load(self.statics)
+        Statics(self.connection, self.functions, context).load([one for one in self.statics if not one.lookup])
+        self.lookups = [
+            LookupTable(one.name, one.lookup, self.connection, self.watches, context)
+            for one in self.statics
+            if one.lookup
+        ]
         feeds = self.feeds.items()
         self.steps = {stream: Step(self.connection, feed.statements, self.watches) for stream, feed in feeds}
         self.releases = {stream: Release(self.connection, feed.holding) for stream, feed in feeds if feed.holding}
@@ -102,6 +117,8 @@ class Run(StatefulBolt, operator=RunOperator):
 
     def cleanup(self) -> None:
         self.connection.close()
+        for lookup in self.lookups:
+            lookup.server.cleanup()
 
     def take(self, tups: Sequence[Tuple]) -> None:
         alike = defaultdict(list)
@@ -125,10 +142,17 @@ class Run(StatefulBolt, operator=RunOperator):
         raise NotImplementedError
 
     def computed(self, stream: Stream, table: Arrow, fetch: Callable[[Any], Result]) -> list[Result]:
-        results, bad = self.steps[stream].compute(table, fetch)
+        results, bad = self.run_step(self.steps[stream], table, fetch)
         if bad:
             self.give_up(stream, table.take(list(bad)), list(bad.values()))
         return results
+
+    def run_step(self, step: Step, table: Arrow, fetch: Callable[[Any], Result]) -> tuple[list[Result], dict[int, str]]:
+        """As `Step.compute`, after the lookups that its statements need. Raises TableUnavailable."""
+        bad: dict[int, str] = {}
+        for lookup in self.lookups:
+            bad = lookup.load(step.statements, table, self.now()) | bad
+        return step.compute(table, fetch, bad)
 
     def give_up(self, stream: Stream, table: Arrow, reasons: Sequence[str]) -> None:
         for watch in self.watches:
@@ -187,10 +211,8 @@ def _side(releases: Sequence[Tuple], number: int) -> Arrow | None:
     return table
 
 
-class Prepare(Run):
-    """Sends the results of its statements to the buckets of a stage. `keys` are those of each side."""
-
-    outputs = {"default": PIECE, MISSED: MISSED_FIELDS}
+class ToBuckets(Run):
+    """Sends the results of its statements to the buckets of a step with state. `keys` are those of each side."""
 
     def __init__(
         self,
@@ -203,6 +225,12 @@ class Prepare(Run):
         super().__init__(feeds, statics, functions)
         self.keys = keys
         self.buckets = buckets
+
+
+class Prepare(ToBuckets):
+    """For a stage."""
+
+    outputs = {"default": PIECE, MISSED: MISSED_FIELDS}
 
     def process(self, stream: Stream, table: Arrow, time: float) -> None:
         results = self.computed(stream, table, as_table)

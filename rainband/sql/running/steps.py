@@ -40,8 +40,14 @@ class Step:
         self.statements = statements
         self.prepared = [Statement(connection, sql) for sql in statements]
 
-    def compute(self, table: Arrow, fetch: Callable[[Any], Result]) -> tuple[list[Result], dict[int, str]]:
-        """The result of each statement, and by their index the errors of the rows that were left out of all."""
+    def compute(
+        self, table: Arrow, fetch: Callable[[Any], Result], known: dict[int, str] | None = None
+    ) -> tuple[list[Result], dict[int, str]]:
+        """The result of each statement, and by their index the errors of the rows that were left out of all.
+
+        These include the errors that are `known` already.
+        """
+        known = known or {}
         for name in sorted({WATERMARK, TIME}.difference(table.column_names)):
             table = table.append_column(name, pa.nulls(len(table), pa.int64()))
         if WEIGHT not in table.column_names:
@@ -55,12 +61,13 @@ class Step:
             run(table.take(np.array(indexes, int)))
 
         try:
-            return [fetch(statement.run({INPUT: table})) for statement in self.prepared], {}
+            good = without(table, list(known))
+            return [fetch(statement.run({INPUT: good})) for statement in self.prepared], known
         except ROW_ERRORS:
             attempt([])  # raises if no row is to blame
             self._try_sample(table, fetch)
             self.connection.register(INPUT, table)
-            bad = bad_rows(self.connection, self.statements, attempt, len(table))
+            bad = bad_rows(self.connection, self.statements, attempt, len(table)) | known
         return run(without(table, list(bad))), dict(sorted(bad.items()))
 
     def _try_sample(self, table: Arrow, fetch: Callable[[Any], object]) -> None:

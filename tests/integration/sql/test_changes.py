@@ -240,3 +240,16 @@ def test_an_asof_join_reads_a_table_with_a_key_as_its_versions(tmp_path):
     script += table(tmp_path, "s", [{"id": 1, "t": moment(second)} for second in (-1, 5, 15, 25)])
     result = run(script + "SELECT a.v FROM s ASOF LEFT JOIN a USING (id, t)")
     assert (result.rows, result.dead) == ([(None,), (1,), (3,), (None,)], [])
+
+
+@pytest.mark.parametrize("batch_rows", [1, 100])
+def test_a_truncate_ends_all_versions_of_an_asof_join(tmp_path, batch_rows):
+    def put(key, second):
+        return {"op": "c", "after": {"id": key, "v": second, "t": moment(second)}}
+
+    events = [put(1, 0), put(2, 5), put(3, 10), {"op": "t"}, put(2, 10), put(1, 20), put(4, 1)]
+    script = table(tmp_path, "a", events, columns=KEYED, delay_s=0, format="debezium", batch_rows=batch_rows)
+    script += table(tmp_path, "s", [{"id": key, "t": moment(second)} for second in (7, 15, 25) for key in (1, 2, 3)])
+    result = run(script + "SELECT second(s.t), id, a.v FROM s ASOF JOIN a USING (id, t)", parallelism=2)
+    assert sorted(result.rows) == [(7, 1, 0), (7, 2, 5), (15, 2, 10), (25, 1, 20), (25, 2, 10)]
+    assert ([late["id"] for late in result.late], result.dead) == ([4], [])
