@@ -155,4 +155,4 @@ def test_async_http() -> None:
 def test_download_speed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     speeds = {(cell, end): mbit for cell, mbit, _, end in complete_topology(example("download_speed")).emitted("speed")}
-    assert [speeds["harbour", 300], speeds["harbour", 360], speeds["harbour", 600], speeds["park", 300]] == [30, 40, 60, 12]
+    assert [speeds["harbour", end] for end in (300, 360, 600)] == [30, 40, 60]

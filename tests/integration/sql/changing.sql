@@ -18,3 +18,8 @@ SELECT k FROM a INTERSECT ALL SELECT k FROM s;
 SELECT k FROM a UNION SELECT k FROM s ORDER BY k LIMIT 2;
 SELECT a.id, d.id FROM a LEFT JOIN d USING (v);
 SELECT DISTINCT ON (k) k, id FROM a ORDER BY k, id DESC;
+SELECT k, sum(v - (SELECT min(v) FROM s)) FROM a GROUP BY k HAVING sum(v) > (SELECT sum(v) * 0.1 FROM a);
+SELECT *, v NOT IN (SELECT v FROM b WHERE id < 4) FROM a WHERE v = (SELECT max(v) FROM a) OR id = ANY (SELECT v FROM s);
+SELECT (SELECT id FROM a ORDER BY id LIMIT 1), EXISTS (FROM b WHERE v = 7);
+SELECT a.id, b.id, n FROM a, b, s, (SELECT count(*) AS n FROM b) WHERE a.id = s.id AND b.v = s.v;
+SELECT a.id, b.id FROM a, b WHERE (a.k = b.k AND a.v = 1) OR (a.k = b.k AND b.v > 2);

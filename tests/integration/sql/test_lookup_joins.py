@@ -29,7 +29,8 @@ def execute(folder, sql, rows=((),)):
 def looked_up(folder, rows=(), cache_s=5):
     execute(folder, f"CREATE TABLE c ({COLUMNS})")
     execute(folder, "INSERT INTO c VALUES (?, ?, ?)", rows)
-    return f"CREATE TABLE c ({COLUMNS}) WITH (connector = 'sqlite', url = 'sqlite:///{folder}/shop.db', cache_s = {cache_s});"
+    options = f"connector = 'sqlite', url = 'sqlite:///{folder}/shop.db', cache_s = {cache_s}"
+    return f"CREATE TABLE c ({COLUMNS}) WITH ({options});"
 
 
 @pytest.mark.parametrize("query", QUERIES, ids=range(len(QUERIES)))
