@@ -36,6 +36,7 @@ HOT = (
     "rainband/state/disk/stored.py",
     "rainband/state/disk/read_ahead.py",
     "rainband/state/disk/cached_rows.py",
+    "rainband/state/disk/changes.py",
     "rainband/state/disk/due_rows.py",
     "rainband/state/list_editor.py",
     "rainband/state/scope.py",

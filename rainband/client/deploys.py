@@ -64,7 +64,7 @@ def _hand_over(control: Control, request: Submit, adjustments: Adjustments, paus
                 savepoint, token = stack.enter_context(take_over_state(control, request.name, request.wait_s, pause))
         if savepoint is not None and not request.with_state:
             savepoint = adjustments.apply(savepoint)
-            check_load(control, request.plan, savepoint, wait, checked)
+            savepoint = replace(savepoint, has_bad_values=check_load(control, request.plan, savepoint, wait, checked))
         elif request.replace and not request.with_state:
             dropped, renamed = adjustments.checked()
             request = replace(request, dropped=dropped, renamed=renamed)
@@ -86,10 +86,12 @@ def _copy_early(
 
 def check_load(
     control: Control, plan: bytes, savepoint: Checkpoint | None, wait: Callable[[], None], checked: tuple[str, ...] = ()
-) -> None:
+) -> bool:
+    """Returns whether some values of the savepoint will be left out. Raises Refused."""
     request = CheckLoad(secrets.token_hex(16), plan, savepoint, checked)
-    while not expect(control.call(request), LoadChecked).done:
+    while not (answer := expect(control.call(request), LoadChecked)).done:
         wait()
+    return answer.has_bad_values
 
 
 def rollback_target(control: Control, name: str, number: int | None, with_state: bool) -> KeptVersion:

@@ -1,6 +1,7 @@
 """The SQLite file with the rows of one worker's tasks. Checkpoints are the truth: it can be built again from them.
 
-One connection reads for the worker's loop. Another one writes, on any one thread at a time.
+One connection reads for the worker's loop. Another one writes, on any one thread at a time. A second process may add
+the rows that the worker's successor will need. Each task sees only the rows of its own key groups.
 
 Syncing would take longer than the writing itself. So where the system tells its boots apart, nothing is synced: the
 file survives any crash of a process, but is not trusted after the next boot.
@@ -9,13 +10,8 @@ file survives any crash of a process, but is not trusted after the next boot.
 from __future__ import annotations
 
 import contextlib
-import secrets
 import sqlite3
-from collections.abc import Callable, Iterator, Sequence
-from functools import partial
-from itertools import chain
-from math import inf
-from operator import itemgetter
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -24,83 +20,134 @@ import msgspec
 from rainband.cluster.sqlite_store import disk_error_fix
 from rainband.errors import StoreError
 
-STATEMENT_ROWS = 2048
-STATEMENT_BYTES = 1 << 20  # a cached statement keeps a copy of its last values
-LOADED_ROWS = 100  # records differ in size, and each size of statement must be compiled
 WRITE_STATEMENTS = 12
-PAGE_ROWS = 64
-KEYS_AT_ONCE = 32
+READ_STATEMENTS = 256
+PAGE_BYTES = 4096
+BUSY_S = 0.004  # SQLite would wait ever longer between its tries, and so never find a gap between two transactions
+BEGIN_TRIES = 15_000
+RESTART_TRIES = 250
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-UPSERT = "ON CONFLICT (key) DO UPDATE SET data = excluded.data, due = excluded.due, rank = excluded.rank"
+
+
+class Holding(msgspec.Struct, frozen=True):
+    """The rows of some key `groups` are those that a `table` of a `task` had at checkpoint `number`.
+
+    `database` is the name in the `DiskPart` of that task. While later files are applied, some rows are already those of
+    checkpoint `up_to`. The number is -1 until the first load has ended. `loader` is set for rows that are loaded ahead.
+    """
+
+    database: str
+    task: int
+    table: str
+    groups: bytes
+    number: int
+    up_to: int
+    loader: str = ""
+
+
+class TableContents(msgspec.Struct):
+    """What one table holds for the task with this `index` in its component. Its other rows are about to be deleted."""
+
+    index: int
+    holdings: list[Holding] = []
+    has_dated: bool = False  # some rows may have a time at which they are due
+    has_undated: bool = False
+    last_rank: float = 0.0
 
 
 class Contents(msgspec.Struct):
-    """What a database holds: the state of checkpoint `number`. `counts` are the worker's notes for each table."""
+    """What a database holds, by the number of the table."""
 
-    id: str
-    number: int = 0
-    counts: list[tuple[int, int]] = []
+    tables: dict[int, TableContents]
     boot: str | None = None  # None if it was synced
 
 
 class StateDatabase:
-    """Raises StoreError. Call `reuse` or `rebuild` before anything else. Each connection caches `cache_bytes`."""
+    """Raises StoreError. Call `reuse` or `rebuild` before anything else. Each connection caches `cache_bytes`.
 
-    def __init__(self, path: Path, cache_bytes: int) -> None:
+    With `is_guest`, a worker may be using the file.
+    """
+
+    def __init__(self, path: Path, cache_bytes: int, is_guest: bool = False) -> None:
         self.path = path
         self.cache_bytes = cache_bytes
+        self.is_guest = is_guest
         self.boot = BOOT_ID.read_text() if BOOT_ID.exists() else None
-        self.tables: list[DatabaseTable] = []
-        self.contents = Contents("")
+        self.contents = Contents({}, self.boot)
         self.read_error: StoreError | None = None
+        self.bad_row_note = path.with_suffix(".bad-row")  # exists if the next start must decode all rows
+        self._is_rebuilding = False
         self._connections: list[sqlite3.Connection] = []
 
-    def add_table(self) -> DatabaseTable:
-        self.tables.append(DatabaseTable(self, f"rows_{len(self.tables)}"))
-        return self.tables[-1]
-
-    def reuse(self) -> Contents | None:
-        """Open the file of an earlier worker. None if there is none, or it is incomplete or damaged."""
-        with contextlib.suppress(sqlite3.Error, ValueError, msgspec.DecodeError):
+    def reuse(self) -> bool:
+        """Open the file of an earlier worker. False if there is none, or it is incomplete or damaged."""
+        with contextlib.suppress(sqlite3.Error, OSError, ValueError, msgspec.DecodeError):
+            inode = self.path.stat().st_ino
             self.writer = self._connect()
-            ((data,),) = self.writer.execute("SELECT data FROM contents").fetchall()
-            self.contents = msgspec.json.decode(data, type=Contents)
-            if self.contents.boot in (None, self.boot):
-                self.contents.boot = self.boot
+            self._read_contents()
+            # A worker that starts may have replaced the file, and its log does not belong to the one that is open here.
+            if self.contents.boot in (None, self.boot) and self.path.stat().st_ino == inode:
                 self._share()
-                return self.contents
-        return None
+                return True
+        return False
 
     @contextlib.contextmanager
     def rebuild(self, cache_bytes: int) -> Iterator[None]:
-        """Begin an empty database, and let the caller `load` its tables. It is of no use until that has ended."""
+        """Begin an empty database, and let the caller fill it. It is of no use until that has ended."""
         self.close()
-        self.contents = Contents(secrets.token_hex(8), boot=self.boot)
+        self.contents = Contents({}, self.boot)
         with self.errors():
             self.discard()
             self.writer = self._connect()
             set_cache(self.writer, cache_bytes)
-            self.writer.executescript("PRAGMA journal_mode = OFF; BEGIN; CREATE TABLE contents (data BLOB)")
-            for table in self.tables:
-                table.create()
+            self.writer.executescript(
+                f"PRAGMA page_size = {PAGE_BYTES}; PRAGMA journal_mode = OFF; BEGIN; CREATE TABLE contents (data BLOB);"
+                "CREATE TABLE sizes (number INTEGER, key_group INTEGER, size INTEGER, PRIMARY KEY (number, key_group))"
+                " WITHOUT ROWID"
+            )
+            self._is_rebuilding = True
             yield
+            self._is_rebuilding = False
             self.writer.execute("COMMIT")
             set_cache(self.writer, self.cache_bytes)
             self._share()
-        with self.transaction():
-            pass  # `contents` marks it as complete
+            self._write_contents()  # this marks it as complete
 
     @contextlib.contextmanager
     def transaction(self) -> Iterator[None]:
-        """Write to tables, and store `contents` with that."""
+        """Write to tables, and store the changes of `contents` with that."""
+        if self._is_rebuilding:
+            yield
+            return
         with self.errors():
             with self.writer:
-                self.writer.execute("BEGIN")
+                self._begin()
+                self._read_contents()
                 yield
-                data = msgspec.json.encode(self.contents)
-                self.writer.execute("REPLACE INTO contents (rowid, data) VALUES (1, ?)", (data,))
+                self._write_contents()
             # By itself SQLite would not wait for the reader, and its log would grow for ever.
-            self.writer.execute("PRAGMA wal_checkpoint(RESTART)").fetchall()
+            statement = f"PRAGMA wal_checkpoint({'PASSIVE' if self.is_guest else 'RESTART'})"
+            for _ in range(RESTART_TRIES):
+                ((is_busy, _, _),) = self.writer.execute(statement)
+                if not is_busy:
+                    break
+
+    def _begin(self) -> None:
+        for tries_left in reversed(range(BEGIN_TRIES)):
+            try:
+                self.writer.execute("BEGIN IMMEDIATE")
+                return
+            except sqlite3.OperationalError as error:
+                if not tries_left or error.sqlite_errorcode & 0xFF != sqlite3.SQLITE_BUSY:
+                    raise
+
+    def _read_contents(self) -> None:
+        ((data,),) = self.writer.execute("SELECT data FROM contents").fetchall()
+        self.contents = msgspec.json.decode(data, type=Contents)
+
+    def _write_contents(self) -> None:
+        self.contents.boot = self.boot
+        self.writer.execute("REPLACE INTO contents (rowid, data) VALUES (1, ?)", (msgspec.json.encode(self.contents),))
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[sqlite3.Connection]:
@@ -116,12 +163,12 @@ class StateDatabase:
         with self.reading() as reader:
             yield from reader.execute(statement, values)
 
-    def find(self, statement: str, key: object) -> bytes | None:
+    def find(self, statement: str, row_id: int, key: object) -> bytes | None:
         """As `read`, for a single value. This runs for each key that is not cached, so it makes no new cursor."""
         try:
             if not self.reader.in_transaction:
                 self.finder.execute("BEGIN")
-            found: tuple[bytes] | None = self.finder.execute(statement, (key,)).fetchone()
+            found: tuple[bytes] | None = self.finder.execute(statement, (row_id, key)).fetchone()
         except sqlite3.Error as error:
             raise self.damaged(error) from error
         return None if found is None else found[0]
@@ -170,124 +217,13 @@ class StateDatabase:
 
     def _share(self) -> None:
         self.writer.executescript("PRAGMA journal_mode = WAL; PRAGMA wal_autocheckpoint = 0")
-        self.reader = self._connect(statements=16 + 8 * len(self.tables))
+        self.writer.execute(f"PRAGMA busy_timeout = {round(1000 * BUSY_S)}")
+        self.reader = self._connect(READ_STATEMENTS)
         self.finder = self.reader.cursor()
 
 
 def set_cache(connection: sqlite3.Connection, size: int) -> None:
     connection.execute(f"PRAGMA cache_size = -{size >> 10}")
-
-
-class DatabaseTable:
-    """A `StoredTable`, which can also be written."""
-
-    def __init__(self, database: StateDatabase, name: str) -> None:
-        self.database = database
-        self.name = name
-        self.damaged = database.damaged
-        self.get: Callable[..., bytes | None] = partial(database.find, f"SELECT data FROM {name} WHERE key = ?")
-
-    def create(self) -> None:
-        # With a rowid, new rows are appended, and only the small index of keys is written at random places.
-        writer, name = self.database.writer, self.name
-        writer.execute(f"CREATE TABLE {name} (key UNIQUE, data BLOB, due REAL, rank REAL)")
-        writer.execute(f"CREATE INDEX due_{name} ON {name} (due, rank) WHERE due IS NOT NULL")
-
-    def get_many(self, keys: list[object]) -> list[bytes | None]:
-        found: dict[object, bytes] = {}
-        statement = f"SELECT key, data FROM {self.name} WHERE key IN (?{',?' * (KEYS_AT_ONCE - 1)})"
-        padded = keys + keys[-1:] * (-len(keys) % KEYS_AT_ONCE)  # so that one compiled statement serves all
-        with self.database.reading() as reader:
-            for start in range(0, len(keys), KEYS_AT_ONCE):
-                found.update(reader.execute(statement, padded[start : start + KEYS_AT_ONCE]))
-        return list(map(found.get, keys))
-
-    def with_prefix(self, prefix: str) -> Iterator[bytes]:
-        # In pages, because an open cursor would keep the writer waiting.
-        statement = f"SELECT key, data FROM {self.name} WHERE key > ? AND key < ? ORDER BY key LIMIT {PAGE_ROWS}"
-        after = prefix
-        while page := list(self.database.read(statement, (after, prefix + "\x7f"))):
-            after = page[-1][0]
-            yield from map(itemgetter(1), page)
-
-    def keys_after(self, key: object, limit: int) -> list[Any]:
-        statement = f"SELECT key, data FROM {self.name} WHERE key > ? ORDER BY key LIMIT ?"
-        return list(self.database.read(statement, (key, limit)))
-
-    def due_after(self, position: tuple[float, float, int], until: float, limit: int) -> list[Any]:
-        # SQLite would search a comparison of all three by the time alone, and millions of rows may have one time.
-        found: list[Any] = []
-        for condition in ("due = ?1 AND rank = ?2 AND rowid > ?3", "due = ?1 AND rank > ?2", "due > ?1 AND due <= ?4"):
-            statement = f"SELECT due, rank, rowid, data FROM {self.name} WHERE {condition} ORDER BY 1, 2, 3 LIMIT ?5"
-            found += self.database.read(statement, (*position, until, limit - len(found)))
-        return found
-
-    def first_due(self, after: float) -> float:
-        ((due,),) = self.database.read(f"SELECT min(due) FROM {self.name} WHERE due > ?", (after,))
-        return inf if due is None else float(due)
-
-    def due_before(self, time: float) -> Iterator[bytes]:
-        statement = f"SELECT data FROM {self.name} WHERE due < ? ORDER BY due DESC"
-        return chain.from_iterable(self.database.read(statement, (time,)))
-
-    def rows_after(self, rowid: int, size: int) -> tuple[int, list[bytes]]:
-        """About `size` bytes of encoded rows, in an order that changes do not disturb, and the rowid of the last."""
-        found = []
-        statement = f"SELECT rowid, data FROM {self.name} WHERE rowid > ? ORDER BY rowid"
-        with self.database.reading() as reader, contextlib.closing(reader.execute(statement, (rowid,))) as rows:
-            for rowid, data in rows:  # noqa: B007
-                found.append(data)
-                size -= len(data)
-                if size <= 0:
-                    break
-        return rowid, found
-
-    def write(self, rows: list[tuple[Any, ...]]) -> None:
-        """Store or delete rows, each of which has another key."""
-        with contextlib.suppress(TypeError):  # numbers beside texts
-            rows.sort(key=itemgetter(0))  # so that neighbours find their page in the cache
-        for start in range(0, len(rows), STATEMENT_ROWS):
-            some = rows[start : start + STATEMENT_ROWS]
-            self._delete(some)
-            self._insert(some, STATEMENT_ROWS)
-
-    def load(self, rows: Sequence[tuple[Any, ...]]) -> int:
-        """As `write`, for the rows of one record. Returns by how many rows the table has grown."""
-        before = self._last_rowid()
-        self._insert(rows, LOADED_ROWS)
-        return self._last_rowid() - before - self._delete(rows)
-
-    def _last_rowid(self) -> int:
-        """Each new row gets the one after it."""
-        return self.database.writer.execute(f"SELECT max(rowid) FROM {self.name}").fetchone()[0] or 0
-
-    def _insert(self, rows: Sequence[tuple[Any, ...]], rows_max: int) -> int:
-        kept = [row for row in rows if row[1] is not None]
-        if not kept:
-            return 0
-        width = len(kept[0])
-        values = list(chain.from_iterable(kept))
-        data = values[1::width]
-        # A power of two, because each size of statement must be compiled.
-        fitting = STATEMENT_BYTES >> (sum(map(len, data)) // len(data)).bit_length()
-        if fitting >= rows_max:
-            values[1::width] = map(bytearray, data)  # sqlite3 binds bytes more slowly than it takes to copy a few
-        # With FAIL, SQLite keeps no copy of each page to undo just this statement.
-        statement = f"INSERT OR FAIL INTO {self.name} VALUES {{}} {UPSERT}"
-        return self._run(statement, "(?,?,?,?)" if width == 4 else "(?,?,NULL,NULL)", values, min(rows_max, fitting))
-
-    def _delete(self, rows: Sequence[tuple[Any, ...]]) -> int:
-        keys = [row[0] for row in rows if row[1] is None]
-        return self._run(f"DELETE FROM {self.name} WHERE key IN ({{}})", "?", keys, STATEMENT_ROWS)
-
-    def _run(self, statement: str, marks: str, values: list[object], rows_max: int) -> int:
-        """One statement takes many rows, because after each this thread waits for the GIL. Returns the changes."""
-        changes, writer, width = 0, self.database.writer, marks.count("?")
-        count = width * max(1, min(rows_max, writer.getlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER) // width))
-        for start in range(0, len(values), count):
-            some = values[start : start + count]
-            changes += writer.execute(statement.format(",".join([marks] * (len(some) // width))), some).rowcount
-        return changes
 
 
 def move_database(old_path: Path, new_path: Path) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -42,8 +43,22 @@ class WrittenBeside:
             raise StoreError(f"cannot write the state file {name}: {error}", fix)
         return True
 
+    def adopt(self, name: str, read: Callable[[], bytes], path: Path | None) -> int:
+        # On the thread, or an earlier `keep_only` could delete the file.
+        if path is not None and (size := self._thread.submit(self._link, name, path).result()):
+            return size
+        data = read()
+        self.write(name, data)
+        self._writes[name].exception()
+        self.written(name)
+        return len(data)
+
     def keep_only(self, prefix: str, names: frozenset[str]) -> None:
         self._thread.submit(self._clean, prefix, names)
+
+    def _link(self, name: str, path: Path) -> int:
+        """Returns the size of the file, or 0 if it must be copied."""
+        return 0
 
     def _put(self, name: str, data: bytes) -> None:
         raise NotImplementedError
@@ -68,6 +83,18 @@ class HostStateFiles(WrittenBeside):
                 f"cannot read the state file {name}: {error.strerror or error}",
                 "It is on the host whose worker wrote it. Set topology.state.url to a storage that all hosts can reach",
             ) from None
+
+    def _link(self, name: str, path: Path) -> int:
+        """The next `_put` syncs the directory."""
+        try:
+            os.makedirs(self.root, mode=0o700, exist_ok=True)
+            Path(name).unlink(missing_ok=True)
+            os.link(path, name)
+            with open(name, "rb") as file:
+                os.fsync(file.fileno())
+            return os.stat(name).st_size
+        except OSError:
+            return 0
 
     def _put(self, name: str, data: bytes) -> None:
         os.makedirs(self.root, mode=0o700, exist_ok=True)

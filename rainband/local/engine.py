@@ -31,7 +31,7 @@ from rainband.local.supervisor import NEVER, LocalSupervisor
 from rainband.messaging.memory_network import MemoryHub
 from rainband.messaging.rpc import error_of
 from rainband.nimbus.core import NimbusCore
-from rainband.records.deploys import CheckLoad
+from rainband.records.deploys import CheckLoad, LoadChecked
 from rainband.records.heartbeats import HeartbeatReply, WorkerState
 from rainband.records.history import History
 from rainband.records.logs import GetLogs, Logs
@@ -184,7 +184,8 @@ class Engine:
         if isinstance(answer, Failure):
             raise error_of(answer)
         if isinstance(request, CheckLoad) and request.savepoint is not None:  # the code is in this process already
-            check_savepoint(request.savepoint, self._read_blob, Plan.decode(request.plan))
+            is_whole = check_savepoint(request.savepoint, self._read_blob, Plan.decode(request.plan))
+            answer = LoadChecked(answer.done, not is_whole) if isinstance(answer, LoadChecked) else answer
         self._push(now, wall)
         return self._states(now) if isinstance(request, GetStates) and isinstance(answer, Done) else answer
 

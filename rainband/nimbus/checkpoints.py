@@ -12,7 +12,7 @@ from collections import deque
 
 import msgspec
 
-from rainband.records.checkpoints import Checkpoint, CheckpointPart, CheckpointSummary, series
+from rainband.records.checkpoints import FILES_MAX, Checkpoint, CheckpointPart, CheckpointSummary, series
 from rainband.records.placement import Assignment, Slot
 from rainband.records.tallies import summed
 
@@ -85,7 +85,8 @@ class TopologyCheckpoints:
         if last is None or last.generation != assignment.generation:
             spare = assignment.checkpoint
         else:
-            spare = last.before if series(last.number) == series(number) else last
+            length = last.parts[0].series_length if last.parts else FILES_MAX
+            spare = last.before if series(last.number, length) == series(number, length) else last
         return None if spare is None else msgspec.structs.replace(spare, before=None)
 
     def before_damage(self) -> Checkpoint | None:

@@ -40,7 +40,8 @@ class LoadChecks:
         for _, result in sorted(check.results.items()):
             if result.problem:
                 raise Refused(result.problem, result.fix)
-        return LoadChecked(wanted <= check.results.keys())
+        has_bad_values = request.savepoint is not None and bool(check.results) and not self.is_whole(request.token)
+        return LoadChecked(wanted <= check.results.keys(), has_bad_values)
 
     def is_whole(self, token: str) -> bool:
         """Whether a supervisor has loaded each value of the state."""

@@ -8,16 +8,42 @@ from rainband.records.record import Record
 from rainband.records.tallies import Tally
 
 FILES_MAX: Final = 32
-FORMAT: Final = 2
-"""The format of state files. Increase it in every release that cannot read the files of the one before, and with
-HASH_VERSION, because keys then belong to other tasks."""
+FORMAT: Final = 3
+"""The format of state files. Increase it in every release whose files the one before cannot read, and with
+HASH_VERSION, because keys then belong to other tasks. From format 3 on, rows can be found by their key group."""
+OLDEST_FORMAT: Final = 2  # no release has written an earlier one
+
+
+class Share(Record, frozen=True):
+    """The rows of some key groups of a table, and the table that gets them. See `state/groups.py` for `groups`."""
+
+    task: int
+    table: str
+    to_task: int
+    to_table: str
+    groups: bytes
+
+
+class Selection(Record, frozen=True):
+    """The records of a file that one worker needs."""
+
+    shares: tuple[Share, ...] = ()
+
+
+class Inherited(Record, frozen=True):
+    """A run of so many `files` that were written for other tasks. Of their rows, only the `shares` count."""
+
+    files: int
+    shares: tuple[Share, ...]
 
 
 class DiskPart(Record, frozen=True):
-    """How the files of a part relate to the `database` of its worker, which had checkpoint `base` at that time.
+    """How the files of a part relate to databases with its rows. Each start of a worker names a new `database`.
 
-    The files from index `changes_from` on have all that it lacked, those from `rest_from` on what no database has.
-    `chain_bytes` is the size of all before these.
+    The files before index `rest_from` have the rows of keyed tables, in `chain_bytes` bytes. The first of them may be
+    `inherited`. The last ones have an entry in `numbers`: the checkpoint whose changes they contain, or 0. Rows as of
+    checkpoint `base` or a later one need only the files with a higher number.
+    Format 2 has no numbers, and the files from index `changes_from` on have the changes since `base`.
     """
 
     database: str
@@ -25,10 +51,8 @@ class DiskPart(Record, frozen=True):
     changes_from: int
     rest_from: int
     chain_bytes: int
-
-
-class Selection(Record, frozen=True):
-    """The records of a file that one worker needs."""
+    numbers: tuple[int, ...] = ()
+    inherited: tuple[Inherited, ...] = ()
 
 
 class CheckpointPart(Record, frozen=True):
@@ -54,6 +78,14 @@ class CheckpointPart(Record, frozen=True):
     disk: DiskPart | None = None
     is_stuck: bool = False  # a task here is out, so its tuples stay in flight
     total_bytes: int = 0  # about the size of all its files
+    newest_from: int = 0  # the index of the first piece of the newest file
+    has_class_keys: bool = False  # some keys are instances of users' classes, so other code may hash them differently
+    series_length: int = FILES_MAX
+
+    @property
+    def has_groups(self) -> bool:
+        """Whether its records say which table and which key groups they belong to."""
+        return self.format >= 3
 
 
 class CheckpointSummary(Record, frozen=True):
@@ -96,6 +128,7 @@ class Checkpoint(Record, frozen=True):
     rescaled_from: str = ""
     spout_positions: dict[int, bytes] = {}
     taken_from: str = ""
+    has_bad_values: bool = False  # the new code cannot load a few values, so workers must decode all to find them
 
     @property
     def is_still(self) -> bool:
@@ -110,7 +143,7 @@ class Checkpoint(Record, frozen=True):
     @property
     def is_readable(self) -> bool:
         """Whether this version of rainband can read the files."""
-        return all(part.format == FORMAT for part in self.parts)
+        return all(OLDEST_FORMAT <= part.format <= FORMAT for part in self.parts)
 
     @property
     def blobs(self) -> frozenset[str]:
@@ -118,6 +151,6 @@ class Checkpoint(Record, frozen=True):
         return frozenset(name for part in self.parts for name in part.files) if self.plan else frozenset()
 
 
-def series(number: int) -> int:
+def series(number: int, length: int = FILES_MAX) -> int:
     """Checkpoints of one generation share files if their numbers are of one series. The first series are short."""
-    return number.bit_length() if number < FILES_MAX else FILES_MAX + number // FILES_MAX
+    return number.bit_length() if number < length else length + number // length

@@ -53,6 +53,7 @@ class CheckLoad(Record, frozen=True, tag="check_load"):
 
 class LoadChecked(Record, frozen=True, tag="load_checked"):
     done: bool
+    has_bad_values: bool = False  # a few values of the savepoint cannot be loaded
 
 
 class LoadResult(Record, frozen=True):

@@ -21,7 +21,7 @@ class WantedKey(Record, frozen=True, array_like=True):
 
 
 class Page(Record, frozen=True):
-    """The next `limit` keys of the `scan`, in the order of their places: all integers, and then all texts."""
+    """The next `limit` keys of the `scan`, in the order of their places."""
 
     scan: Token
     limit: int

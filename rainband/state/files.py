@@ -1,9 +1,11 @@
 """The format of state files: records with rows, which are read back in the order in which they were written.
 
 Only workers write and read these files. They contain pickles, because state can be any object that pickles.
+`pieces.py` has the frames around them.
 
-A large file is stored in pieces, each under its own name. So no process ever holds more than a piece, and savepoints
-have no size limit. The last piece ends with END, the others with MORE.
+The rows of a table follow a `Head`, so they can be selected without being loaded. Rows from memory share one pickle.
+Rows on disk are in *blocks*, ordered by key group. There each row is encoded by itself, as the database has it, and can
+be read from its position in the file.
 """
 
 from __future__ import annotations
@@ -11,24 +13,23 @@ from __future__ import annotations
 import contextlib
 import pickle
 import secrets
-from collections.abc import Callable, Iterable, Iterator
-from struct import Struct
+from collections.abc import Callable, Container, Iterable, Iterator
+from pathlib import Path
 from typing import Any, Final, Protocol
 
 import msgspec
 
 from rainband.errors import StoreError
-from rainband.messaging.checksums import crc32
 from rainband.messaging.columns import has_only_types
-from rainband.state.disk.stored import decode_rows
+from rainband.state.disk.stored import GROUP_SHIFT, Block, decode_rows, rows_in
 from rainband.state.inputs import unpacked_inputs
 from rainband.state.pickles import dumps
+from rainband.state.pieces import BLOCK, COLUMNS, Head, bodies_in, framed, head_of, headed
+from rainband.state.pieces import TIMER_PARTS as TIMER_PARTS
+from rainband.state.pieces import TIMERS as TIMERS
 from rainband.state.rows import rows_of
 from rainband.state.salvage import Salvage
 
-HEAD: Final = Struct("<II")  # length, CRC-32
-END: Final = HEAD.pack(0, 0x656E64)  # without it, a file that was truncated between two records would look complete
-MORE: Final = HEAD.pack(0, 0x6D6F7265)
 BASIC_TYPES: Final = frozenset((str, int, float))
 
 SavedRows = tuple[int, str, list[Any]]
@@ -37,8 +38,7 @@ SavedRows = tuple[int, str, list[Any]]
 SavedColumns = tuple[int, str, list[object], list[object], list[object]]
 """The same for a table with many rows: see `Columns`."""
 
-INPUTS, ORDERED, TIMERS, CLOCK, SPOUT, SINK = "<inputs>", "<ordered>", "<timers>", "<clock>", "<spout>", "<sink>"
-TIMER_PARTS = "<timers"  # how the names of all parts begin whose rows are ((key, name), time): see waits.py
+INPUTS, ORDERED, CLOCK, SPOUT, SINK = "<inputs>", "<ordered>", "<clock>", "<spout>", "<sink>"
 CAUGHT_UP = "<caught up>"  # the side inputs that have caught up, which all tasks of a bolt share
 LETTERS = "<letters>"
 UNREAD = "<unread>"  # the letters of tuples that were in flight, but could not be read
@@ -52,10 +52,6 @@ class SalvagedRows(list[Any]):
     def __init__(self, rows: list[Any], error_in: Callable[[object], Exception | None]) -> None:
         super().__init__(rows)
         self.error_in = error_in
-
-
-class DamagedFile(StoreError):
-    """A state file exists, but its content is not what was written."""
 
 
 class StateFiles(Protocol):
@@ -77,6 +73,9 @@ class StateFiles(Protocol):
     def read(self, name: str) -> bytes:
         """The contents of a file. Raises StoreError if it does not exist."""
 
+    def adopt(self, name: str, read: Callable[[], bytes], path: Path | None) -> int:
+        """Store another worker's file at once, by a link to `path` if possible. Returns its size. Raises StoreError."""
+
     def keep_only(self, prefix: str, names: frozenset[str]) -> None:
         """Delete all files whose names begin with `prefix`, except `names`."""
 
@@ -93,53 +92,35 @@ def packed(record: SavedColumns) -> SavedColumns | tuple[int, str, bytes]:
 
 def encode_record(record: SavedRows | SavedColumns) -> bytes:
     """The bytes of a record. Raises whatever pickle raises for a value that cannot be pickled."""
-    return framed(dumps(packed(record) if len(record) == 5 else record))
+    if len(record) == 3:
+        return framed(dumps(record))
+    return framed(headed(COLUMNS, record[0], record[1], 0, 0) + dumps(packed(record)))
 
 
-def encode_stored(task: int, table: str, rows: list[bytes]) -> bytes:
-    """The bytes of a record whose rows are already encoded one by one, as in a database."""
-    return framed(dumps((task, table, None, msgspec.msgpack.encode(rows))))
+def encode_block(task: int, table: str, block: Block) -> bytes:
+    """The bytes of a record whose rows are already encoded. The block must not be empty."""
+    first, last = block.values[0] >> GROUP_SHIFT, block.values[-block.width] >> GROUP_SHIFT
+    return framed(headed(BLOCK, task, table, first, last) + msgspec.msgpack.encode(block))
 
 
-def framed(data: bytes) -> bytes:
-    return HEAD.pack(len(data), crc32(data)) + data
+def decode_block(body: bytes, head: Head) -> Block:
+    return Block(*msgspec.msgpack.decode(memoryview(body)[head.size :]))
 
 
-def read_chain(names: Iterable[str], read: Callable[[str], bytes]) -> Iterator[SavedRows]:
+def read_chain(
+    names: Iterable[str], read: Callable[[str], bytes], skipped: Container[str] = ()
+) -> Iterator[SavedRows]:
     """The records of a worker's files, oldest first. Those of the WHOLE parts come last. Raises StoreError."""
     wholes: list[SavedRows] = []
     newest: list[SavedRows] = []
-    unread = bytearray()
-    for name in names:
-        piece = read(name)
-        for record in map(decode_record, records_in(name, piece, unread)):
-            if record[1] in WHOLE:
-                wholes.append(record)
-            else:
-                yield record
-        if piece.endswith(END):
+    for body in bodies_in(names, read, skipped):
+        if not body:
             newest, wholes = wholes, []
+        elif (record := decode_record(body))[1] in WHOLE:
+            wholes.append(record)
+        else:
+            yield record
     yield from newest
-
-
-def check_chain(names: Iterable[str], read: Callable[[str], bytes]) -> Iterator[None]:
-    """Read the files, one piece per step, without loading their rows. Raises StoreError."""
-    unread = bytearray()
-    for name in names:
-        for _ in records_in(name, read(name), unread):
-            pass
-        yield None
-
-
-def records_in(name: str, piece: bytes, unread: bytearray) -> Iterator[bytes]:
-    """The records that end in this piece. `unread` carries the rest to the next. Raises DamagedFile."""
-    if not piece.endswith((END, MORE)):
-        raise DamagedFile(f"the state file {name} is truncated")
-    unread += memoryview(piece)[: -len(END)]
-    while (body := take_record(name, unread)) is not None:
-        yield body
-    if unread and piece.endswith(END):
-        raise DamagedFile(f"the state file {name} is damaged")
 
 
 def decode_records(name: str, data: bytes) -> Iterator[SavedRows]:
@@ -147,28 +128,26 @@ def decode_records(name: str, data: bytes) -> Iterator[SavedRows]:
     return read_chain([name], lambda _: data)
 
 
-def take_record(name: str, unread: bytearray) -> bytes | None:
-    """Remove the first record from `unread`. None if it continues in the next piece. Raises DamagedFile."""
-    if len(unread) < HEAD.size:
-        return None
-    length, check = HEAD.unpack_from(unread)
-    end = HEAD.size + length
-    if len(unread) < end:
-        return None
-    body = bytes(memoryview(unread)[HEAD.size : end])
-    if not body or crc32(body) != check:
-        raise DamagedFile(f"the state file {name} is damaged")
-    del unread[:end]
-    return body
-
-
 def decode_record(body: bytes) -> SavedRows:
     """The rows are SalvagedRows if one of their values cannot be loaded."""
+    head = head_of(body)
+    if head is not None and head.is_block:
+        return decode_stored(head.task, head.table, rows_in(decode_block(body, head)))
+    pickled = body if head is None else body[head.size :]
+    return salvaged(lambda loads: unpacked(loads(pickled), loads))
+
+
+def decode_stored(task: int, table: str, rows: list[bytes]) -> SavedRows:
+    """As `decode_record`, for rows that were encoded one by one."""
+    return salvaged(lambda loads: (task, table, decode_rows(rows, loads)))
+
+
+def salvaged(decode: Callable[[Callable[[bytes], Any]], SavedRows]) -> SavedRows:
     try:
-        return unpacked(pickle.loads(body), pickle.loads)
+        return decode(pickle.loads)
     except Exception:
         salvage = Salvage()
-    task, table, rows = unpacked(salvage.loads(body), salvage.loads)
+    task, table, rows = decode(salvage.loads)
     return task, table, SalvagedRows(rows, salvage.error_in)
 
 
@@ -177,7 +156,7 @@ def unpacked(record: Any, loads: Callable[[bytes], Any]) -> SavedRows:
         return record[0], record[1], unpacked_inputs(record[2])
     if record[1] == SINK:
         return record[0], SINK, [(number, name, unpacked_inputs(items)) for number, name, items in record[2]]
-    if record[2] is None:
+    if record[2] is None:  # rows on disk in format 2
         return record[0], record[1], decode_rows(msgspec.msgpack.decode(record[3]), loads)
     if isinstance(record[2], bytes):
         record = (record[0], record[1], *msgspec.msgpack.decode(record[2]))
@@ -203,6 +182,10 @@ class MemoryStateFiles:
         if name not in self.files:
             raise StoreError(f"there is no state file {name}")
         return self.files[name]
+
+    def adopt(self, name: str, read: Callable[[], bytes], path: Path | None) -> int:
+        self.files[name] = read()
+        return len(self.files[name])
 
     def keep_only(self, prefix: str, names: frozenset[str]) -> None:
         for name in [name for name in self.files if name.startswith(prefix) and name not in names]:

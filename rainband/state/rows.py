@@ -17,6 +17,7 @@ from mypy_extensions import i64, mypyc_attr
 ABSENT: Final = object()
 AVERAGED_ROWS: Final = 100_000
 NEVER: Final = float("-inf")
+PLAIN_MODULES: Final = frozenset(("builtins", "datetime", "decimal", "fractions", "uuid", "pandas", "rainband"))
 
 Saved = tuple[object, ...]
 """One row from a checkpoint: key, content, and the time of its last change if rows expire. Only the key if the row no
@@ -37,6 +38,28 @@ def rows_of(columns: Columns) -> list[Saved]:
     else:
         rows = list(zip(keys, contents, strict=True))
     return [row if row[1] is not Deleted else (row[0],) for row in rows]
+
+
+def are_plain(keys: list[Any]) -> bool:
+    last: object = None
+    for key in keys:
+        if type(key) is not last and not is_plain(key):
+            return False
+        last = None if isinstance(key, (tuple, frozenset)) else type(key)
+    return True
+
+
+def is_plain(key: object) -> bool:
+    """Whether no user has defined the class of a key, or of one of its items."""
+    if type(key) is str or type(key) is int or type(key) is float:
+        return True
+    if type(key) is not tuple and type(key).__module__.partition(".")[0] not in PLAIN_MODULES:
+        return False
+    if isinstance(key, tuple):
+        for item in key:
+            if not is_plain(item):
+                return False
+    return not isinstance(key, frozenset) or all(is_plain(item) for item in key)
 
 
 @mypyc_attr(acyclic=True)  # so the garbage collector does not visit millions of rows
@@ -78,6 +101,7 @@ class Rows:
         self.copies: Columns = ([], [], [])
         self.rows_written = 0
         self.bytes_written = 0
+        self.has_class_keys = False  # see `note_keys`
         self.last_record: object = None
         self.recent: dict[object, Row] = {}  # see `find_record`
         self.is_pinned = False
@@ -252,6 +276,10 @@ class Rows:
         """The checkpoint of the last cut is complete."""
         self.to_copy = []
         self.position = 0
+
+    def note_keys(self, keys: list[object]) -> None:
+        """These keys are being saved. Other code may give a key of a user's class other fields, and another hash."""
+        self.has_class_keys = self.has_class_keys or not are_plain(keys)
 
     def note_written(self, rows: int, size: int) -> None:
         """That many rows took `size` bytes in a checkpoint."""

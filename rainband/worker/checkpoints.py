@@ -17,7 +17,7 @@ from typing import Final
 
 from rainband.acker.tree import Tree
 from rainband.errors import RainbandError, StoreError, WireError, describe_error
-from rainband.records.checkpoints import FORMAT, CheckpointPart
+from rainband.records.checkpoints import FILES_MAX, FORMAT, CheckpointPart
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.records.tallies import Tally, summed, tallies_of
 from rainband.state.files import UNREAD, StateFiles
@@ -36,6 +36,7 @@ MARKER: Final = b"\xc1"  # MessagePack never uses this byte, so no message with 
 NUMBER: Final = Struct("<cQ")
 GIVE_UP_S: Final = 30.0
 FAILED_WRITES: Final = 3
+SHORTEST_S: Final = 0.05  # checkpoints rarely follow each other faster
 
 
 class WorkerCheckpoints:
@@ -59,7 +60,10 @@ class WorkerCheckpoints:
         self.confirmed = number
         self.saved = Cut(number, True, 0.0, 0.0)
         self.tallies: dict[str, Tally] = {}
-        self.chain = FileChain(f"{files.root}{slot.supervisor}-{slot.port}-", assignment.generation, checkpoint)
+        # Each series begins with a copy of all state in memory, which a short interval must not make more frequent.
+        series_length = FILES_MAX * max(1, round(1 / max(interval_s, SHORTEST_S)))
+        prefix = f"{files.root}{slot.supervisor}-{slot.port}-"
+        self.chain = FileChain(prefix, assignment.generation, checkpoint, series_length)
         self.steps: Iterator[Step] = iter(())
         self.on_confirmed: Callable[[], None] = lambda: None
         self.waits_for_disk = False  # the database of the state does not have the last checkpoint yet
@@ -258,7 +262,7 @@ class WorkerCheckpoints:
             self.number,
             self.assignment.generation,
             tuple(sorted(self.tasks)),
-            tuple(self.chain.names),
+            tuple(self.chain.files),
             self.chain.size,
             self.saved.input_count,
             now - self.began_at,
@@ -269,6 +273,9 @@ class WorkerCheckpoints:
             is_stuck=self.is_stuck,
             disk=self.chain.disk,
             total_bytes=self.chain.total_bytes,
+            newest_from=len(self.chain.files) - self.chain.newest_pieces,
+            has_class_keys=any(rows.has_class_keys for _, _, rows in self.saved.tables),
+            series_length=self.chain.series_length,
         )
 
     def confirm(self, number: int, now: float) -> None:

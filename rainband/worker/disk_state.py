@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
+from math import inf
 from pathlib import Path
 
 from rainband.cluster.state_database import StateDatabase
+from rainband.cluster.state_tables import delete_unheld
 from rainband.errors import StoreError
-from rainband.records.checkpoints import Checkpoint
+from rainband.records.checkpoints import CheckpointPart, Share
 from rainband.records.placement import TopologyStatus
 from rainband.state.files import TIMERS, SavedRows
+from rainband.state.shares import PartShares
 from rainband.worker.checkpoints import WorkerCheckpoints
+from rainband.worker.start import Start
 from rainband.worker.storage.budget import MemoryBudget
 from rainband.worker.storage.disk_chain import DiskChain
 from rainband.worker.storage.disk_tables import DiskTables, Writes
+from rainband.worker.storage.loading import Loading
 from rainband.worker.tasks.stateful import StatefulTask
 
 ROWS_SHARE = 0.65  # the rest is for SQLite's pages, and for the changes while they are written
@@ -22,6 +27,9 @@ PAGES_SHARE = 1 / 16  # for each of the two connections
 REBUILD_SHARE = 0.5  # for pages, while no rows are cached
 PASSES_PER_LOOK = 4
 RETRY_S = 1.0
+DELETED_ROWS = 10_000  # of the groups that the worker has lost, in each
+DELETE_S = 0.1
+GUESTS_S = 60.0  # how long rows that were loaded ahead are kept after a deploy has been given up
 SAVING = (TopologyStatus.SAVING, TopologyStatus.REBALANCING)
 
 
@@ -40,35 +48,58 @@ class DiskState:
         self.bolts = bolts
         self.database = StateDatabase(path, int(PAGES_SHARE * budget_bytes))
         self.budget_bytes = budget_bytes
-        self.tables = DiskTables(self.database, self.bolts)
+        self.tables = DiskTables(self.database, self.bolts, checkpoints.wiring.plan)
         caches = [table.rows for table in self.tables.cached.values()]
         self.budget = MemoryBudget(ROWS_SHARE * budget_bytes, caches, list(self.bolts.values()))
-        assignment = checkpoints.assignment
-        self.chain = DiskChain(checkpoints.chain.prefix, assignment.generation, assignment.checkpoint, self.tables)
+        self.chain = DiskChain(checkpoints.chain, checkpoints.assignment.checkpoint, self.tables)
         checkpoints.chain, checkpoints.on_confirmed = self.chain, self._confirmed
         self.inline = inline
         self.thread = ThreadPoolExecutor(1, "rainband-disk")
         self.unstored: Writes | None = None
-        self.storing: Future[None] | None = None
+        self.storing: Future[bool] | None = None
         self.store_at = 0.0
+        self.deleting: Future[bool] | None = None
+        self.delete_at = inf
+        self.guests_until = -inf
         self.passes = 0
         self.is_saving = False
 
-    def restore(self, records_of: Callable[[Checkpoint | None], Iterable[SavedRows]]) -> Iterator[SavedRows]:
-        """Bring the database to the checkpoint. Yields the records that the tasks restore themselves."""
-        checkpoint = self.checkpoints.assignment.checkpoint
-        reused = self.tables.reuse(checkpoint, tuple(sorted(self.checkpoints.tasks)))
-        if reused is not None:
-            part, checkpoint = reused
-            self.chain.continue_after(part)
+    def restore(self, start: Start) -> list[SavedRows]:
+        """Bring the database to the checkpoint. Returns the records that the tasks restore themselves."""
+        taken = None if self.database.bad_row_note.exists() else start.shares_on_disk()
         cache_bytes = int(REBUILD_SHARE * self.budget_bytes)
-        with self.database.rebuild(cache_bytes) if reused is None else self.database.transaction():
-            others = list(self.tables.load(filter(self._is_wanted, records_of(checkpoint))))
-        yield from self.tables.resident_records()
-        yield from others
+        if taken is None:
+            with self.database.rebuild(cache_bytes):
+                Loading(self.database, [], self.tables.targets()).run(start.read)
+                others = list(self.tables.load(one for one in start.records() if self._is_wanted(one[0], one[1])))
+            self.database.bad_row_note.unlink(missing_ok=True)
+        else:
+            others = [one for one in start.records(with_rows=False) if self._is_wanted(one[0], one[1])]
+            self._take(start, [self._wanted(*one) for one in taken], cache_bytes)
+        self.tables.begin(self.checkpoints.number)
+        return others
 
-    def _is_wanted(self, record: SavedRows) -> bool:
-        task, name, _ = record
+    def _take(self, start: Start, taken: list[PartShares], cache_bytes: int) -> None:
+        """Take the rows of this worker's key groups as they are, and the files that have them."""
+        loading = Loading(self.database, taken, self.tables.targets())
+        if self.database.reuse() and loading.finds_tables():
+            loading.run(start.read)
+            self.delete_at = -inf
+        else:
+            with self.database.rebuild(cache_bytes):
+                loading.run(start.read)
+        for part, shares in taken:
+            for share in shares:
+                self.tables.cached[share.to_task, share.to_table].rows.has_class_keys |= part.has_class_keys
+        if (own := start.own_part()) is not None and self.chain.is_own(own):
+            self.chain.continue_after(own)
+        else:
+            self.chain.inherit(taken, start.adopt)
+
+    def _wanted(self, part: CheckpointPart, shares: list[Share]) -> PartShares:
+        return PartShares(part, [share for share in shares if self._is_wanted(share.to_task, share.to_table)])
+
+    def _is_wanted(self, task: int, name: str) -> bool:
         if name == TIMERS:  # new code may have no timers any more
             return task in self.bolts and self.bolts[task].on_timer is not None
         return task in self.checkpoints.tasks
@@ -81,6 +112,12 @@ class DiskState:
         was_saving, self.is_saving = self.is_saving, self.checkpoints.assignment.status in SAVING
         if self.is_saving and not was_saving and not self.checkpoints.is_copied:
             self.chain.check(self.checkpoints.files.read)
+        self.chain.may_sweep = not (self.is_saving or self.checkpoints.is_copied)  # a pause is to send only changes
+        if not self.chain.may_sweep:
+            self.guests_until = now + GUESTS_S
+            self.database.end_reading()  # or the log would grow with all that another process loads
+        if self.deleting is not None or now >= self.delete_at:
+            self._delete_unheld(now)
         is_stored = self.unstored is not None and self._store(self.unstored, now)
         expires = not self.budget.holds_back and sum([expiry.expire_some() for expiry in self.tables.expiries]) > 0
         if expires:
@@ -91,22 +128,36 @@ class DiskState:
                 self.checkpoints.hurry()
         return expires
 
+    def _delete_unheld(self, now: float) -> None:
+        """Continue to delete the rows of the key groups and states that this worker has lost."""
+        self.database.end_reading()
+        if self.deleting is None:
+            self.deleting = self.thread.submit(delete_unheld, self.database, DELETED_ROWS)
+        if self.inline or self.deleting.done():
+            deleting, self.deleting = self.deleting, None
+            try:
+                self.delete_at = now + DELETE_S if deleting.result() else inf
+            except StoreError:  # the next checkpoint reports a full disk
+                self.delete_at = now + RETRY_S
+        elif now >= self.delete_at:
+            self.delete_at = now + DELETE_S
+
     def _confirmed(self) -> None:
-        self.unstored, self.chain.writes = self.chain.writes, {}
-        contents = self.database.contents
-        contents.number, contents.counts = self.chain.number, self.chain.counts
+        self.unstored, self.chain.writes = self.chain.writes, []
+        self.chain.stored = self.chain.number
         self.checkpoints.waits_for_disk = True
 
     def _store(self, writes: Writes, now: float) -> bool:
         """Continue to write the confirmed checkpoint to the database. Returns whether it is there."""
         self.database.end_reading()  # the writer waits for that
         if self.storing is None and now >= self.store_at:
-            self.storing = self.thread.submit(self.tables.store, writes)
+            self.storing = self.thread.submit(self.tables.store, writes, self.chain.stored, now < self.guests_until)
         if self.storing is None or not (self.inline or self.storing.done()):
             return False
         storing, self.storing = self.storing, None
         try:
-            storing.result()
+            if storing.result():
+                self.delete_at = now
         except StoreError as error:
             self.checkpoints.note_failed_write(error)
             self.store_at = now + RETRY_S

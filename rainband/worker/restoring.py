@@ -7,14 +7,14 @@ from collections.abc import Iterable, Iterator
 from rainband.errors import StoreError
 from rainband.records.checkpoints import Checkpoint
 from rainband.state.claims import Claims
-from rainband.state.files import INPUTS, DamagedFile, SavedRows
+from rainband.state.files import INPUTS, SavedRows
 from rainband.state.inputs import Input
-from rainband.state.losses import Losses
+from rainband.state.pieces import DamagedFile
 from rainband.topology.plan import Plan
 from rainband.worker.checkpoints import WorkerCheckpoints
 from rainband.worker.clocks import WorkerClocks
 from rainband.worker.disk_state import DiskState
-from rainband.worker.savepoints import records_of
+from rainband.worker.start import Start
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.saving import Restoring
 from rainband.worker.wiring import Wiring
@@ -24,21 +24,13 @@ def saved_state(
     checkpoints: WorkerCheckpoints, plan: Plan, surroundings: Surroundings, disk: DiskState | None
 ) -> Iterator[SavedRows]:
     """The records of the checkpoint of the assignment, but for those that go to `disk`. Raises StoreError."""
-    start, losses = checkpoints.assignment.checkpoint, Losses()
-
-    def read(name: str) -> bytes:
-        surroundings.still_restoring()
-        return surroundings.read_blob(name) if start is not None and start.plan else checkpoints.files.read(name)
-
-    def records(checkpoint: Checkpoint | None) -> Iterable[SavedRows]:
-        return () if checkpoint is None else records_of(checkpoint, read, plan, checkpoints.tasks, losses)
-
+    start = Start(checkpoints, plan, surroundings)
     try:
-        yield from records(start) if disk is None else disk.restore(records)
+        yield from start.records() if disk is None else disk.restore(start)
     except DamagedFile as error:
         checkpoints.is_damaged = True
-        raise explained(error, start) from None
-    for task, lost in left_out(losses, start, plan):
+        raise explained(error, start.checkpoint) from None
+    for task, lost in left_out(start):
         if task in checkpoints.tasks:
             checkpoints.report(task, lost, None)
 
@@ -70,11 +62,13 @@ def explained(error: DamagedFile, checkpoint: Checkpoint | None) -> StoreError:
     return StoreError(str(error), fix)
 
 
-def left_out(losses: Losses, checkpoint: Checkpoint | None, plan: Plan) -> Iterator[tuple[int, StoreError]]:
-    """An error for each value that could not be loaded, with the one task that reports it."""
-    for loss in losses.found.values():
+def left_out(start: Start) -> Iterator[tuple[int, StoreError]]:
+    """An error for each value that could not be loaded, with the task that reports it."""
+    for loss in start.losses.found.values():
         task = loss.task
-        if checkpoint is not None and checkpoint.plan:
-            claims = Claims(checkpoint, plan)
-            task = plan.tasks.get(claims.component(claims.old.component_of[task]), plan.spout_tasks)[0]
+        if start.checkpoint is not None and start.is_savepoint:
+            claims = Claims(start.checkpoint, start.plan)
+            tasks = start.plan.tasks.get(claims.component(claims.old.component_of[task]), start.plan.spout_tasks)
+            # If each worker reads only its share, perhaps no other one has seen the value.
+            task = tasks[0] if start.shares is None else next((one for one in tasks if one in start.tasks), tasks[0])
         yield task, StoreError(str(loss), "It was left out, and all other state continues")

@@ -10,12 +10,11 @@ with their key, and shared state goes to every task.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from typing import Any
 
 from rainband.config.settings import Config
 from rainband.errors import Refused, StoreError
-from rainband.groupings.hashing import key_group
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
 from rainband.messaging.positions import parts_of
 from rainband.messaging.values import decode_rows
@@ -23,6 +22,7 @@ from rainband.records.checkpoints import Checkpoint
 from rainband.records.letters import letters_key
 from rainband.state.claims import Claims, Place, how_to_fix, key_width
 from rainband.state.clocks import BEGINNING, END, SavedClock
+from rainband.state.disk.stored import group_of
 from rainband.state.files import (
     CAUGHT_UP,
     CLOCK,
@@ -35,19 +35,20 @@ from rainband.state.files import (
     UNREAD,
     WHOLE,
     SavedRows,
-    read_chain,
 )
+from rainband.state.groups import groups_by_task
 from rainband.state.keys import key_of_row, lacks_pair_keys, with_pair_key
 from rainband.state.losses import Losses
+from rainband.state.parts import part_records
 from rainband.state.pickles import ClassChanged
 from rainband.state.rows import Saved
+from rainband.state.shares import MAP, needed_files, selected, shares_of
 from rainband.state.values import copied
 from rainband.topology.plan import Plan
 from rainband.worker.letters.fitting import LetterMoves
 from rainband.worker.letters.store import LetterStore
 from rainband.worker.offloop.sinks import MOVED
 
-MAP = "MapState"
 NO_VALUE, NO_TIME = -2, -1  # positions in (*values, None, 0.0)
 
 NewInput = tuple[int, range, list[int]]
@@ -55,30 +56,42 @@ NewInput = tuple[int, range, list[int]]
 
 
 def records_of(
-    checkpoint: Checkpoint, read: Callable[[str], bytes], plan: Plan, here: Container[int], losses: Losses | None = None
+    checkpoint: Checkpoint,
+    read: Callable[[str], bytes],
+    plan: Plan,
+    here: Collection[int],
+    losses: Losses | None = None,
 ) -> Iterator[SavedRows]:
     """The records of a checkpoint or savepoint, converted for the tasks of `plan`, in the order in which to restore
     them. Values that cannot be loaded go to `losses`.
 
-    Skips the files of a checkpoint that have nothing for the tasks `here`. Raises StoreError.
+    Skips most of what is not for the tasks `here`. Raises StoreError.
     """
     losses = losses or Losses()
-    records = saved_records(checkpoint, read, here)
     if checkpoint.plan:
-        yield from Moves(Claims(checkpoint, plan)).convert(records, losses)
+        needed = needed_files(checkpoint, plan, here)
+
+        def read_needed(name: str) -> bytes:
+            return read(name) if (selection := needed[name]) is None else selected(read(name), selection)
+
+        unneeded = {name for part in checkpoint.parts for name in part.files} - needed.keys()
+        moves = Moves(Claims(checkpoint, plan), keeps_groups=shares_of(checkpoint, plan, ()) is not None)
+        yield from moves.convert(saved_records(checkpoint, read_needed, here, unneeded), losses)
     else:
-        yield from (losses.sift(record, plan) for record in records)
+        yield from (losses.sift(record, plan) for record in saved_records(checkpoint, read, here))
     losses.check()
 
 
-def saved_records(checkpoint: Checkpoint, read: Callable[[str], bytes], here: Container[int]) -> Iterator[SavedRows]:
-    """The records as they were saved. Raises StoreError."""
+def saved_records(
+    checkpoint: Checkpoint, read: Callable[[str], bytes], here: Container[int], skipped: Container[str] = ()
+) -> Iterator[SavedRows]:
+    """The records as they were saved. The rows in `skipped` files may be left out. Raises StoreError."""
     if not checkpoint.is_readable:
         fix = "Return to that version, or kill the topology and submit it again without its state"
         raise StoreError("another version of rainband saved the state, in a format that this one cannot read", fix)
     for part in checkpoint.parts:
         if checkpoint.plan or any(task in here for task in part.tasks):
-            yield from read_chain(part.files, read)
+            yield from part_records(part, read, skipped)
     if checkpoint.spout_positions:
         yield from records_of_positions(checkpoint.spout_positions, Plan.decode(checkpoint.plan))
 
@@ -121,7 +134,8 @@ def check_savepoint(
     moves, losses = Moves(Claims(savepoint, plan)), Losses()
     cannot = f"{plan.name} cannot continue from this savepoint"
     try:
-        records = (one for one in saved_records(savepoint, read, ()) if not (is_early and one[1] in WHOLE))
+        saved = saved_records(savepoint, read, (), checked)
+        records = (one for one in saved if not (is_early and one[1] in WHOLE))
         for record in moves.claimed(records, losses):
             if record[1] in WHOLE:  # finding the task of each key would take long, and cannot fail
                 list(moves.moved(record))
@@ -137,9 +151,13 @@ def check_savepoint(
 
 
 class Moves:
-    """Converts records. `moved` converts single records, `gathered` those that need all old tasks of a component."""
+    """Converts records. `moved` converts single records, `gathered` those that need all old tasks of a component.
 
-    def __init__(self, claims: Claims) -> None:
+    With `keeps_groups`, each row of a keyed table is known to stay in its key group.
+    """
+
+    def __init__(self, claims: Claims, keeps_groups: bool = False) -> None:
+        self.keeps_groups = keeps_groups
         self.claims = claims
         self.old = claims.old
         self.new = claims.new
@@ -193,7 +211,7 @@ class Moves:
         elif table == CAUGHT_UP:
             yield from spread(table, rows, lambda row: tasks)
         elif table.startswith(TIMER_PARTS):
-            yield from spread(table, rows, lambda row: [self.task_of_key(name, row[0][0])])
+            yield from self._by_key(before, index, name, table, rows, lambda row: row[0])
         else:
             is_shared = self.old.components[before].states[table]
             is_map = self.new.components[name].state_kinds[state] == MAP
@@ -207,10 +225,20 @@ class Moves:
                 old = self.old.components[before]
                 if lacks_pair_keys(old):
                     rows = [(with_pair_key(row[0], table, self.new.components[name]), *row[1:]) for row in rows]
-                if len(tasks) == 1:
-                    yield tasks[0], state, rows
-                else:
-                    yield from spread(state, rows, lambda row: [self.task_of_key(name, key_of_row(row[0], old))])
+                yield from self._by_key(before, index, name, state, rows, lambda row: key_of_row(row, old))
+
+    def _by_key(
+        self, before: str, index: int, name: str, table: str, rows: list[Any], key_of: Callable[[Any], object]
+    ) -> Iterator[SavedRows]:
+        """Give rows of the old task `index` of `before` to the tasks of `name`. Mostly one task gets them all."""
+        tasks: Sequence[int] = self.new.tasks[name]
+        if self.keeps_groups:
+            held, owned = groups_by_task(self.old.components[before])[index], groups_by_task(self.new.components[name])
+            tasks = [task for task, groups in zip(tasks, owned, strict=True) if groups & held]
+        if len(tasks) == 1:
+            yield tasks[0], table, rows
+        else:
+            yield from spread(table, rows, lambda row: [self.task_of_key(name, key_of(row[0]))])
 
     def gathered(self) -> Iterator[SavedRows]:
         """Merge positions by partition, and give each task its share. Other positions stay with their task.
@@ -233,7 +261,7 @@ class Moves:
         tasks, component = self.new.tasks[name], self.new.components[name]
         if len(tasks) == 1 or (key == () and not key_width(self.new, name)):
             return tasks[0]
-        return tasks[component.owners[key_group(key, component.key_groups)]]
+        return tasks[component.owners[group_of(key, component.key_groups)]]
 
     def _receivers(self, before: str, index: int, found: tuple[int, int, tuple[object, ...]]) -> range | list[int]:
         """The tasks that get a tuple that was in flight to the old task `index` of `before`."""

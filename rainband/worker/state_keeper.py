@@ -108,7 +108,8 @@ class StateKeeper:
         if has_more or checkpoints.is_busy:
             return now
         assert self.clocks is not None
-        return min(self.clocks.wake_at, now + WRITING_LOOK_S if checkpoints.is_writing else inf)
+        wake_at = min(self.clocks.wake_at, inf if self.disk is None else self.disk.delete_at)
+        return min(wake_at, now + WRITING_LOOK_S if checkpoints.is_writing else inf)
 
     def note_copy(self, uploading: tuple[str, ...], is_copied: bool) -> None:
         """Take note of what a CheckpointDone says about the copy for a savepoint."""

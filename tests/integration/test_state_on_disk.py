@@ -25,7 +25,7 @@ from rainband import (
     Tumbling,
     WindowedBolt,
 )
-from rainband.cluster.state_database import DatabaseTable
+from rainband.cluster.state_tables import DatabaseTable
 from rainband.state.disk.stored import stored_key
 
 ON_DISK = {"topology.state.memory.mb": 1}
@@ -145,6 +145,7 @@ def cluster(monkeypatch):
     monkeypatch.setattr("rainband.worker.storage.disk_chain.FILE_BYTES", 20_000)
     monkeypatch.setattr("rainband.worker.storage.disk_chain.SWEEP_PACE", 0)
     monkeypatch.setattr("rainband.worker.storage.disk_tables.RECORD_BYTES", 2000)
+    monkeypatch.setattr("rainband.worker.storage.file_chain.SMALL_BYTES", 2000)
     monkeypatch.setattr("rainband.worker.storage.file_chain.PIECE_BYTES", 3000)
     written.clear()
     with LocalCluster(virtual_clock=True, slots=1, check_values=False) as made:
@@ -182,8 +183,8 @@ def test_results_are_those_of_state_in_memory(cluster, bolt, seed):
 
 
 def test_the_rows_of_closing_windows_are_read_together(cluster, monkeypatch):
-    def get_many(self, keys, get_many=DatabaseTable.get_many):
-        found = get_many(self, keys)
+    def get_many(self, ids, keys, get_many=DatabaseTable.get_many):
+        found = get_many(self, ids, keys)
         rows.extend(filter(None, found))
         return found
 
@@ -211,14 +212,15 @@ def test_memory_stays_small_and_a_restart_reuses_the_database(cluster):
     sizes = {name: (table.rows.size, len(table.rows.by_key)) for (_, name), table in before.tables.cached.items()}
     assert (sizes["count"][0], sizes["recent"][0]) == (600, 20)
     assert sizes["count"][1] < 150
+    before.database.writer.execute("CREATE TABLE same (file)")
     cluster.kill_worker()
     cluster.advance(3)
-    assert disks(cluster)[0].database.contents.id == before.database.contents.id
+    assert disks(cluster)[0].database.writer.execute("SELECT * FROM same").fetchall() == []
     assert running.statistics().components["bolt"].state.keys == 600
 
 
 def test_a_full_disk_pauses_the_topology(cluster, monkeypatch):
-    def write(self, rows):
+    def write(self, block):
         raise sqlite3.OperationalError("database or disk is full")
 
     expected = results(cluster.submit(job(Count(), 600, {}, keys=300)))
@@ -264,7 +266,7 @@ def test_a_damaged_file_is_written_again_before_a_savepoint(cluster, is_missing)
     running = cluster.submit(job(Count(), 300, ON_DISK, keys=300, ends=False))
     cluster.advance(3)
     (disk,) = disks(cluster)
-    files, oldest = disk.checkpoints.files.files, disk.chain.names[0]
+    files, oldest = disk.checkpoints.files.files, disk.chain.files[0]
     content = files.pop(oldest)
     if not is_missing:
         files[oldest] = b"?" + content

@@ -24,7 +24,7 @@ from rainband.nimbus.checkpoints import TopologyCheckpoints
 from rainband.records.heartbeats import WorkerState
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
 from rainband.worker import disk_state
-from rainband.worker.storage import disk_chain, disk_tables
+from rainband.worker.storage import disk_chain, disk_tables, file_chain
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
@@ -222,6 +222,7 @@ def little_memory():
     with (
         patch.multiple(disk_state, ROWS_SHARE=0.004),
         patch.multiple(disk_tables, RECORD_BYTES=4),
+        patch.multiple(file_chain, SMALL_BYTES=2000, SMALL_FILES=3),
         patch.multiple(disk_chain, SLICE_BYTES=400, COPY_BYTES=400, FILE_BYTES=8000, SWEEP_PACE=0),
     ):
         yield

@@ -22,7 +22,8 @@ import msgspec
 from rainband.errors import StoreError
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.placement import Assignment
-from rainband.state.files import INPUTS, SINK, SPOUT, MemoryStateFiles, decode_records
+from rainband.state.files import INPUTS, SINK, SPOUT, MemoryStateFiles
+from rainband.state.parts import part_records
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt, ReliableSpout, Sink, StatefulBolt
 from rainband.topology.context import TopologyContext
@@ -248,21 +249,18 @@ class StateOracle(Oracle):
                 if name not in self.files:
                     self.wrong("C1", f"checkpoint {checkpoint.number} names {name}, which is not there")
                     return
-                for task, table, rows in decode_records(name, self.files[name]):
-                    if table == "rows":
-                        state.update({(task, row[0]): row[1] if len(row) > 1 else () for row in rows})
-                    elif name != part.files[-1]:
-                        continue
-                    elif table == SPOUT:
-                        positions[task] = rows[0][0]
-                    elif table == INPUTS and self.component_of[task] == "store":
-                        to_store.update((values[0], values[1]) for _, _, values in rows)
-                    elif table == INPUTS:
-                        for _, _, values in rows:
-                            found = self.load.reaching_state(self.component_of[task], values[0], values[1])
-                            to_state.update(found)
-                    elif table == SINK:
-                        batches.update((values[0], values[1]) for _, _, found in rows for _, _, values in found)
+            for task, table, rows in part_records(part, self.files.__getitem__):
+                if table == "rows":
+                    state.update({(task, row[0]): row[1] if len(row) > 1 else () for row in rows})
+                elif table == SPOUT:
+                    positions[task] = rows[0][0]
+                elif table == INPUTS and self.component_of[task] == "store":
+                    to_store.update((values[0], values[1]) for _, _, values in rows)
+                elif table == INPUTS:
+                    for _, _, values in rows:
+                        to_state.update(self.load.reaching_state(self.component_of[task], values[0], values[1]))
+                elif table == SINK:
+                    batches.update((values[0], values[1]) for _, _, found in rows for _, _, values in found)
         tasks = self.load.tasks["source"]
         read = {
             row

@@ -11,7 +11,7 @@ from mypy_extensions import i64
 
 from rainband.state.disk.read_ahead import NextRows, ReadAhead
 from rainband.state.disk.sizes import memory_of
-from rainband.state.disk.stored import StoredRow, StoredTable, decode_row, stored_key, text_of
+from rainband.state.disk.stored import RowIds, StoredTable, decode_row, text_of
 from rainband.state.rows import ABSENT, Row, Rows, Saved
 from rainband.state.tables import SavedPart
 
@@ -30,12 +30,13 @@ class CachedRows(Rows):
     so those that have not changed for the longest time go first. Rows that have got another mark since do not count.
     """
 
-    def __init__(self, part: SavedPart, stored: StoredTable, is_dated: bool, next_rows: NextRows) -> None:
+    def __init__(self, part: SavedPart, stored: StoredTable, ids: RowIds, is_dated: bool, next_rows: NextRows) -> None:
         Rows.__init__(self, is_dated, part.rows.content)
         self.is_cache = True
         self.part = part
         self.stored = stored
-        self.ahead = ReadAhead(stored, next_rows)
+        self.ids = ids
+        self.ahead = ReadAhead(stored, ids, next_rows)
         self.has_all = True  # as long as the state fits, nothing is read from disk
         self.stored_mark: i64 = 0
         self.storing: list[Row] = []  # confirmed, and on their way to the database
@@ -62,11 +63,19 @@ class CachedRows(Rows):
         return self.read(key)
 
     def read(self, key: object) -> Row | None:
-        data = self.ahead.get(key, self.by_key, self.page_rows)
+        data = self.encoded(key)
         if data is not None:
             return self.adopt(self.decode(data))
         self.add_clean(key)
         return None
+
+    def encoded(self, key: object) -> bytes | None:
+        call = self.part.call
+        if call.active:
+            return self.ahead.get(key, key is call.key or key == call.key, self.by_key, self.page_rows)
+        data = self.ahead.single(key, False)
+        # Without a call, nothing tells a key that is a pair from (key, record).
+        return self.ahead.single(key, True) if data is None and self.ids.is_ambiguous(key) else data
 
     def decode(self, data: bytes) -> Saved:
         try:
@@ -109,7 +118,8 @@ class CachedRows(Rows):
     def pairs(self, first: object = ABSENT) -> Iterator[Any]:
         """The database is read only as far as the caller goes. A key may come twice."""
         yield from Rows.pairs(self, first)
-        for data in self.stored.with_prefix("(" if first is ABSENT else f"({text_of(first)},"):
+        prefix, group = ("(", None) if first is ABSENT else (f"({text_of(first)},", self.ids.group(first))
+        for data in self.stored.with_prefix(prefix, group):
             key = self.decode(data)[0]
             row = self.by_key.get(key)
             if row is None or row.value is not ABSENT:
@@ -117,17 +127,8 @@ class CachedRows(Rows):
 
     # To the database
 
-    def as_stored(self, rows: list[Saved], encoded: list[bytes]) -> list[StoredRow]:
-        found: list[StoredRow] = []
-        for index, row in enumerate(rows):
-            key = stored_key(row[0])
-            if len(row) == 1:
-                found.append((key, None))
-            elif (due_at := self.part.due_at(row)) is None:
-                found.append((key, encoded[index]))
-            else:
-                found.append((key, encoded[index], due_at, row[2] if len(row) > 2 else 0))
-        return found
+    def cut(self, whole: bool) -> None:
+        Rows.cut(self, False)  # the other rows are in earlier files
 
     def confirm(self) -> None:
         self.storing, self.storing_mark = self.to_copy, self.copied_mark

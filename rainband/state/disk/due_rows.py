@@ -57,7 +57,9 @@ class StoredTimerQueue(TimerQueue):
 
     def lacks_next(self) -> bool:
         """Whether the database may have an earlier timer than the heap."""
-        return not self.has_read_all and (not self.heap or self.heap[0][0] > (self.position[0], self.position[1]))
+        if self.has_read_all or self.rows.size == 0:
+            return False
+        return not self.heap or self.heap[0][0] > (self.position[0], self.position[1])
 
     def next_at(self) -> float:
         while True:

@@ -11,6 +11,7 @@ from rainband.records.heartbeats import WorkerState
 from rainband.records.states import AskStates, Page, StatesFound
 from rainband.state.reading import parts_of_row, state_of_row
 from rainband.state.scanning import FIRST_PLACE, KeyIndex, TaskRows
+from rainband.topology.plan import ComponentPlan
 from rainband.worker.reporting.state_showing import StateShower
 from rainband.worker.tasks.stateful import StatefulTask
 
@@ -36,12 +37,12 @@ class ScanIndexes:
         self.unserved: dict[str, bool] = {}  # which have begun since `coming` was made
         self.used_at = 0.0
 
-    def index_for(self, scan: str, tables: TaskRows) -> KeyIndex | None:
+    def index_for(self, scan: str, tables: TaskRows, component: ComponentPlan) -> KeyIndex | None:
         """None if it needs more calls."""
         if scan not in self.scans:
             self.unserved[scan] = False
         if self.coming is None and self.unserved:
-            self.coming = KeyIndex(tables)
+            self.coming = KeyIndex(tables, component)
             self.scans, self.unserved = dict([*self.scans.items(), *self.unserved.items()][-SCANS_MAX:]), {}
         if not self.scans.get(scan) and self.coming is not None and self.coming.sort_some():
             self.ready, self.coming, self.scans = self.coming, None, dict.fromkeys(self.scans, True)
@@ -81,7 +82,7 @@ class StateAnswers:
         tables = [(number, table.rows) for number, table in shown if not table.shared and table.name[0] != "_"]
         indexes = self.indexes.setdefault(question.component, ScanIndexes())
         indexes.used_at = now
-        if (index := indexes.index_for(page.scan, tables)) is None:
+        if (index := indexes.index_for(page.scan, tables, self.worker.plan.components[question.component])) is None:
             return StatesFound(question.token, absent="its workers are sorting their keys", is_preparing=True)
         entries = self._entries(question.component, index, tables, page.after)
         found: list[Found] = []
@@ -101,7 +102,7 @@ class StateAnswers:
         tasks, component = self.worker.wiring.stateful, self.worker.plan.components[name]
         if after is None and (first := tasks.get(self.worker.plan.tasks[name][0])) is not None:
             yield FIRST_PLACE, (), first.state_of(())  # shared state, and that of a global grouping
-        for _, place, task, row in index.entries_after(tables, FIRST_PLACE if after is None else after):
+        for place, task, row in index.entries_after(tables, FIRST_PLACE if after is None else str(after)):
             if key := parts_of_row(row, component):
                 yield place, key, state_of_row(tasks[task].tables, row)
 

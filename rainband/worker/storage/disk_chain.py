@@ -1,10 +1,10 @@
 """The state files of a worker whose rows are on disk. Each checkpoint has up to three:
 
     a slice of the database    only during a sweep, which copies it bit by bit. Then all earlier files are unnecessary
-    the changes                everything that the database lacks, so a restart on the same slot needs nothing older
-    the rest                   positions, clocks and tuples. The next checkpoint replaces this file
+    the changes                everything that the database lacks, so a restart on the same slot needs no older rows
+    the rest                   positions, clocks, tuples, shared state and letters, in an ordinary short chain
 
-Readers need not know: for them, later rows replace earlier ones, as in any chain.
+A worker that starts inherits the files with its rows, so its first checkpoint has only changes too.
 
 An old file may be damaged without anybody noticing, because restarts use the database. So the chain is checked before
 it becomes a savepoint, and written anew from the database if need be.
@@ -13,41 +13,92 @@ it becomes a savepoint, and written anew from the database if need be.
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Iterator
+from dataclasses import dataclass, field, replace
+from itertools import chain, dropwhile
+from pathlib import PurePath
 
 from rainband.errors import StoreError
-from rainband.records.checkpoints import Checkpoint, CheckpointPart, DiskPart
-from rainband.state.files import check_chain
+from rainband.records.checkpoints import Checkpoint, CheckpointPart, DiskPart, Inherited
+from rainband.state.pieces import check_chain
+from rainband.state.shares import PartShares, runs_of_files
 from rainband.worker.storage.disk_tables import DiskTables, Sweep, Writes
-from rainband.worker.storage.file_chain import FileChain, Step
+from rainband.worker.storage.file_chain import FileChain, SmallFile, Step
 from rainband.worker.tasks.saving import Cut
 
 SWEEP_ABOVE = 1.5  # times the size of the database
 SWEEP_PACE = 4  # times the size of the changes
 SLICE_BYTES = 4 << 20  # at least
 FILE_BYTES = 64 << 10  # what one more file counts as, since each heartbeat names them all
-SMALL_FILES = 16
 COPY_BYTES = 60 << 20  # in each file of the copy with which a chain begins
+
+Adopt = Callable[[str, str], int]
+"""Stores a file of the start checkpoint under a new name, and returns its size. Raises StoreError."""
+
+
+@dataclass
+class RowFiles:
+    """Pieces with rows, each with the checkpoint whose changes it has. See `DiskPart`."""
+
+    base: int
+    pieces: list[tuple[str, int]] = field(default_factory=list)
+    size: int = 0
+    inherited: tuple[Inherited, ...] = ()
+    small: list[SmallFile] = field(default_factory=list)
+    sweep: Sweep | None = None
+    before_sweep: tuple[int, int, int] = (0, 0, 0)  # the pieces and bytes that it replaces, and the base after it
+
+    def add(self, names: Iterable[str], number: int, size: int) -> None:
+        self.pieces = self.pieces + [(name, number) for name in names]
+        self.size += size
 
 
 class DiskChain(FileChain):
-    """`writes` and `counts` are what the database gets if the last checkpoint is confirmed."""
+    """`writes` are what the database gets if the last checkpoint is confirmed. It has checkpoint `stored`."""
 
-    def __init__(self, prefix: str, generation: int, start: Checkpoint | None, tables: DiskTables) -> None:
-        super().__init__(prefix, generation, start)
+    def __init__(self, plain: FileChain, start: Checkpoint | None, tables: DiskTables) -> None:
+        super().__init__(plain.prefix, plain.generation, start, plain.series_length)
         self.tables = tables
-        self.writes: Writes = {}
-        self.counts: list[tuple[int, int]] = []
-        self.sweep: Sweep | None = None
-        self.before_sweep = (0, 0)  # the pieces and bytes that the sweep replaces
+        self.stored = self.number
+        self.rows = RowFiles(self.number)
+        self.writes: Writes = []
         self.changed_bytes = 0
-        self.small: list[bytes] = []  # the contents of the last files, which a later one will take in
+        self.may_sweep = True
         self.copy_from: Sweep | None = Sweep()  # None once the chain has all rows
-        self.copy_bytes = 0
         self.checking: Iterator[None] = iter(())
         self.progress = 0  # the steps of copies and checks, for which a savepoint waits
 
+    @property
+    def files(self) -> list[str]:
+        return [name for name, _ in self.rows.pieces] + self.names
+
+    # The start
+
+    def is_own(self, part: CheckpointPart) -> bool:
+        """Whether a worker on this slot has written the part. The state directory may have moved since."""
+        return PurePath(part.files[-1]).name.startswith(PurePath(self.prefix).name)
+
     def continue_after(self, part: CheckpointPart) -> None:
-        self.names, self.disk, self.copy_from = list(part.files), part.disk, None
+        """The same tasks continue with their own files."""
+        assert part.disk is not None
+        self.rows.add(part.files[: part.disk.rest_from], 0, part.disk.chain_bytes)
+        self.rows.inherited, self.copy_from = part.disk.inherited, None
+
+    def inherit(self, taken: list[PartShares], adopt: Adopt) -> None:
+        """Begin with the files of other tasks. If they cannot be had, the first checkpoint copies the database."""
+        rows, runs = RowFiles(self.number), list[Inherited]()
+        for part, shares in taken:
+            for indexes, found in runs_of_files(part, shares):
+                for index in indexes:
+                    name = f"{self.name}-from{len(rows.pieces)}"
+                    try:
+                        rows.add([name], 0, adopt(part.files[index], name))
+                    except StoreError:
+                        return
+                if runs and set(runs[-1].shares) == set(found):
+                    runs[-1] = Inherited(runs[-1].files + len(indexes), found)
+                elif indexes:
+                    runs.append(Inherited(len(indexes), found))
+        self.rows, self.copy_from = replace(rows, inherited=tuple(runs)), None
 
     def check(self, read: Callable[[str], bytes]) -> None:
         """Let the next checkpoint begin by reading all files."""
@@ -55,22 +106,15 @@ class DiskChain(FileChain):
 
     def _check(self, read: Callable[[str], bytes]) -> Iterator[None]:
         try:
-            yield from check_chain(self.names, read)
+            yield from check_chain(self.files, read)
         except StoreError as error:
-            self.names, self.small, self.disk, self.sweep = [], [], None, None
-            self.copy_from, self.copy_bytes = Sweep(), 0
+            self.rows, self.copy_from = RowFiles(self.stored), Sweep()
             raise StoreError(error.message, "Nothing is lost: the files are written again from the database") from None
 
+    # Checkpoints
+
     def starts_over(self, is_new_series: bool) -> bool:
-        return False
-
-    def fail(self) -> None:
-        """Nothing to do: the next checkpoint repeats the changes."""
-
-    def begin(self, number: int) -> bool:
-        self.writes, self.counts = {}, self.tables.counts()
-        super().begin(number)
-        return False  # all rows come from the database, not from the tables
+        return self.bytes_whole < FILE_BYTES or super().starts_over(is_new_series)
 
     def steps(self, cut: Cut) -> Iterator[Step]:
         # These take as long as the state is large. If the checkpoint is given up meanwhile, the next continues them.
@@ -78,60 +122,53 @@ class DiskChain(FileChain):
             self.progress += 1
             yield step
         while self.copy_from is not None:
-            name, before = f"{self.name}-copy{len(self.names)}", self.size
-            pieces, self.copy_from = yield from self._write_slice(name, self.copy_from, COPY_BYTES)
-            self.names, self.copy_bytes = self.names + pieces, self.copy_bytes + self.size - before
+            self.copy_from = yield from self._slice(self.rows, f"{self.name}-copy", self.copy_from, COPY_BYTES)
             self.progress += 1
-        yield from self._extend(cut)
-
-    def _extend(self, cut: Cut) -> Iterator[Step]:
         # A checkpoint may be given up at any step. So the chain changes only after the last one.
-        database, last = self.tables.database, self.disk
-        names = self.names if last is None else self.names[: last.rest_from]
-        size = self.copy_bytes if last is None else last.chain_bytes
-        sweep, before_sweep, small = self.sweep, self.before_sweep, self.small
-        is_long = size + FILE_BYTES * len(names) > SWEEP_ABOVE * database.used_bytes() + SLICE_BYTES
-        if sweep is None and last is not None and is_long:
-            sweep, before_sweep = Sweep(), (len(names), size)
-        if sweep is not None:
-            limit = max(SLICE_BYTES, SWEEP_PACE * self.changed_bytes)
-            pieces, sweep = yield from self._write_slice(f"{self.name}.slice", sweep, limit)
-            names, size, small = names + pieces, size + self.size, []
-            if sweep is None:
-                names, size = names[before_sweep[0] :], size - before_sweep[1]
-        merged = b""
-        if len(small) >= SMALL_FILES or sum(map(len, small)) >= SLICE_BYTES:
-            names, merged, small = names[: -len(small)], b"".join(small), []
-        changes_from, records, sliced = len(names), [merged], self.size
-        names = names + (yield from self.in_pieces(f"{self.name}.changes", self._changes(cut, records)))
-        changed_bytes = self.size - sliced - len(merged)
-        small = [*small, b"".join(records)] if self.size - sliced < SLICE_BYTES else []
-        rest = yield from self.in_pieces(self.name, cut.other_records())
-        contents = database.contents
-        self.disk = DiskPart(contents.id, contents.number, changes_from, len(names), size + changed_bytes)
-        self.names, self.changed_bytes = names + rest, changed_bytes
-        self.sweep, self.before_sweep, self.small = sweep, before_sweep, small
+        rows, self.writes = replace(self.rows), []
+        if self.may_sweep:
+            yield from self._sweep(rows)
+        yield from self._changes(rows)
+        yield from super().steps(cut)
+        numbers = tuple(dropwhile((0).__eq__, [number for _, number in rows.pieces]))
+        self.disk = DiskPart(self.tables.name, rows.base, 0, len(rows.pieces), rows.size, numbers, rows.inherited)
+        self.rows = rows
 
-    def _write_slice(self, name: str, start: Sweep, size: int) -> Generator[Step, None, tuple[list[str], Sweep | None]]:
-        """Returns its pieces, and where the next slice begins. None if the sweep is complete."""
-        end, limit = None, self.size + size
+    def _sweep(self, rows: RowFiles) -> Iterator[Step]:
+        limit = SWEEP_ABOVE * self.tables.database.used_bytes() + SLICE_BYTES
+        if rows.sweep is None and self.disk is not None and rows.size + FILE_BYTES * len(rows.pieces) > limit:
+            rows.sweep, rows.before_sweep = Sweep(), (len(rows.pieces), rows.size, self.stored)
+        if rows.sweep is not None:
+            size = max(SLICE_BYTES, int(SWEEP_PACE * self.changed_bytes))
+            rows.sweep = yield from self._slice(rows, f"{self.name}.slice", rows.sweep, size)
+            if rows.sweep is None:
+                pieces, size, rows.base = rows.before_sweep
+                rows.pieces, rows.size, rows.inherited = rows.pieces[pieces:], rows.size - size, ()
+
+    def _slice(self, rows: RowFiles, name: str, start: Sweep, size: int) -> Generator[Step, None, Sweep | None]:
+        """Add a slice to `rows`. Returns where the next one begins, or None if the database has no more."""
+        end, before = None, self.size
 
         def records() -> Iterable[bytes | None]:
             nonlocal end
             for record, after in self.tables.all_records(start):
                 yield from (record, None)
-                if self.size >= limit:
+                if self.size >= before + size:
                     end = after
                     return
 
-        pieces = yield from self.in_pieces(name, records())
-        return pieces, end
+        pieces = yield from self.in_pieces(f"{name}{len(rows.pieces)}", records())
+        rows.add(pieces, 0, self.size - before)
+        rows.small = []
+        return end
 
-    def _changes(self, cut: Cut, kept: list[bytes]) -> Iterator[bytes | None]:
-        """The records in `kept`, then the changes. These are added to `kept` as long as the file is small."""
-        limit = self.size + SLICE_BYTES
-        yield from kept
-        for record in self.tables.changed_records(cut, self.writes):
-            if record is not None and self.size < limit:
-                kept.append(record)
-            yield record
+    def _changes(self, rows: RowFiles) -> Iterator[Step]:
+        records, self.changed_bytes = self.tables.changed_records(self.writes), 0
+        for first in records:
+            if first is None:
+                yield None
+                continue
+            added = yield from self.extension(f"{self.name}.changes", rows.small, chain([first], records))
+            rows.pieces, rows.small = rows.pieces[: len(rows.pieces) - added.replaces], added.small
+            rows.add(added.pieces, self.number, added.size)
+            self.changed_bytes = added.size

@@ -1,151 +1,168 @@
-"""Connects the tables of a worker's tasks to its database, and fills that from checkpoints."""
+"""Connects the keyed tables of a worker's tasks to its database."""
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
-from msgspec.structs import replace
-
-from rainband.cluster.state_database import DatabaseTable, StateDatabase
-from rainband.records.checkpoints import Checkpoint, CheckpointPart
+from rainband.cluster.state_database import Holding, StateDatabase
+from rainband.cluster.state_tables import DatabaseTable
 from rainband.state.disk.cached_rows import CachedRows
+from rainband.state.disk.changes import Changes
 from rainband.state.disk.due_rows import Expiry, StoredTimerQueue
-from rainband.state.disk.stored import StoredRow, encode_rows, stored_key
-from rainband.state.files import END, LETTERS, TIMERS, WHOLE, SavedRows, decode_records, encode_record, encode_stored
-from rainband.state.rows import Saved, rows_of
+from rainband.state.disk.stored import Block, RowIds, rows_in
+from rainband.state.files import TIMERS, SavedRows, encode_block
+from rainband.state.groups import flags_of, group_count, groups_by_task, packed
+from rainband.state.rows import rows_of
 from rainband.state.tables import FOREVER, SavedPart
 from rainband.state.timers import Timers
-from rainband.worker.tasks.saving import RECORD_BYTES, Cut, rows_at_once
+from rainband.topology.plan import Plan
+from rainband.worker.storage.loading import Place, Target
+from rainband.worker.tasks.saving import rows_at_once
 from rainband.worker.tasks.stateful import StatefulTask
 
-Writes = dict[DatabaseTable, list[StoredRow]]
+RECORD_BYTES = 256 << 10
+
+Writes = list[tuple[DatabaseTable, Block]]
 
 
 class DiskTable(NamedTuple):
     rows: CachedRows
     stored: DatabaseTable
+    task_index: int
 
 
 class Sweep(NamedTuple):
     """How far a copy of the whole database has come."""
 
     table: int = 0
-    rowid: int = 0
+    row_id: int = 0
 
 
 class DiskTables:
-    """`cached` has keyed state and timers, by task and name.
+    """`cached` has keyed state and timers. `name` is that of the database in the checkpoints of this worker.
 
-    Shared state and letters stay in memory. Their changes are spread over all files of a chain, which a restart must
-    not need. So `resident` has a copy: each row as a record of a state file.
+    Each start takes a new name, because the checkpoints after a return to an earlier one are another history.
     """
 
-    def __init__(self, database: StateDatabase, bolts: Mapping[int, StatefulTask]) -> None:
+    def __init__(self, database: StateDatabase, bolts: Mapping[int, StatefulTask], plan: Plan) -> None:
         self.database = database
-        self.cached: dict[tuple[int, str], DiskTable] = {}
+        self.name = secrets.token_hex(8)
+        self.cached: dict[Place, DiskTable] = {}
         self.expiries: list[Expiry] = []
-        for _, bolt in sorted(bolts.items()):
-            bolt.timers.queue = StoredTimerQueue(self._cache(bolt, TIMERS, bolt.timers, is_dated=True))
-            for name, table in bolt.tables.items():
-                if not table.shared:
-                    rows = self._cache(bolt, name, table, table.rows.is_dated)
-                    if table.ttl_s != FOREVER:
-                        self.expiries.append(Expiry(table, rows))
-        self.resident = database.add_table()
-
-    def _cache(self, bolt: StatefulTask, name: str, part: SavedPart, is_dated: bool) -> CachedRows:
-        stored = self.database.add_table()
-        rows = part.rows = CachedRows(part, stored, is_dated, partial(next_rows, bolt))
-        self.cached[bolt.task, name] = DiskTable(rows, stored)
-        return rows
-
-    def counts(self) -> list[tuple[int, int]]:
-        """For each table, its rows and the number of its last timer. Counting them at a restart would take long."""
-        found = [table.rows for table in self.cached.values()]
-        return [(rows.size, rows.part.number if isinstance(rows.part, Timers) else 0) for rows in found]
+        for task, bolt in sorted(bolts.items()):
+            component = plan.components[plan.component_of[task]]
+            index = task - plan.tasks[component.id].start
+            groups = groups_by_task(component)[index]
+            homes = homes_of(groups, group_count(component))
+            keyed: dict[str, SavedPart] = {name: table for name, table in bolt.tables.items() if not table.shared}
+            for name, part in {TIMERS: bolt.timers, **keyed}.items():
+                stored, is_timers = DatabaseTable(database, groups), name == TIMERS
+                ids = RowIds(homes, bolt.call.has_records, bolt.call.bare, is_timers)
+                rows = part.rows = CachedRows(
+                    part, stored, ids, is_timers or part.rows.is_dated, partial(next_rows, bolt)
+                )
+                self.cached[task, name] = DiskTable(rows, stored, index)
+                if is_timers:
+                    bolt.timers.queue = StoredTimerQueue(rows)
+                elif bolt.tables[name].ttl_s != FOREVER:
+                    self.expiries.append(Expiry(bolt.tables[name], rows))
 
     # From a checkpoint
 
-    def reuse(self, checkpoint: Checkpoint | None, tasks: tuple[int, ...]) -> tuple[CheckpointPart, Checkpoint] | None:
-        """If the database on this slot fits the part of these tasks: that part, and what still has to be read."""
-        if checkpoint is None or checkpoint.plan or (contents := self.database.reuse()) is None:
-            return None
-        for part in checkpoint.parts:
-            disk = part.disk if part.tasks == tasks else None
-            if disk is not None and disk.database == contents.id and contents.number in (disk.base, part.number):
-                for (rows, _), (size, number) in zip(self.cached.values(), contents.counts, strict=True):
-                    rows.size = size
-                    if isinstance(rows.part, Timers):
-                        rows.part.number = number
-                first = disk.rest_from if contents.number == part.number else disk.changes_from
-                contents.number = part.number
-                return part, replace(checkpoint, parts=(replace(part, files=part.files[first:]),))
-        return None
+    def targets(self) -> dict[Place, Target]:
+        return {place: Target(table.task_index, table.stored) for place, table in self.cached.items()}
 
     def load(self, records: Iterable[SavedRows]) -> Iterator[SavedRows]:
-        """Put the rows of tables into the database. Yields the other records."""
+        """Put decoded rows into the database. Yields the records of other parts."""
         for task, name, rows in records:
-            if name in WHOLE:
+            if (table := self.cached.get((task, name))) is None:
                 yield task, name, rows
-            elif (table := self.cached.get((task, name))) is None:
-                self.resident.load(as_resident(task, name, rows))
-            else:
-                if isinstance(table.rows.part, Timers):
-                    rows = [numbered(row, table.rows.part) for row in rows]
-                encoded = encode_rows(rows)
-                table.rows.note_written(len(rows), sum(map(len, encoded)))
-                table.rows.size += table.stored.load(table.rows.as_stored(rows, encoded))
-        self.database.contents.counts = self.counts()
-        for table in self.cached.values():
-            table.rows.has_all = table.rows.size == 0
+                continue
+            changes, part = Changes(table.rows), table.rows.part
+            changes.add([numbered(row, part) for row in rows] if isinstance(part, Timers) else rows)
+            for block in changes.blocks():
+                table.stored.load(block)
 
-    def resident_records(self) -> Iterator[SavedRows]:
-        for record, _ in self.all_records(Sweep(len(self.cached))):
-            yield from decode_records(str(self.database.path), record + END)
+    def begin(self, number: int) -> None:
+        """The tables have the rows of checkpoint `number`, and belong to this worker from now on."""
+        expiring = [expiry.rows for expiry in self.expiries]
+        with self.database.transaction():
+            for place, (rows, stored, _) in self.cached.items():
+                # The holdings of the checkpoint stay, since another start from it may follow.
+                stored.contents.holdings.append(self._holding(place, number))
+                rows.size = stored.size()
+                rows.has_all = rows.size == 0
+                if rows in expiring:
+                    stored.date_all()
+                elif isinstance(rows.part, Timers):
+                    rows.part.number = int(stored.contents.last_rank)
+
+    def _holding(self, place: Place, number: int) -> Holding:
+        return Holding(self.name, *place, packed(self.cached[place].stored.groups), number, number)
 
     # To a checkpoint
 
     def all_records(self, sweep: Sweep) -> Iterator[tuple[bytes, Sweep]]:
         """The rows of the database from `sweep` on, as they are stored. Each record comes with the place after it."""
-        places, rowid = list(self.cached), sweep.rowid
-        for index, table in list(enumerate(self.database.tables))[sweep.table :]:
-            while (found := table.rows_after(rowid, RECORD_BYTES // 4))[1]:
-                rowid, rows = found
-                record = b"".join(rows) if table is self.resident else encode_stored(*places[index], rows)
-                yield record, Sweep(index, rowid)
-            rowid = 0
+        start = sweep.row_id
+        for index, (place, table) in list(enumerate(self.cached.items()))[sweep.table :]:
+            while (found := table.stored.rows_from(start, RECORD_BYTES))[0].values:
+                block, start = found
+                yield encode_block(*place, block), Sweep(index, start)
+            start = 0
 
-    def changed_records(self, cut: Cut, writes: Writes) -> Iterator[bytes | None]:
-        """The changes of `cut`, as in `Cut.all_records`. `writes` gets the same for the database."""
-        resident = list(cut.changes)
-        for task, name, part in cut.tables:
-            while rows := rows_of(part.take(rows_at_once(part))):
-                if (table := self.cached.get((task, name))) is None:
-                    resident.append((task, name, rows))
-                    continue
-                encoded = encode_rows(rows)
-                writes.setdefault(table.stored, []).extend(table.rows.as_stored(rows, encoded))
-                record = encode_stored(task, name, encoded)
-                part.note_written(len(rows), len(record))
-                yield record
+    def changed_records(self, writes: Writes) -> Iterator[bytes | None]:
+        """The changes at the last cut, as in `Cut.changed_records`. `writes` gets the same for the database."""
+        for place, (rows, stored, _) in self.cached.items():
+            changes = Changes(rows)
+            while taken := rows_of(rows.take(rows_at_once(rows))):
+                changes.add(taken)
                 yield None
-        for changes in resident:
-            writes.setdefault(self.resident, []).extend(as_resident(*changes))
-            yield encode_record(changes)
+            for block in changes.blocks():
+                writes.append((stored, block))
+                for some in in_records(block):
+                    yield encode_block(*place, some)
+                    yield None
 
-    def store(self, writes: Writes) -> None:
-        """Write a confirmed checkpoint to the database. May run on another thread. Raises StoreError."""
+    def store(self, writes: Writes, number: int, keeps_guests: bool) -> bool:
+        """Write the confirmed checkpoint `number` to the database. May run on another thread. Raises StoreError.
+
+        Returns whether it has given up rows that were loaded ahead.
+        """
         with self.database.transaction():
-            for table, rows in writes.items():
-                table.write(rows)
+            for stored, block in writes:
+                stored.write(block)
+            has_guests = False
+            for contents in self.database.contents.tables.values():
+                guests = [holding for holding in contents.holdings if holding.loader]
+                contents.holdings, has_guests = guests if keeps_guests else [], has_guests or bool(guests)
+            for place, table in self.cached.items():
+                table.stored.contents.holdings.append(self._holding(place, number))
+        return has_guests and not keeps_guests
 
     def note_stored(self) -> None:
         for table in self.cached.values():
             table.rows.note_stored()
         for expiry in self.expiries:
             expiry.rewind()
+
+
+def homes_of(groups: int, count: int) -> list[int]:
+    """See `RowIds`."""
+    flags = flags_of(groups).ljust(count, b"0")
+    first = max(0, flags.find(b"1"))
+    return [group if flag == ord("1") else first for group, flag in enumerate(flags)]
+
+
+def in_records(block: Block) -> Iterator[Block]:
+    """Split a block, so that a reader can skip most of the groups that it does not need."""
+    rows = rows_in(block)
+    step = block.width * max(1, RECORD_BYTES * len(rows) // sum(map(len, rows)))
+    for start in range(0, len(block.values), step):
+        yield block._replace(values=block.values[start : start + step])
 
 
 def next_rows(bolt: StatefulTask, row: object, limit: int) -> list[object]:
@@ -159,14 +176,6 @@ def next_rows(bolt: StatefulTask, row: object, limit: int) -> list[object]:
     if isinstance(row, tuple) and len(row) == 2 and row[0] == bolt.call.key:
         return [(key, row[1]) for key in bolt.next_keys(limit)]
     return []
-
-
-def as_resident(task: int, name: str, rows: list[Saved]) -> list[StoredRow]:
-    found = {}
-    for row in rows:
-        is_gone = len(row) == 1 or (row[1] is None and name == LETTERS)
-        found[stored_key((task, name, row[0]))] = None if is_gone else encode_record((task, name, [row]))
-    return list(found.items())
 
 
 def numbered(row: Any, timers: Timers) -> Any:

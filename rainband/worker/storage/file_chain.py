@@ -6,30 +6,61 @@ A chain begins with a file that has all rows. Each later file has what changed s
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable, Iterator
+from itertools import chain
+from typing import NamedTuple
 
-from rainband.records.checkpoints import Checkpoint, DiskPart, series
-from rainband.state.files import END, MORE
+from rainband.records.checkpoints import FILES_MAX, Checkpoint, DiskPart, series
+from rainband.state.pieces import LAST, MORE, NEXT
 from rainband.worker.tasks.saving import Cut
 
 PIECE_BYTES = 8 << 20
+SMALL_FILES = 16
+SMALL_BYTES = 4 << 20
 
 Step = tuple[str, bytes] | None
 """A piece to store before the next step, with its name. None after a step that has only copied rows."""
+
+Records = Iterable[bytes | None]
+"""After each None the worker should do its other work."""
+
+
+class SmallFile(NamedTuple):
+    """One of the last files of a chain. A later file takes in its `changes`, so that chains have few files."""
+
+    pieces: int
+    changes: bytes
+
+
+class Extension(NamedTuple):
+    """A new file of a chain. It replaces so many of the last pieces, and adds `size` bytes."""
+
+    pieces: list[str]
+    replaces: int
+    size: int
+    small: list[SmallFile]
 
 
 class FileChain:
     """`names` are the pieces of its files, oldest first. They begin with `prefix`. `size` is that of the last part."""
 
-    def __init__(self, prefix: str, generation: int, start: Checkpoint | None) -> None:
+    def __init__(self, prefix: str, generation: int, start: Checkpoint | None, series_length: int = FILES_MAX) -> None:
         self.prefix = prefix
         self.generation = generation
+        self.series_length = series_length
         self.number = start.number if start is not None else 0
         self.names: list[str] = []
+        self.newest_pieces = 0
+        self.small: list[SmallFile] = []
         self.last_series: list[str] = []  # becomes `spare` once a checkpoint of the new series is complete
         parts = start.parts if start is not None else ()
         self.spare = [name for part in parts for name in part.files]  # read if a newer file is damaged
         self.disk: DiskPart | None = None
         self.size = self.bytes_whole = self.bytes_since = 0
+
+    @property
+    def files(self) -> list[str]:
+        """All pieces of the last part."""
+        return self.names
 
     @property
     def name(self) -> str:
@@ -39,13 +70,13 @@ class FileChain:
     @property
     def total_bytes(self) -> int:
         """About the size of all its files."""
-        return self.bytes_whole + self.bytes_since if self.disk is None else self.disk.chain_bytes
+        return self.bytes_whole + self.bytes_since + (0 if self.disk is None else self.disk.chain_bytes)
 
     def begin(self, number: int) -> bool:
         """Begin the file of checkpoint `number`. Returns whether it must have all rows."""
-        is_new_series = series(number) != series(self.number)
+        is_new_series = series(number, self.series_length) != series(self.number, self.series_length)
         if is_new_series:
-            self.last_series = self.names
+            self.last_series = self.files
         if self.starts_over(is_new_series):
             self.names = []
         self.number, self.size = number, 0
@@ -57,29 +88,62 @@ class FileChain:
 
     def steps(self, cut: Cut) -> Iterator[Step]:
         """Write the file of `cut`. After the last step it belongs to the chain."""
-        names = yield from self.in_pieces(self.name, cut.all_records())
+        small = self.small if self.names else []
+        added = yield from self.extension(self.name, small, cut.changed_records(), cut.other_records())
         if self.names:
-            self.bytes_since += self.size
+            self.bytes_since, self.small = self.bytes_since + added.size, added.small
         else:
-            self.bytes_whole, self.bytes_since = self.size, 0
-        self.names = [*self.names, *names]
+            self.bytes_whole, self.bytes_since, self.small = added.size, 0, []
+        self.names = self.names[: len(self.names) - added.replaces] + added.pieces
+        self.newest_pieces = len(added.pieces)
 
-    def in_pieces(self, name: str, records: Iterable[bytes | None]) -> Generator[Step, None, list[str]]:
+    def extension(
+        self, name: str, small: list[SmallFile], changes: Records, others: Records = ()
+    ) -> Generator[Step, None, Extension]:
+        """Write a file with `changes`, and with `others`, which only the newest file needs."""
+        is_full = len(small) >= SMALL_FILES or sum([len(file.changes) for file in small]) >= SMALL_BYTES
+        merged, small = (small, []) if is_full else ([], small)
+        earlier = [file.changes for file in merged if file.changes]
+        start, kept, kept_bytes = self.size + sum(map(len, earlier)), [], 0
+
+        def noted() -> Iterator[bytes | None]:
+            nonlocal kept_bytes
+            for record in chain(earlier, changes):
+                kept_bytes += len(record or b"")
+                if record is not None and kept_bytes < SMALL_BYTES:
+                    kept.append(record)
+                yield record
+
+        pieces = yield from self.in_pieces(name, chain(noted(), others))
+        small = [*small, SmallFile(len(pieces), b"".join(kept))] if kept_bytes < SMALL_BYTES else []
+        return Extension(pieces, sum([file.pieces for file in merged]), self.size - start, small)
+
+    def in_pieces(self, name: str, records: Records) -> Generator[Step, None, list[str]]:
         """Write one file, and end a step at each None among the `records`. Returns the names of its pieces."""
         names: list[str] = []
-        unwritten = bytearray()
+        unwritten: list[bytes] = []
+        size = 0
+
+        def piece(*parts: bytes) -> Step:
+            names.append(f"{name}.{len(names)}")
+            return names[-1], b"".join(parts)
+
         for record in records:
             if record is None:
                 yield None
                 continue
-            unwritten += record
             self.size += len(record)
-            while len(unwritten) > PIECE_BYTES:
-                names.append(f"{name}.{len(names)}")
-                yield names[-1], b"".join([memoryview(unwritten)[:PIECE_BYTES], MORE])
-                del unwritten[:PIECE_BYTES]
-        self.size += len(END)
-        yield name, b"".join([unwritten, END])
+            if unwritten and size + len(record) > PIECE_BYTES:
+                yield piece(*unwritten, NEXT)
+                unwritten, size = [], 0
+            if len(record) > PIECE_BYTES:
+                for start in range(0, len(record), PIECE_BYTES):
+                    yield piece(record[start : start + PIECE_BYTES], MORE)
+            else:
+                unwritten.append(record)
+                size += len(record)
+        self.size += len(LAST)
+        yield name, b"".join([*unwritten, LAST])
         return [*names, name]
 
     def fail(self) -> None:
@@ -90,4 +154,4 @@ class FileChain:
         """The last checkpoint is complete. Returns the files to keep."""
         if self.last_series:
             self.spare, self.last_series = self.last_series, []
-        return frozenset([*self.names, *self.spare])
+        return frozenset([*self.files, *self.spare])

@@ -2,14 +2,43 @@
 
 from __future__ import annotations
 
+import contextlib
+import secrets
 from collections.abc import Callable, Collection
 from pathlib import Path
 
+from rainband.cluster.state_database import StateDatabase
+from rainband.cluster.state_tables import DatabaseTable
+from rainband.config.settings import Config
 from rainband.records.checkpoints import Checkpoint
+from rainband.state.groups import groups_by_task
+from rainband.state.shares import shares_of
 from rainband.topology.plan import Plan
+from rainband.worker.storage.loading import Loading, Target
+
+CACHE_BYTES = 8 << 20
 
 
 def preload(
     database_path: Path, checkpoint: Checkpoint, read: Callable[[str], bytes], plan: Plan, tasks: Collection[int]
 ) -> None:
-    """Files without key groups cannot be loaded ahead."""
+    """Add what these `tasks` of the future `plan` lack to the database of their slot. Raises StoreError.
+
+    A worker may be using that database. A later call, and the worker that starts with it, apply only later changes.
+    """
+    is_on_disk = Config.layer(plan.config)["topology.state.memory.mb"] is not None
+    taken = shares_of(checkpoint, plan, tasks) if is_on_disk and all(part.disk for part in checkpoint.parts) else None
+    if not taken:
+        return
+    with contextlib.closing(StateDatabase(database_path, CACHE_BYTES, is_guest=True)) as database:
+        if not database_path.exists():
+            with database.rebuild(CACHE_BYTES):
+                pass
+        elif not database.reuse():
+            return
+        targets = {}
+        for task, table in sorted({(share.to_task, share.to_table) for _, shares in taken for share in shares}):
+            name = plan.component_of[task]
+            index = task - plan.tasks[name].start
+            targets[task, table] = Target(index, DatabaseTable(database, groups_by_task(plan.components[name])[index]))
+        Loading(database, taken, targets, secrets.token_hex(4)).run(read)

@@ -54,16 +54,16 @@ class Cut:
         rows.cut(self.whole)
         self.tables.append((task, name, rows))
 
-    def all_records(self) -> Iterator[bytes | None]:
-        """Everything that is saved. After each None the worker should do its other work."""
+    def changed_records(self) -> Iterator[bytes | None]:
+        """The parts of which later files have only the changes. After each None the worker should do its other work."""
         for task, name, rows in self.tables:
             while (columns := rows.take(rows_at_once(rows)))[0]:
                 record = encode_record((task, name, *columns))
+                rows.note_keys(columns[0])
                 rows.note_written(len(columns[0]), len(record))
                 yield record
                 yield None
         yield from map(encode_record, self.changes)
-        yield from self.other_records()
 
     def other_records(self) -> Iterator[bytes | None]:
         """The parts that are complete in each file."""

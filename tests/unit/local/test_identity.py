@@ -132,10 +132,10 @@ def test_a_savepoint_that_a_new_leader_has_outdated_is_taken_again(cluster, monk
     totals(cluster, shop([ORDER]))
     errors, check_load = [SavepointOutdated("shop has continued")], deploys.check_load
 
-    def fail_once(control, plan, savepoint, wait):
+    def fail_once(control, plan, savepoint, *others):
         if savepoint is not None and errors:
             raise errors.pop()
-        check_load(control, plan, savepoint, wait)
+        return check_load(control, plan, savepoint, *others)
 
     monkeypatch.setattr(deploys, "check_load", fail_once)
     assert (totals(cluster, shop([ORDER] * 2)), errors) == ([("ann", 200)], [])

@@ -11,8 +11,9 @@ from msgspec import UNSET
 from rainband import LocalCluster, TopologyBuilder, Tuple
 from rainband.sinks import SqlSink
 from rainband.sources import IterableSpout
-from rainband.state.files import END, INPUTS, decode_records, encode_record
+from rainband.state.files import INPUTS, decode_records, encode_record
 from rainband.state.inputs import inputs_of
+from rainband.state.pieces import END
 from rainband.topology.tuples import Source
 from rainband.worker.offloop.gathering import PACK_AT_ONCE, Gathering
 

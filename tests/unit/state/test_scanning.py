@@ -129,7 +129,7 @@ def test_a_page_of_large_states_has_fewer_keys(cluster, monkeypatch):
         text_of, name="longest"
     )
     running = drained(cluster.submit(builder.create_topology()))
-    assert [key for key, _ in running.scan("longest")] == [(n,) for n in range(30)]
+    assert sorted(key for key, _ in running.scan("longest")) == [(n,) for n in range(30)]
 
 
 def number_of(pair):

@@ -58,7 +58,8 @@ def test_states_come_in_the_order_of_their_keys(page):
 def test_a_cursor_leads_through_all_keys(page):
     pages = all_pages(page, PATH)
     assert [len(one["states"]) for one in pages] == [10, 10, 7]
-    assert [key for one in pages for key in one["keys"]] == [*[[n] for n in range(25)], ["ann"], [["a", 1]]]
+    keys = [*[[n] for n in range(25)], ["ann"], [["a", 1]]]
+    assert sorted([key for one in pages for key in one["keys"]], key=str) == sorted(keys, key=str)
 
 
 def test_masks_hide_keys_attributes_and_fields_also_from_the_cursor_and_the_audit_log(page):

@@ -15,7 +15,8 @@ from rainband.clock import VirtualClock
 from rainband.errors import StoreError
 from rainband.messaging.memory_network import MemoryHub
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
-from rainband.state.files import END, MemoryStateFiles
+from rainband.state.files import MemoryStateFiles
+from rainband.state.pieces import END
 from rainband.topology.graph import Topology
 from rainband.worker.offloop import calls
 from rainband.worker.savepoints import saved_records

@@ -1,0 +1,38 @@
+"""Reads the records of one worker's part of a checkpoint, whose first files may have been written for other tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterator
+
+from rainband.records.checkpoints import CheckpointPart, Inherited
+from rainband.state.disk.stored import only_groups, rows_in
+from rainband.state.files import WHOLE, SavedRows, decode_block, decode_stored, read_chain
+from rainband.state.groups import flags_of, unpacked
+from rainband.state.pieces import bodies_in, head_of
+
+
+def part_records(
+    part: CheckpointPart, read: Callable[[str], bytes], skipped: Container[str] = ()
+) -> Iterator[SavedRows]:
+    """The records, oldest first. The rows in `skipped` files may be left out. Raises StoreError."""
+    if not part.has_groups:
+        yield from read_chain(part.files, read)
+        return
+    start = 0
+    for inherited in part.disk.inherited if part.disk else ():
+        for body in filter(None, bodies_in(part.files[start : start + inherited.files], read, skipped)):
+            yield from inherited_records(body, inherited)
+        start += inherited.files
+    newest = part.newest_from
+    yield from (record for record in read_chain(part.files[start:newest], read, skipped) if record[1] not in WHOLE)
+    yield from read_chain(part.files[newest:], read)
+
+
+def inherited_records(body: bytes, inherited: Inherited) -> Iterator[SavedRows]:
+    head = head_of(body)
+    assert head is not None
+    for share in inherited.shares:
+        if (share.task, share.table) == (head.task, head.table):
+            block = only_groups(decode_block(body, head), flags_of(unpacked(share.groups)))
+            if block.values:
+                yield decode_stored(share.to_task, share.to_table, rows_in(block))
