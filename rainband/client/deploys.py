@@ -56,7 +56,7 @@ def _hand_over(control: Control, request: Submit, adjustments: Adjustments, paus
         if token:
             control.call(TakeSavepoint(request.name, token))  # keeps the spouts paused
 
-    checked = _copy_early(control, request, adjustments, pause) if request.replace and not request.with_state else ()
+    checked = _copy_early(control, request, adjustments, pause) if request.replace else ()
     with contextlib.ExitStack() as stack:
         if request.replace:
             # A return to earlier state must also work when the present state is beyond saving.
@@ -75,7 +75,8 @@ def _copy_early(
     control: Control, submit: Submit, adjustments: Adjustments, pause: Callable[[float], None]
 ) -> tuple[str, ...]:
     """Returns the files that the new code has loaded."""
-    request = CopyEarly(submit.name, secrets.token_hex(16), submit.plan, *adjustments.checked())
+    state_of = submit.rollback_to if submit.with_state else 0
+    request = CopyEarly(submit.name, secrets.token_hex(16), submit.plan, *adjustments.checked(), state_of)
     # There may be nothing to replace, and a Nimbus of an earlier release does not know this request.
     with contextlib.suppress(TopologyNotFound, TopologyUnreadable, WireError):
         while not (answer := expect(control.call(request), CopiedEarly)).done:

@@ -309,8 +309,9 @@ class NimbusCore:
         if self._registry.awaits():
             return CopiedEarly(False)
         plan = admission.admit_topology(request.name, request.plan, {})
-        saved = Checkpoint(0, 0, last.parts, plan=entry.plan.encode(), dropped=request.dropped, renamed=request.renamed)
-        Claims(saved, plan).check_start()
+        if not request.state_of:
+            saved = Checkpoint(0, 0, last.parts, 0.0, entry.plan.encode(), request.dropped, request.renamed)
+            Claims(saved, plan).check_start()
         row = TopologyRow(plan.name, "", 0, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, wall)
         return self._copies.ask(entry, TopologyEntry(row, plan), request, now)
 
@@ -472,8 +473,7 @@ class NimbusCore:
         known = tuple(sorted([*wanted, *[i for i in beat.known if f"topology/{i}" in self.damaged]]))
         checks = self._load_checks.hear(beat, now)
         ended = tuple(sorted(beat.known.keys() - self._entries.keys() - {*known}))
-        copying = tuple(sorted(self._savepoints.early))
-        cluster_id = self._store.cluster_id
+        cluster_id, copying = self._store.cluster_id, self._copies.sources()
         return HeartbeatReply(changed, known, self.epoch, cluster_id, lacking, done, state, checks, ended, copying)
 
     def _check_known_assignments(self, beat: SupervisorHeartbeat) -> None:

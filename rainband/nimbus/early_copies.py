@@ -18,6 +18,7 @@ from math import inf
 from msgspec.structs import replace
 
 from rainband.errors import Refused
+from rainband.nimbus import versions
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.lifecycle import Phase
 from rainband.nimbus.load_checks import LoadChecks
@@ -26,8 +27,9 @@ from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, WarmUp
 
-WORTH_BYTES = 1 << 20  # less state is sent sooner than a process starts
+WORTH_BYTES = 4 << 20  # less state is sent sooner than a process starts
 SHORT_S = 3.0
+SHRINKS_TO = 0.75  # of the round before. Otherwise changes come about as fast as they are copied
 ROUNDS_MAX = 6
 STALLED_S = 15.0  # without an uploaded file
 ABANDONED_S = 30.0  # without a request of the client
@@ -98,20 +100,26 @@ class EarlyCopies:
         savepoint = upload.savepoint(entry)
         if upload.has_damage or (savepoint is None and (upload.trouble or now > upload.progressed_at + STALLED_S)):
             # The pause finds out what is wrong, and mends it or says so.
+            why = "a file is damaged" if upload.has_damage else upload.trouble or "files do not arrive"
+            self._topologies.news.not_copied(entry, why)
             del self._uploads[entry.topology_id]
-            copy.is_done = True
+            self._cancel_loads(copy)
+            copy.is_done, copy.requests = True, None
         elif savepoint is not None:
             if copy.requests is None:
-                savepoint = replace(savepoint, dropped=request.dropped, renamed=request.renamed)
-                copy.requests = list(self._requests_for(entry, new, savepoint, copy.checked))
+                start = replace(savepoint, dropped=request.dropped, renamed=request.renamed)
+                kept = versions.kept_state(entry, entry.name, request.state_of) if request.state_of else start
+                copy.requests = [] if kept is None else list(self._requests_for(entry, new, kept, copy.checked))
             awaited = [host for host, load in copy.requests if not self._has_loaded(host, load, copy, now)]
             if not awaited:
+                upload_s, load_s = upload.progressed_at - copy.round_began, now - upload.progressed_at
+                self._topologies.news.copied(entry, copy.rounds, upload_s, load_s)
                 self._end_round(entry, savepoint, copy, now)
 
     def _end_round(self, entry: TopologyEntry, savepoint: Checkpoint, copy: EarlyCopy, now: float) -> None:
         took_s, last = now - copy.round_began, self._topologies.last_checkpoint(entry)
         has_changed = last is not None and last.number > savepoint.number
-        if has_changed and SHORT_S < took_s < copy.last_round_s and copy.rounds < ROUNDS_MAX:
+        if has_changed and SHORT_S < took_s < SHRINKS_TO * copy.last_round_s and copy.rounds < ROUNDS_MAX:
             copy.last_round_s = took_s
             self._begin_round(entry, copy, now)
         else:
@@ -126,11 +134,12 @@ class EarlyCopies:
             own = tasks.setdefault(slot.supervisor, {}).setdefault(slot.port, [])
             own += range(executor.first, executor.last + 1)
         hosts, plan = sorted(tasks.keys() & self._topologies.registry.able_to_load()), new.plan.encode()
+        is_current = savepoint.taken_from == entry.topology_id  # the databases in use are of no help to earlier state
         for host in hosts:
-            running = {slot.port for slot in entry.slots if slot.supervisor == host}
+            running = {slot.port for slot in entry.slots if slot.supervisor == host and is_current}
             warm_ups = tuple([WarmUp(port, tuple(own), port in running) for port, own in sorted(tasks[host].items())])
             yield host, CheckLoad(self._next_token(), plan, savepoint, warm_ups=warm_ups)
-        if hosts and entry.phase is Phase.RUNNING:
+        if hosts and is_current and entry.phase is Phase.RUNNING:
             yield hosts[0], CheckLoad(self._next_token(), plan, savepoint, checked, is_early=True)
 
     def _next_token(self) -> str:
@@ -147,6 +156,11 @@ class EarlyCopies:
         if is_done and self._load_checks.is_whole(load.token) and load.savepoint is not None:
             copy.checked = tuple(sorted(load.savepoint.blobs))
         return is_done
+
+    def sources(self) -> tuple[str, ...]:
+        """The ids of the topologies whose state is being copied, and of the earlier versions that are warmed up."""
+        requests = [request for copy in self._copies.values() for _, request in copy.requests or ()]
+        return tuple(sorted({*self._uploads, *[one.savepoint.taken_from for one in requests if one.savepoint]}))
 
     def expire(self, now: float) -> None:
         """Forget the copies whose pause is over, or will not come."""

@@ -49,6 +49,13 @@ class EventLog:
             worker = f"the worker on {slot_names([slot])}"
             self._lines.append(f"{entry.topology_id}: {count_of(count, 'pending row')} lost with {worker}")
 
+    def copied(self, entry: TopologyEntry, round_number: int, upload_s: float, load_s: float) -> None:
+        took = f"uploaded in {upload_s:.1f} s, loaded in {load_s:.1f} s"
+        self._lines.append(f"{entry.topology_id}: round {round_number} of the copy of its state was {took}")
+
+    def not_copied(self, entry: TopologyEntry, why: str) -> None:
+        self._lines.append(f"{entry.topology_id}: its state is copied during the pause, because {why}")
+
     def scaling(self, entry: TopologyEntry, text: str) -> None:
         self._lines.append(f"{entry.topology_id}: {text}")
 

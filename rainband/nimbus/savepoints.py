@@ -81,7 +81,7 @@ class SavepointUpload:
         if self.checkpoint is None or not self.is_complete:
             return None
         if self.checkpoint.plan:
-            return self.checkpoint
+            return msgspec.structs.replace(self.checkpoint, taken_from=entry.topology_id)  # it has the databases now
         parts = tuple([
             msgspec.structs.replace(part, files=tuple([self.digests[name] for name in part.files]))
             for part in self.checkpoint.parts

@@ -22,14 +22,19 @@ def versions_of(entry: TopologyEntry) -> Versions:
 
 def start_of(request: Submit, old: TopologyEntry | None) -> Checkpoint | None:
     """The savepoint from which a submitted topology starts. Raises Refused if it returns to a version that is gone."""
-    return kept_version(old, request).savepoint if request.with_state else request.start_from
+    return kept_state(old, request.name, request.rollback_to) if request.with_state else request.start_from
 
 
-def kept_version(old: TopologyEntry | None, request: Submit) -> KeptVersion:
+def kept_state(old: TopologyEntry | None, name: str, number: int) -> Checkpoint | None:
+    kept = kept_version(old, name, number)
+    return kept.savepoint and replace(kept.savepoint, taken_from=kept.version.topology_id)
+
+
+def kept_version(old: TopologyEntry | None, name: str, number: int) -> KeptVersion:
     for kept in old.row.earlier if old is not None else ():
-        if kept.version.number == request.rollback_to:
+        if kept.version.number == number:
             return kept
-    raise Refused(f"{request.name} has no version {request.rollback_to}", f"See: rainband versions {request.name}")
+    raise Refused(f"{name} has no version {number}", f"See: rainband versions {name}")
 
 
 def following(old: TopologyEntry, row: TopologyRow, request: Submit, last: Checkpoint | None, kept: int) -> TopologyRow:
@@ -47,7 +52,7 @@ def following(old: TopologyEntry, row: TopologyRow, request: Submit, last: Check
         earlier=earlier[-kept:],
         rollback_to=request.rollback_to,
         with_state=request.with_state,
-        positions=kept_version(old, request).positions if request.with_state else {},
+        positions=kept_version(old, request.name, request.rollback_to).positions if request.with_state else {},
     )
 
 

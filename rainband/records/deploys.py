@@ -10,7 +10,8 @@ class CopyEarly(Record, frozen=True, tag="copy_early"):
     """Copy the state of the topology `name`, and load it with the code of the encoded `plan`, while its rows flow.
 
     Repeat the request until the answer is `done`, and then take the savepoint. It is refused if the code cannot load
-    the state. `dropped` and `renamed` are those of the savepoint.
+    the state. `dropped` and `renamed` are those of the savepoint. `state_of` is the earlier version whose state the
+    successor starts from instead, or 0.
     """
 
     name: str
@@ -18,6 +19,7 @@ class CopyEarly(Record, frozen=True, tag="copy_early"):
     plan: bytes = b""
     dropped: tuple[str, ...] = ()
     renamed: dict[str, str] = {}
+    state_of: int = 0
 
 
 class CopiedEarly(Record, frozen=True, tag="copied_early"):

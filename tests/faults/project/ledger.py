@@ -10,7 +10,7 @@ from rainband import Bolt, ReliableSpout, State, StatefulBolt, Topology, Topolog
 from rainband.sinks import SqlSink
 
 KEYS = 600
-BALLAST_BYTES = 4000  # for each key, so that the state is copied ahead of a pause and exceeds the budget
+BALLAST_BYTES = 8000  # for each key, so that the state is copied ahead of a pause and exceeds the budget
 RATE = 150.0
 ROUND = 100
 REFUSED = 97
