@@ -55,7 +55,7 @@ WORKER_FOLDERS = ("letters", "flow", "trees", "tasks", "offloop", "reporting", "
 HOMES = {
     "duckdb": {"sql"},
     "sqlglot": {"sql", "editor"},
-    "sqlalchemy": {"connections", "editor", "sinks", "sources", "sql"},
+    "sqlalchemy": {"connections", "editor", "sinks", "sources", "sql", "tables"},
     "confluent_kafka": {"connections", "formats", "sinks", "sources"},
     "zmq": {"messaging", "host"},  # host: the channel between a supervisor and its workers
     "kazoo": {"cluster"},
