@@ -338,11 +338,12 @@ def guarantee_of(topology: Topology, spout: ComponentPlan) -> str:
     """Say what happens to the rows of a spout if something fails."""
     from rainband.topology.components import can_seek
 
-    if not topology.plan.has_state:
-        return GUARANTEES[spout.guarantee]
-    if own := getattr(topology.components[spout.id], "delivery_guarantee", ""):
-        return str(own)
-    seeks = can_seek(topology.components[spout.id])
+    code = topology.components[spout.id]
+    own, seeks = str(getattr(code, "delivery_guarantee", "")), can_seek(code)
+    if not topology.plan.has_state:  # a source without a position has its limits there too
+        return "; ".join(filter(None, [GUARANTEES[spout.guarantee], "" if seeks else own]))
+    if own:
+        return own
     return "each row counts exactly once" if seeks else WITH_STATE[spout.guarantee]
 
 

@@ -38,6 +38,7 @@ MQTT = System("the MQTT broker", ("mqtt", "mqtts"), "paho", "mqtt")
 POSTGRES = System("PostgreSQL", ("postgresql", "postgres"), "psycopg", "postgres")
 RABBITMQ = System("RabbitMQ", ("amqp", "amqps"), "pika", "rabbitmq")
 REDIS = System("Redis", ("redis", "unix", "rediss"), "redis", "redis")
+WEBSOCKET = System("the WebSocket server", ("ws", "wss"), "websockets", "websocket")
 
 
 class Address:
@@ -126,6 +127,16 @@ def tls_files(who: str, tls: Mapping[str, str] | None) -> dict[str, str]:
     if tls is not None and not (hasattr(tls, "keys") and tls.keys() <= TLS_FILES):
         raise UsageError(f"{who}: tls is {tls!r:.80}", 'Write {"ca": PATH, "cert": PATH, "key": PATH}, or some of them')
     return {name: str(path) for name, path in (tls or {}).items()}
+
+
+def token_headers(context: TopologyContext, secret: str, header: str) -> dict[str, str]:
+    """The token in `secret`, if one is named: as the value of `header`, or else as a bearer token."""
+    if not secret:
+        return {}
+    token = context.secret(secret).strip()
+    if not (token and token.isascii() and token.isprintable()):  # the client's own error would quote it
+        raise UsageError(f"the secret {secret} is not a token", "Write one line of ASCII into it")
+    return {header.lower(): token} if header else {"authorization": f"Bearer {token}"}
 
 
 def checked_names(who: str, argument: str, given: str | Sequence[str]) -> list[str]:

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from rainband import UsageError
-from rainband.connections.addresses import HTTP, Address, Server, checked_count
+from rainband.connections.addresses import HTTP, Address, Server, checked_count, token_headers
 from rainband.formats import Csv, Format, Json, Lines
 from rainband.sinks.messages import Message, MessageSink, Outcome, Sender, media_type
 
@@ -65,13 +65,7 @@ class HttpSink(MessageSink):
         self.last_answer = ""
 
     def connect(self, server: Server) -> Sender:
-        headers = dict(self.headers)
-        if self.token_secret:
-            token = self.context.secret(self.token_secret).strip()
-            if not (token and token.isascii() and token.isprintable()):  # the client's own error would quote it
-                raise UsageError(f"the secret {self.token_secret} is not a token", "Write one line of ASCII into it")
-            headers[self.token_header.lower() or "authorization"] = token if self.token_header else f"Bearer {token}"
-        return Poster(self, server, headers)
+        return Poster(self, server, self.headers | token_headers(self.context, self.token_secret, self.token_header))
 
     def is_refusal(self, status: int) -> bool:
         return status in self.__refusals

@@ -1,6 +1,9 @@
 """Sources: spouts that read from other systems, and the contract for more. They use only the public API of rainband."""
 
 from rainband.sources.contract import Block, Reader, Source, SourceContext
+from rainband.sources.feeds.sse import SseSpout
+from rainband.sources.feeds.tcp import SocketSpout
+from rainband.sources.feeds.websocket import WebSocketSpout
 from rainband.sources.files.spout import FileSpout
 from rainband.sources.iterables import IterableSpout
 from rainband.sources.kafka import KafkaSpout
@@ -14,5 +17,6 @@ from rainband.sources.webhook.spout import WebhookSpout
 
 __all__ = [
     "Block", "FileSpout", "IterableSpout", "KafkaSpout", "MqttSpout", "PostgresChanges", "RabbitSpout", "Reader",
-    "RedisStreamSpout", "Source", "SourceContext", "SourceSpout", "SqlSpout", "WebhookSpout",
+    "RedisStreamSpout", "SocketSpout", "Source", "SourceContext", "SourceSpout", "SqlSpout", "SseSpout",
+    "WebSocketSpout", "WebhookSpout",
 ]  # fmt: skip

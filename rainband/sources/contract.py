@@ -90,6 +90,8 @@ class Reader:
     """Set it when the partition will never have more."""
     has_unread: bool = False
     """Set it while records wait although `read` has none yet. Then event time waits for them."""
+    outage_reason: str = ""
+    """Set it to the reason while `read` raises nothing, although the partition does not work."""
     awaits_commit: bool = False
     """Set it when the server will soon send no more until a `commit`. Then the next checkpoint starts early."""
 

@@ -183,7 +183,7 @@ class Partitions:
             partition.waiting.append((self._decoded(partition, records), reader.position))
         elif reader.position != partition.read_to:
             partition.waiting.append((SourceBatch("", []), reader.position))
-        partition.read_to, partition.trouble.why = reader.position, ""
+        partition.read_to, partition.trouble.why = reader.position, reader.outage_reason
         if partition.waiting or reader.has_unread:
             self.unread.add(partition.name)
         else:

@@ -47,6 +47,9 @@ CONNECTORS = {
     "rabbitmq": Connector("RabbitSpout", "RabbitSink", named="queue"),
     "mqtt": Connector("MqttSpout", "MqttSink", named="topic"),
     "webhook": Connector("WebhookSpout"),
+    "socket": Connector("SocketSpout"),
+    "sse": Connector("SseSpout"),
+    "websocket": Connector("WebSocketSpout"),
     "http": Connector(sink="HttpSink"),
     "print": Connector(sink="PrintSink"),
 }

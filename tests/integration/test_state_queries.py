@@ -40,6 +40,7 @@ def test_no_answer_is_wrong_or_missing_during_a_deploy_and_a_kill(capsys):
         capsys.readouterr()
         assert run(["state", "games", "scores", "--all", "--json", "--nimbus", address]) == 0
         lines = list(map(json.loads, capsys.readouterr().out.splitlines()))
-        assert (len(lines), lines[0]["key"], lines[0]["state"]["contact"]["email"]) == (len(ROWS), ["p0"], "***")
+        (first,) = [line["state"] for line in lines if line["key"] == ["p0"]]
+        assert (len(lines), first["contact"]["email"]) == (len(ROWS), "***")
         assert run(["state", "games", "scores", "--all", "--nimbus", address]) == 0
-        assert "\n'p1': points = 2\n" in capsys.readouterr().out
+        assert "'p1': points = 2" in capsys.readouterr().out.splitlines()

@@ -61,6 +61,7 @@ class TableReader(Reader):
         # A source that has decoded nothing yet may give up only a few records.
         most, before = own_option(self.table, "batch_rows"), self.rows
         is_ready = self._collect(most if self.has_good_row else min(most, limit))
+        self.outage_reason = self.inner.outage_reason
         if self.blocks and not is_ready:
             self.has_unread = True
             is_busy = self.rows - before >= FEW_ROWS and self.position is not None

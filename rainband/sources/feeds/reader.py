@@ -1,0 +1,180 @@
+"""What the spouts, sources and readers of all feeds share."""
+
+from __future__ import annotations
+
+import socket
+from collections import deque
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from math import inf
+from typing import Any
+
+from rainband import EventTime, UsageError
+from rainband.connections.addresses import checked_count
+from rainband.formats import Fields, Format, Json, Lines, Raw
+from rainband.formats.fields import Decoded
+from rainband.sources.contract import Block, Reader
+from rainband.sources.feeds.lines import TooLong
+from rainband.sources.messages import MessageSource, MessageSpout
+
+MESSAGE_BYTES = 8 << 20
+PIECE_BYTES = 1 << 16
+WAIT_S = 0.05
+STALL_S = 30.0
+PROVEN_S = 2.0  # a connection that lasts so long ends an outage, even if the feed is quiet
+CANNOT_READ_AGAIN = (
+    "it cannot read again: what is sent while it is not connected is lost, and so is what is in flight when its own "
+    "process dies"
+)
+KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
+
+
+class CutOff(bytes):
+    """The beginning of a message whose connection has ended."""
+
+
+class Stalled(ConnectionError):
+    """The feed should have sent something."""
+
+
+class FeedSource(MessageSource):
+    """One task reads. `name` says where, for errors. `failure` is why the last connection has ended."""
+
+    blocking = True
+    name = ""
+    failure: Exception | None = None
+
+    def __init__(self, who: str, timeout_s: float | None, max_bytes: int) -> None:
+        if timeout_s is not None and (type(timeout_s) not in (int, float) or timeout_s <= 0):
+            raise UsageError(f"{who}: timeout_s is {timeout_s!r:.80}", "Write a number of seconds, or None")
+        self.timeout_s = timeout_s
+        self.max_bytes = checked_count(who, "max_bytes", max_bytes)
+
+    def stop_at_end(self) -> None:
+        raise UsageError("a live feed has no end", "Write its rows to files first, and read those")
+
+    def decode(self, records: Sequence[Any]) -> list[Decoded]:
+        rows = super().decode(list(map(bytes, records)))
+        keeps_blanks = isinstance(self.context.decoder.format, Lines | Raw)
+        for index, record in enumerate(records):
+            if type(record) is TooLong:
+                rows[index] = ValueError(f"it has more than {self.max_bytes:,} bytes. Raise max_bytes")
+            elif type(record) is CutOff:
+                rows[index] = ValueError("the connection has ended before its line break, so it may be incomplete")
+            elif not keeps_blanks and isinstance(rows[index], Exception) and not record.strip():
+                rows[index] = None  # feeds send these to show that they are alive
+        return rows
+
+    def decode_again(self, raw: Any, state: Any) -> Decoded:
+        if state is None:
+            return ValueError("its dead letter has only the beginning of the message")
+        return super().decode_again(raw, state)
+
+
+class FeedSpout(MessageSpout):
+    """Without a `format`, messages are JSON objects, or else text for the only field, "line"."""
+
+    def __init__(
+        self,
+        source: FeedSource,
+        outputs: Sequence[str],
+        of: type[Any] | None,
+        format: Format | None,
+        metadata: Sequence[str],
+        event_time: str | EventTime | None,
+    ) -> None:
+        names = Fields((), of).names if of is not None else outputs or self.default_fields()
+        format = format or (Lines() if tuple(names) in ((), ("line",)) else Json())
+        super().__init__(source, outputs, of, format, metadata, event_time)
+
+
+class FeedReader(Reader):
+    """One connection, which `resources` closes. `arrived` has the content and the message of what was not read yet.
+
+    Nothing more is received while something has arrived, so a slow topology slows the server down.
+    """
+
+    def __init__(self, source: FeedSource) -> None:
+        self.source = source
+        self.resources = ExitStack()
+        self.arrived: deque[tuple[bytes | None, Any]] = deque()
+        self.error: Exception | None = None  # raised when all that came before it has been read
+        self.silent_s = 0.0
+        self.looked_at = inf
+        self.count = 0
+
+    def receive(self) -> bool:
+        """Add to `arrived`, waiting at most WAIT_S. Returns whether the server has sent anything."""
+        raise NotImplementedError
+
+    def check_silence(self) -> None:
+        """The server has sent nothing for `silent_s`. Raises Stalled if that shows a fault, whatever the feed is."""
+
+    def is_skipping(self) -> bool:
+        """Whether it passes over a message that is too long."""
+        return False
+
+    def take_rest(self) -> None:
+        """The connection has failed. Add what it has left incomplete to `arrived`, if that is of any use."""
+
+    def took(self, message: Any) -> None:
+        """All messages up to this one have been read."""
+
+    def read(self, limit: int) -> Block | tuple[()]:
+        if not self.arrived and self.error is None:
+            self._look()
+        if not self.arrived and self.error is not None:
+            if self.awaits_commit:
+                raise self.error
+            self.awaits_commit = True  # so that a reader which collects rows passes them on first
+        taken = [self.arrived.popleft() for _ in range(min(limit, len(self.arrived)))]
+        if taken:
+            self.took(taken[-1][1])
+        self.has_unread = bool(self.arrived)
+        return self._block([each for each in taken if each[0] is not None])
+
+    def close(self) -> None:
+        self.resources.close()
+
+    def _look(self) -> None:
+        source, now = self.source, self.source.context.now()
+        # While the topology is paused or busy, nobody listens, so that time says nothing about the server.
+        self.silent_s, self.looked_at = self.silent_s + min(1.0, max(0.0, now - self.looked_at)), now
+        try:
+            if self.receive():
+                self.silent_s = 0.0
+            elif source.timeout_s is not None and self.silent_s >= source.timeout_s:
+                raise Stalled(f"it has sent nothing for {source.timeout_s:g} s")
+            else:
+                self.check_silence()
+        except Exception as error:
+            kind = Stalled if isinstance(error, Stalled) else ConnectionError
+            source.failure = self.error = kind(f"{source.name}: {' '.join(str(error).split()) or type(error).__name__}")
+            self.take_rest()
+        else:
+            if self.arrived or (self.silent_s >= PROVEN_S and not isinstance(source.failure, Stalled)):
+                source.failure = None
+        self.outage_reason = str(source.failure or "")
+        if self.is_skipping():
+            self.outage_reason = f"{source.name}: a message has more than {source.max_bytes:,} bytes, and no end yet"
+
+    def _block(self, taken: list[tuple[Any, Any]]) -> Block | tuple[()]:
+        if not taken:
+            return ()
+        records, messages = map(list, zip(*taken, strict=True))
+        first, self.count = self.count + 1, self.count + len(records)
+        block = self.source.block(messages, records, str)
+        state = block.state
+        assert state is not None
+        block.origin = lambda index: f"message {first + index} of a connection to {self.source.name}"
+        block.raw = lambda index: bytes(records[index])
+        block.state = lambda index: None if type(records[index]) is TooLong else state(index)
+        return block
+
+
+def keep_alive(connection: socket.socket) -> None:
+    """Let the system notice within 30 s that the other host has vanished."""
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in KEEPALIVE.items():
+        with suppress(AttributeError, OSError):  # not every system has them
+            connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)

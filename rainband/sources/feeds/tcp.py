@@ -1,0 +1,103 @@
+"""`SocketSpout` reads lines from a TCP server."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Sequence
+from itertools import repeat
+from typing import Any
+
+from rainband import EventTime, UsageError
+from rainband.connections.addresses import TIMEOUT_S, checked_count
+from rainband.formats import Format
+from rainband.sources.contract import Reader
+from rainband.sources.feeds.lines import LineCutter
+from rainband.sources.feeds.reader import (
+    CANNOT_READ_AGAIN,
+    MESSAGE_BYTES,
+    PIECE_BYTES,
+    STALL_S,
+    WAIT_S,
+    CutOff,
+    FeedReader,
+    FeedSource,
+    FeedSpout,
+    Stalled,
+    keep_alive,
+)
+
+
+class SocketSpout(FeedSpout):
+    """Connects to `host` and `port`, and emits each line that the server sends. It reconnects, but cannot read again.
+
+    Without `outputs` and `of`, a line is the field "line". With them, it is a JSON object, unless `format` says
+    otherwise. A line with more than `max_bytes` is a dead letter. With `timeout_s`, a silence of that length is a
+    failure.
+    """
+
+    def __init__(
+        self,
+        host: str,
+        port: int,
+        *,
+        outputs: Sequence[str] = (),
+        of: type[Any] | None = None,
+        format: Format | None = None,
+        event_time: str | EventTime | None = None,
+        timeout_s: float | None = None,
+        max_bytes: int = MESSAGE_BYTES,
+    ) -> None:
+        if not isinstance(host, str) or not host or "/" in host or host.count(":") == 1:
+            raise UsageError(f"SocketSpout: host is {host!r:.80}", 'Write SocketSpout("localhost", 9999)')
+        source = SocketSource("SocketSpout", timeout_s, max_bytes)
+        source.address = host.strip("[]"), checked_count("SocketSpout", "port", port, 65_535)
+        source.name = f"the socket at {host}:{port}"
+        super().__init__(source, outputs, of, format, (), event_time)
+
+
+class SocketSource(FeedSource):
+    address: tuple[str, int]
+    replays = False
+    delivery_guarantee = CANNOT_READ_AGAIN
+
+    def reads_from(self) -> dict[str, str]:
+        return {"system": "socket", "host": self.address[0].lower(), "port": str(self.address[1])}
+
+    def open(self, partition: str, position: Any) -> Reader:
+        return SocketReader(self)
+
+
+class SocketReader(FeedReader):
+    source: SocketSource
+    connection: socket.socket | None = None
+
+    def __init__(self, source: SocketSource) -> None:
+        super().__init__(source)
+        self.lines = LineCutter(source.max_bytes)
+
+    def receive(self) -> bool:
+        if self.connection is None:
+            self.connection = self.resources.enter_context(socket.create_connection(self.source.address, TIMEOUT_S))
+            self.connection.settimeout(WAIT_S)
+            keep_alive(self.connection)
+        try:
+            data = self.connection.recv(PIECE_BYTES)
+        except TimeoutError as error:
+            if error.errno:  # the system has given up on the other host
+                raise
+            return False
+        if not data:
+            raise ConnectionError("it has closed the connection")
+        self.arrived.extend(zip(self.lines.feed(data), repeat(None)))
+        return True
+
+    def check_silence(self) -> None:
+        if self.lines.rest.strip() and self.silent_s >= STALL_S:
+            raise Stalled(f"it has sent a part of a line, and then nothing for {STALL_S:g} s")
+
+    def is_skipping(self) -> bool:
+        return self.lines.is_skipping
+
+    def take_rest(self) -> None:
+        if self.lines.rest.strip():
+            self.arrived.append((CutOff(self.lines.rest), None))

@@ -1,0 +1,109 @@
+"""Lines and server-sent events are the same however the network cuts their bytes."""
+
+import pytest
+
+from rainband import TopologyBuilder, UsageError
+from rainband.cli.submit import guarantee_of
+from rainband.sources import SocketSpout, SseSpout, WebSocketSpout
+from rainband.sources.feeds.event_stream import EventParser
+from rainband.sources.feeds.lines import LineCutter, TooLong
+
+
+def in_pieces(make, data):
+    """What comes out, which must be the same for each size of piece."""
+    found = []
+    for size in (len(data), 1, 2, 3, 7):
+        parser = make()
+        found.append([each for at in range(0, len(data), size) for each in parser.feed(data[at : at + size])])
+    assert found == found[:1] * 5
+    return found[0]
+
+
+@pytest.mark.parametrize(
+    ("data", "lines"),
+    [
+        (b"a\nb\r\nc\rd\n\n\r\n\re", [b"a", b"b", b"c", b"d", b"", b"", b""]),
+        (b"\xef\xbb\xbfa\n\xef\xbb\xbfb\n", [b"a", b"\xef\xbb\xbfb"]),
+        (b"\xef\xbba\x0b\x0c\x85\n", [b"\xef\xbba\x0b\x0c\x85"]),
+        (b"\n\n", [b"", b""]),
+    ],
+)
+def test_lines(data, lines):
+    assert in_pieces(lambda: LineCutter(100), data) == lines
+
+
+def test_a_line_without_an_end_takes_no_more_memory_than_the_limit():
+    cutter = LineCutter(2000)
+    (long,) = [line for _ in range(1000) for line in cutter.feed(b"x" * 300)]
+    assert (type(long), len(long), cutter.rest, cutter.is_skipping) == (TooLong, 1000, b"", True)
+    assert list(map(type, cutter.feed(b"x\nok\n" + b"y" * 2001 + b"\n" + b"z" * 2000 + b"\n"))) == [
+        bytes,
+        TooLong,
+        bytes,
+    ]
+
+
+@pytest.mark.parametrize(
+    ("data", "events"),
+    [
+        (b"data: a\ndata:b\ndata:  c\n\n", [(b"a\nb\n c", "0", "message")]),
+        (
+            b"\xef\xbb\xbfdata: a: b\r\rdata\r\n\r\ndata\ndata\n\n",
+            [(text, "0", "message") for text in (b"a: b", b"", b"\n")],
+        ),
+        (b": hello\n\nData: a\ndata : b\nother: c\n\n", []),
+        (b"event: add\n\ndata: a\n\nevent: add\ndata: b\n\n", [(b"a", "0", "message"), (b"b", "0", "add")]),
+        (
+            b"id: 1\ndata: a\n\ndata: b\n\nid\ndata: c\n\n",
+            [(b"a", "1", "message"), (b"b", "1", "message"), (b"c", "", "message")],
+        ),
+        (b"id: 1\n\nid: 2\0\ndata: a\n\n", [(None, "1", "message"), (b"a", "1", "message")]),
+        (b"data: a\n\nid: 2\ndata: cut\n", [(b"a", "0", "message")]),
+    ],
+)
+def test_events(data, events):
+    assert in_pieces(lambda: EventParser("0", 100), data) == events
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds"), [(b"1500", 1.5), (b"1.5", None), (b"-1", None), (b"", None), (b"9" * 400, 3600)]
+)
+def test_retry(text, seconds):
+    parser = EventParser("", 1000)
+    parser.feed(b"retry: %b\n" % text)
+    assert parser.retry_s == seconds
+
+
+@pytest.mark.parametrize("data", [b"data: 12345\n" * 1000, b"data: " + b"1" * 5000 + b"\n"])
+def test_an_event_that_is_too_long_keeps_its_id_and_spoils_no_other(data):
+    parser = EventParser("", 100)
+    assert (parser.feed(data), parser.is_skipping) == ([], True)
+    long, short = parser.feed(b"id: 7\n\ndata: ok\n\n")
+    assert (type(long.data), long.id, short.data, parser.is_in_event) == (TooLong, "7", b"ok", False)
+
+
+@pytest.mark.parametrize("spout", [SocketSpout("localhost", 9999), WebSocketSpout("ws://localhost")])
+def test_submit_says_which_feeds_cannot_read_again(spout):
+    builder = TopologyBuilder("feed")
+    builder.set_spout("feed", spout)
+    topology = builder.create_topology()
+    assert "cannot read again" in guarantee_of(topology, topology.plan.components["feed"])
+    with pytest.raises(UsageError, match="a live feed has no end"):
+        topology.bounded()
+
+
+@pytest.mark.parametrize(
+    ("make", "problem"),
+    [
+        (lambda: SocketSpout("localhost:9999", 9999), "host is"),
+        (lambda: SocketSpout("localhost", "9999"), "port is"),
+        (lambda: SocketSpout("localhost", 9999, timeout_s=0), "timeout_s is 0"),
+        (lambda: SseSpout("ws://localhost"), "Write it like http://"),
+        (lambda: SseSpout(), "needs either url= or secret="),
+        (lambda: WebSocketSpout("http://localhost"), "Write it like ws://"),
+        (lambda: WebSocketSpout("ws://localhost", send={"at": object()}), "send is not JSON"),
+    ],
+)
+def test_mistakes(make, problem):
+    with pytest.raises(UsageError, match=problem):
+        make()
