@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 import rainband.build
-from rainband import complete_topology
+from rainband import LocalCluster, complete_topology
 from rainband.packaging.bundle import load_topology
 from rainband.topology.graph import Topology
 
@@ -122,6 +122,29 @@ def test_state_and_time() -> None:
         ("ann", "/tea", "A-17"), ("ben", "/rice", None), ("ann", "/jam", None),
     ]  # fmt: skip
     assert complete_topology(example("heartbeats")).emitted("silent") == [("valve", 40), ("pump", 200)]
+
+
+def test_stolen_accounts() -> None:
+    alerts = complete_topology(example("stolen_accounts")).executed("alerts")
+    assert alerts == [("ann paid 300 s after a failed login",)]
+
+
+def test_player_stats() -> None:
+    with LocalCluster(virtual_clock=True, burst=500) as cluster:
+        running = cluster.submit(example("player_stats"))
+        running.wait_drained(60)
+        found = dict(running.scan("stats"))
+    points = [game["points"] for game in sys.modules["player_stats"].GAMES if game["player"] == "player-7"]
+    assert found["player-7",] == {"games": len(points), "points": sum(points), "best": max(points)}
+    assert sum(state["games"] for state in found.values()) == 3000
+
+
+def test_trending_tags() -> None:
+    with LocalCluster(record=True) as cluster:
+        running = cluster.submit(example("trending_tags"))
+        running.wait_drained(60)
+        leaders = [top[0] for top, _, _ in running.executed("trends")]
+    assert leaders == [(tag, 60) for tag in ("tea", "rain", "python", "cats", "jazz") for _ in range(2)]
 
 
 class Slow(BaseHTTPRequestHandler):
