@@ -28,6 +28,8 @@ COMPARISONS = {
     "sql-trickle": "benchmarks.nexmark.sql_trickle",
     "streams": "benchmarks.streams.measure",
     "drpc": "benchmarks.drpc",
+    "patterns": "benchmarks.patterns",
+    "state-query": "benchmarks.state_query",
     "kafka-job": "benchmarks.kafka_job.measure",
     "large-state": "benchmarks.large_state",
     "moving-state": "benchmarks.moving_state",

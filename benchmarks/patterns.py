@@ -1,0 +1,42 @@
+"""The CPU time of a pattern of three steps, against that of an `in_order` bolt that was written for it by hand."""
+
+from __future__ import annotations
+
+import statistics
+
+from benchmarks.harness import DRAIN_S, READY_S, TOPOLOGIES, Cluster
+from benchmarks.peers.processes import cpu_seconds
+from benchmarks.results import WrongCount
+from rainband.build import optimisation
+from rainband.packaging.bundle import load_topology
+
+ROWS = 300_000
+FORMS = ("by-hand", "pattern")
+
+
+def run(cluster: Cluster, form: str, rows: int) -> tuple[float, dict[str, int]]:
+    """The worker's CPU microseconds per row, and the number and checksum of the matches."""
+    topology = load_topology(TOPOLOGIES / "logins.py", "topology", [form, str(rows)])
+    running = cluster.client.submit(topology, name=cluster.fresh_directory().name, active=False)
+    try:
+        (worker,) = running.wait_until(lambda now: now.workers_running == 1, READY_S).workers
+        before = cpu_seconds([worker.pid])
+        running.activate()
+        running.wait_drained(5 * DRAIN_S)
+        return (cpu_seconds([worker.pid]) - before) / rows * 1e6, running.state("total")
+    finally:
+        running.kill(wait_s=0)
+
+
+def compare(rounds: int, rows: int = ROWS) -> dict[str, object]:
+    costs: dict[str, list[float]] = {form: [] for form in FORMS}
+    results = []
+    with Cluster() as cluster:
+        for form in FORMS * rounds:
+            cost, result = run(cluster, form, rows)
+            costs[form].append(cost)
+            results.append(result)
+    if not results[0] or results != results[:1] * len(results):
+        raise WrongCount(f"the two forms have found other matches: {results}")
+    by_hand, pattern = (round(statistics.median(costs[form]), 2) for form in FORMS)
+    return {"build": optimisation(), "by_hand_us": by_hand, "pattern_us": pattern, "ratio": round(pattern / by_hand, 2)}
