@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+from msgspec.structs import replace
 
 from rainband.cli import options
 from rainband.cli.daemons import log_to_stderr, stopped_by_signals
@@ -132,7 +133,7 @@ def local_command(
         note = print_nothing if as_json else print_note
         start = "" if state is None else describe_start(topology, Path(state))
         first_errors = FirstErrors(note)
-        interrupted, broken = False, ""
+        interrupted, broken, was_drained = False, "", False
         try:
             running = cluster.submit(
                 topology,
@@ -143,12 +144,13 @@ def local_command(
             if start:
                 note(start)
             with progress_report(topology, as_json) as (report, every_s):
-                broken = watch(running, first_errors, processes, clock, until, report, every_s)
+                broken, was_drained = watch(running, first_errors, processes, clock, until, report, every_s)
         except KeyboardInterrupt:
             interrupted, running = True, interrupted_topology(cluster, topology.name)
         if state is not None and not running.failure():
             save_last_rows(cluster, running)
         statistics, errors = running.statistics(), running.errors()
+        statistics = replace(statistics, drained=statistics.drained or was_drained)
         first_errors.update(running, statistics)
     failed = never_ran(statistics, processes)
     if as_json or not failed:
@@ -229,10 +231,11 @@ def watch(
     until: float,
     report: Callable[[Statistics], None],
     every_s: float,
-) -> str:
+) -> tuple[str, bool]:
     """Report errors and progress until the topology is drained, a worker cannot start, or it is `until`.
 
-    If broken code stops the line before that, returns the reason.
+    Returns the reason if broken code stops the line before that, and whether it was drained. A later look may not say
+    so, while a sink is told of the next checkpoint.
     """
     stopped = StoppedLine()
     reported = clock.now()
@@ -241,12 +244,12 @@ def watch(
         now = clock.now()
         stopped.update(statistics, first_errors.notices, now)
         if stopped.reason or statistics.failure or now >= until or never_ran(statistics, processes):
-            return stopped.reason
+            return stopped.reason, False
         if now >= reported + every_s:
             reported = now
             report(statistics)
         threading.Event().wait(POLL_S)
-    return ""
+    return "", True
 
 
 def never_ran(statistics: Statistics, processes: bool) -> bool:

@@ -79,14 +79,14 @@ def sql_command(
             running, errors = cluster.submit(topology), FirstErrors(print_note)
             until = clock.now() + (timeout_s or math.inf)
             try:
-                stopped = watch(running, errors, False, clock, until, _stop_if_unread, every_s=0)
+                stopped, was_drained = watch(running, errors, False, clock, until, _stop_if_unread, every_s=0)
             finally:
                 statistics = running.statistics()
                 errors.update(running, statistics)
                 _report_letters(running)
     if stopped or never_ran(statistics, False):
         raise UserCodeFailed(stopped or "the query cannot start")
-    if not statistics.drained and not gave_up(statistics):
+    if not (was_drained or statistics.drained or gave_up(statistics)):
         raise NotReached("the query has not reached the end of its input")
     return 1 if gave_up(statistics) else 0
 
