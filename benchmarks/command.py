@@ -30,6 +30,7 @@ COMPARISONS = {
     "drpc": "benchmarks.drpc",
     "patterns": "benchmarks.patterns",
     "state-query": "benchmarks.state_query",
+    "enrich": "benchmarks.enrich.measure",
     "kafka-job": "benchmarks.kafka_job.measure",
     "large-state": "benchmarks.large_state",
     "moving-state": "benchmarks.moving_state",

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from rainband import InvalidTopology, TopologyContext, Tuple, UsageError
 from rainband.streams.bolts import Steps
-from rainband.streams.elements import Joined, field_of
+from rainband.streams.elements import Joined
 from rainband.streams.functions import function_of
 from rainband.streams.steps import Head, Placement, Read, Shape, Step
 from rainband.tables.bolt import EnrichBolt, check_arguments
@@ -26,21 +27,18 @@ def enriching(stream: Stream[Any], table: Any, on: Any, cache_s: float, cache_ro
         raise InvalidTopology(f"enrich(): {error.message}", error.fix) from None
     if isinstance(on, str) and shape.fields and on not in shape.fields and not hasattr(shape.of, on):
         raise InvalidTopology(f"enrich() was given on={on!r}, but the elements have the fields {list(shape.fields)}")
-    bolt, key = EnrichSteps(table, on, cache_s=cache_s, cache_rows=cache_rows), (on,)
     # If the tuples of a spout or bolt have the key as a field, no step needs to compute it.
     are_tuples = all(isinstance(step, Read) and (step.shape.like or step.is_validated) for step in steps)
     if not (are_tuples and isinstance(on, str) and (on in shape.fields or not shape.fields)):
-        steps, key = stream.builder.add_step(Step("key_by", steps, shape, key_of)).steps, ("key",)
-        bolt.on, bolt.is_keyed = "key", True
+        steps, on = stream.builder.add_step(Step("key_by", steps, shape, key_of)).steps, "key"
+    bolt = EnrichSteps(table, on, cache_s=cache_s, cache_rows=cache_rows)
     joined = Shape(Joined, Joined._fields, is_packed=shape.is_packed)
     options = {"name": stream.builder.unused_name("enrich"), **options}
-    return Head("enrich", steps, joined, bolt=bolt, key=key, config=BATCHES, blocking=True, **options)
+    return Head("enrich", steps, joined, bolt=bolt, key=(on,), config=BATCHES, blocking=True, **options)
 
 
 class EnrichSteps(Steps, EnrichBolt):
-    """With `is_keyed`, a `key_by` has computed the keys, and the tuples bring them. Otherwise `on` is a field."""
-
-    is_keyed = False
+    """`on` is the field of the tuples that has the key."""
 
     def prepare(self, context: TopologyContext) -> None:
         Steps.prepare(self, context)
@@ -51,10 +49,7 @@ class EnrichSteps(Steps, EnrichBolt):
         Steps.cleanup(self)
 
     def _elements_and_keys(self, tups: list[Tuple]) -> tuple[list[Any], list[Any]]:
-        elements = list(map(self.chain.read, tups))
-        if self.is_keyed:
-            return elements, [tup["key"] for tup in tups]
-        return elements, [field_of(self.on, element) for element in elements]
+        return list(map(self.chain.read, tups)), list(map(itemgetter(self.on), tups))
 
     def _give(self, key: Any, element: Any, row: Any) -> None:
-        self.chain.push(Joined(key, element, row))
+        self.chain.push(tuple.__new__(Joined, (key, element, row)))  # twice as fast as its own constructor

@@ -43,6 +43,12 @@ class KeyColumn:
         self.highest = 2 * HIGHEST + 1 if backend in ("mysql", "mariadb") else HIGHEST
         self.column = sql.column(name, sql.BigInteger() if self.kind is int else kind)
 
+    def takes_as_they_are(self, keys: Sequence[Any]) -> bool:
+        """Whether `value` would change none of them. That is the usual case, and saves two calls for each key."""
+        if self.kind not in (int, str) or self.is_padded or set(map(type, keys)) != {self.kind}:
+            return False
+        return self.kind is str or (min(keys) >= LOWEST and max(keys) <= self.highest)
+
     def value(self, given: Any) -> Any:
         """None if the column cannot have it."""
         if type(given) is not self.kind:
@@ -107,11 +113,18 @@ class KeyReader:
         self.statement = self.dialect.select(connection, rows.subquery("found"))
         self.connection = connection
 
+    @property
+    def _has_integer_array(self) -> bool:
+        """Then the keys are sent as one text, because the driver would convert a list item by item."""
+        return self.engine.driver.startswith("psycopg") and [key.kind for key in self.keys] == [int]
+
     def _conditions(self) -> list[Any]:
         """PostgreSQL gets one array for each column, so that the text of the statement is always the same."""
         columns = [key.column for key in self.keys]
         if self.engine.name == "postgresql":
             arrays = [sql.bindparam(f"keys{at}", type_=sql.ARRAY(one.type)) for at, one in enumerate(columns)]
+            if self._has_integer_array:
+                return [columns[0] == sql.any_(sql.cast(sql.text(":keys0"), arrays[0].type))]
             if len(columns) == 1:
                 return [columns[0] == sql.any_(arrays[0])]
             typed = [sql.func.unnest(sql.cast(array, array.type)) for array in arrays]
@@ -121,17 +134,24 @@ class KeyReader:
         return [first, whole][: len(columns)]
 
     def _found(self, keys: Sequence[Any]) -> Found:
+        names, key_in = self.names, self.key_in
+        if len(self.keys) == 1 and self.keys[0].takes_as_they_are(keys):
+            wanted = set(keys)
+            rows = self._all_rows(list(keys))
+            return [(key, dict(zip(names, row, strict=False))) for row in rows if (key := key_in(row)) in wanted]
         asked: dict[Any, list[Any]] = {}  # 17 and "17" are two keys with one row
         for key in keys:
             asked.setdefault(self._value(key), []).append(key)
         self._warn([key for key in asked.pop(None, ()) if not (isinstance(key, tuple) and None in key)])
-        values, size, names = list(asked), VALUES_MAX // len(self.keys), self.names
         return [
             (key, dict(zip(names, row, strict=False)))
-            for start in range(0, len(values), size)
-            for row in self._rows(values[start : start + size])
-            for key in asked.get(self._value(self.key_in(row)), ())
+            for row in self._all_rows(list(asked))
+            for key in asked.get(self._value(key_in(row)), ())
         ]
+
+    def _all_rows(self, values: list[Any]) -> list[Any]:
+        size = VALUES_MAX // len(self.keys)
+        return [row for start in range(0, len(values), size) for row in self._rows(values[start : start + size])]
 
     def _value(self, key: Any) -> Any:
         if len(self.keys) == 1:
@@ -144,7 +164,9 @@ class KeyReader:
     def _rows(self, values: list[Any]) -> list[Any]:
         """A value that the database refuses, such as an unknown label of an enum, is found by halving."""
         columns = [values] if len(self.keys) == 1 else map(list, zip(*values, strict=True))
-        parameters = {"keys": values, **{f"keys{at}": column for at, column in enumerate(columns)}}
+        parameters: dict[str, Any] = {"keys": values, **{f"keys{at}": column for at, column in enumerate(columns)}}
+        if self._has_integer_array:
+            parameters["keys0"] = f"{{{str(values)[1:-1]}}}"
         try:
             self.dialect.begin(self.connection)
             rows: list[Any] = self.dialect.values(self.connection.execute(self.statement, parameters).fetchall())
