@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     )
     from rainband.groupings.hashing import stable_hash
     from rainband.groupings.specs import CustomGrouping
-    from rainband.joins import JoinBolt
+    from rainband.joins import JoinBolt, LatestBolt, LookupBolt
     from rainband.local import LocalCluster
     from rainband.state.list_editor import ListEditor
     from rainband.state.operator import Operator
@@ -105,7 +105,7 @@ _HOMES = {
     "rainband.testing": ("complete_topology", "run_bolt"),
     "rainband.topology.batches": ("Batch",),
     "rainband.topology.builder": ("TopologyBuilder",),
-    "rainband.joins": ("JoinBolt",),
+    "rainband.joins": ("JoinBolt", "LatestBolt", "LookupBolt"),
     "rainband.topology.components": (
         "Bolt",
         "DirectStream",
@@ -155,9 +155,11 @@ __all__ = [
     "InvalidTopology",
     "JoinBolt",
     "Last",
+    "LatestBolt",
     "ListEditor",
     "ListState",
     "LocalCluster",
+    "LookupBolt",
     "Mailbox",
     "MailboxBolt",
     "ManualBolt",

@@ -16,6 +16,8 @@ class JoinBolt(StatefulBolt, operator=JoinOperator):
     right: str | tuple[str, str] = ""
     within_s: tuple[float, float]
     """The smallest and the largest allowed `right.time - left.time`, both inclusive."""
+    match_none: bool = True
+    """If False, a key that has None in it matches nothing, as in SQL."""
 
     # The tuples that may still find a match, in order of time, and whether each has had one.
     _lefts = ListState[tuple[Tuple, bool]]()

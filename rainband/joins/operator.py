@@ -40,6 +40,10 @@ def place_for(side: list[Row], time: float) -> int:
     return len(side) if not side or side[-1][0].time <= time else first_from(side, time, SMALLEST_GAP_S)
 
 
+def has_none(key: object) -> bool:
+    return key is None or (isinstance(key, tuple) and any(has_none(part) for part in key))
+
+
 class JoinOperator(Operator):
     """Each side of a key has one timer, for the time at which its oldest tuple can find no more matches."""
 
@@ -50,6 +54,7 @@ class JoinOperator(Operator):
     def __init__(self, bolt: Any) -> None:
         super().__init__(bolt)
         self.is_outer = getattr(bolt, "unmatched", None) is not None
+        self.skips_none = getattr(bolt, "match_none", True) is False
         self.within_s: object = None  # as the bolt had it last
         self.low_s = self.high_s = 0.0
 
@@ -103,6 +108,10 @@ class JoinOperator(Operator):
         scope, time = self.scope, tup.time
         if time < scope.clock:
             scope.send_late(tup, f"the clock is already at {scope.clock:.15g}")
+            return
+        if self.skips_none and has_none(self.bolt.key):
+            if self.is_outer:
+                self.unmatched(tup, time)
             return
         is_left = tup.component == self.left[0] and tup.stream == self.left[1]
         reach_s = self.reach_s(is_left)

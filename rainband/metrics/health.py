@@ -56,6 +56,9 @@ def with_health(
     for name, component in now.components.items():
         if not now.drained and (obstacle := obstacle_of(now, component, lately.of(name), terms)) is not None:
             findings.append(obstacle)
+        if component.degraded:
+            text = sentence(f"`{name}` is degraded: {component.degraded}")
+            findings.append(degraded("reported", text, f"See: rainband errors {now.name} {name}", name))
         findings += given_up(now.name, component, lately.of(name))
     if write_error:
         text = sentence(f"No checkpoint succeeds, because {write_error}")

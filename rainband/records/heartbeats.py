@@ -150,6 +150,7 @@ class TaskCount(Record, frozen=True):
     call_age_s: float = 0.0
     longest_call_s: float | None = None
     letters_replayed: int = 0
+    degraded: str = ""  # what it has passed to `report_degraded`
 
 
 class LinkCount(Record, frozen=True):

@@ -171,6 +171,7 @@ class ComponentStatistics(Record, frozen=True):
     got_replays: bool = False
     replays_late_for: tuple[str, ...] = ()  # where its dead letters may be late: bolts that wait for event time
     is_sql: bool = False  # part of a query, whose lateness is the delay of its watermark
+    degraded: str = ""  # why one of its tasks works worse than it should
 
 
 class Cause(StrEnum):

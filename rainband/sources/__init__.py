@@ -1,6 +1,7 @@
 """Sources: spouts that read from other systems, and the contract for more. They use only the public API of rainband."""
 
 from rainband.sources.contract import Block, Reader, Source, SourceContext
+from rainband.sources.deletions import Deletions
 from rainband.sources.feeds.sse import SseSpout
 from rainband.sources.feeds.tcp import SocketSpout
 from rainband.sources.feeds.websocket import WebSocketSpout
@@ -16,7 +17,7 @@ from rainband.sources.sql import SqlSpout
 from rainband.sources.webhook.spout import WebhookSpout
 
 __all__ = [
-    "Block", "FileSpout", "IterableSpout", "KafkaSpout", "MqttSpout", "PostgresChanges", "RabbitSpout", "Reader",
-    "RedisStreamSpout", "SocketSpout", "Source", "SourceContext", "SourceSpout", "SqlSpout", "SseSpout",
+    "Block", "Deletions", "FileSpout", "IterableSpout", "KafkaSpout", "MqttSpout", "PostgresChanges", "RabbitSpout",
+    "Reader", "RedisStreamSpout", "SocketSpout", "Source", "SourceContext", "SourceSpout", "SqlSpout", "SseSpout",
     "WebSocketSpout", "WebhookSpout",
 ]  # fmt: skip

@@ -11,6 +11,7 @@ from typing import Any
 from rainband import EventTime, ValueRefused
 from rainband.formats.fields import Decoded, Row, attempt
 from rainband.sources.contract import Block
+from rainband.sources.deletions import Tombstone
 
 PLAINLY_SECONDS = 1e10
 
@@ -48,6 +49,8 @@ class Dating:
 
     def _undated(self, row: Any, error: Exception) -> tuple[Decoded, float | None]:
         """What becomes of a row whose time cannot be read, and its time."""
+        if self.place is not None and type(row[self.place]) is Tombstone:
+            return row, self.previous
         if self.place is None or not _is_missing(row[self.place]):
             return error, None
         if self.how.missing is None:

@@ -13,6 +13,7 @@ from rainband.formats.fields import Fields, Row
 from rainband.sources.bounding import BoundedSource
 from rainband.sources.contract import Source, SourceContext
 from rainband.sources.dating import Dating
+from rainband.sources.deletions import Deletions
 from rainband.sources.partitions import Partitions
 
 LEFT_OUT = (
@@ -84,6 +85,13 @@ class SourceSpout(ReliableSpout):
         spout.__is_bounded, spout.__rows_max = True, rows_max
         spout.source_to_read()
         return spout
+
+    def as_table(self, is_only_reader: bool) -> tuple[Self, Deletions | None]:
+        """For a reader that keeps the newest row of each key: the spout to run, and what marks its deletions.
+
+        The spout may be a changed copy. Its rows may differ only if that reader `is_only_reader`.
+        """
+        return self, None
 
     def source_model(self) -> type[Any] | None:
         """The class that it was given as `of`."""

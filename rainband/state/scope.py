@@ -12,6 +12,7 @@ from rainband.state.rows import ABSENT
 from rainband.state.tables import Call, Table
 from rainband.state.timers import Timers
 from rainband.state.waits import Waits
+from rainband.topology.context import TopologyContext
 from rainband.topology.tuples import Tuple
 
 
@@ -21,6 +22,9 @@ def refuse_dead_letter(tup: Tuple, reason: str) -> None:
 
 class Scope:
     """The current call of one task, as an operator sees it. A *record* is a set of all states of a key."""
+
+    context: TopologyContext
+    """The context of the task. It is there from the bolt's `prepare` on."""
 
     def __init__(
         self,

@@ -8,11 +8,13 @@ from rainband.streams.builder import StreamBuilder
 from rainband.streams.elements import Joined, Top, Windowed
 from rainband.streams.keyed import KeyedStream, WindowedStream
 from rainband.streams.results import Results, run_stream
+from rainband.streams.sides import Latest
 from rainband.streams.stream import Stream
 
 __all__ = [
     "Joined",
     "KeyedStream",
+    "Latest",
     "Results",
     "Stream",
     "StreamBuilder",

@@ -14,6 +14,7 @@ from rainband.streams.elements import PAIR, VALUE, fields_of, packed, plain
 from rainband.streams.functions import field_read_by, name_of, signature_of
 from rainband.streams.panes import PARTIALS
 from rainband.streams.program import Inlet, Node, Outlet, Program
+from rainband.streams.sides import SideSteps
 from rainband.streams.stages import Stage, has_state, readers_of, stages_of
 from rainband.streams.stateful import CombiningSteps, Join, PaneWindow
 from rainband.streams.steps import Address, Head, Read, Step, Write, unused
@@ -123,7 +124,8 @@ class Assembly:
 
     def inlets(self, step: Step) -> Iterator[tuple[Address, Inlet]]:
         """Connect the first step of a bolt to its inputs."""
-        has_sides = has_state(step) and len(step.inputs) == 2
+        is_keyed = isinstance(step, Head) and has_state(step) and bool(step.key)
+        has_sides = is_keyed and len(step.inputs) == 2
         is_packed = any(source.shape.is_packed for source in step.inputs)
         for index, source in enumerate(step.inputs):
             if isinstance(source, Read):
@@ -132,7 +134,7 @@ class Assembly:
                 yield source.address, inlet
             else:
                 outlet = Outlet(("left", "right")[index] if has_sides else DEFAULT, (), packed if is_packed else None)
-                yield self.add_outlet(source, outlet, PAIR if has_state(step) else VALUE), Inlet(is_packed=is_packed)
+                yield self.add_outlet(source, outlet, PAIR if is_keyed else VALUE), Inlet(is_packed=is_packed)
 
     # Bolts
 
@@ -147,6 +149,8 @@ class Assembly:
         bolt.max_in_flight = min(limits, default=bolt.max_in_flight)
         if isinstance(bolt, Join):
             bolt.left, bolt.right = inputs
+        elif isinstance(bolt, SideSteps):
+            bolt.side, bolt.needs_times = inputs[-1], self.leads_to_state(first)
         elif isinstance(bolt, BatchSteps):
             bolt.needs_times = self.leads_to_state(first)
         elif isinstance(bolt, PaneWindow) and PARTIALS in self.fields[inputs[0][0]]:

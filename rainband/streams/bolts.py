@@ -79,26 +79,11 @@ class AsyncSteps(Steps):
             link.go_on(element, result)
 
 
-class BatchSteps(Steps):
-    """`map_batches`. `needs_times`: a later step waits for its clock, so each result must have its own time."""
+class BatchResults(Steps):
+    """Dates the results of `map_batches`. `needs_times`: a later step waits for its clock, so each needs its own."""
 
-    mixed_times = True
+    batches: Batches
     needs_times = False
-
-    def __init__(self, function: Callable[[Any], Any], batches: Batches) -> None:
-        self.function = function
-        self.batches = batches
-
-    def functions(self) -> list[Any]:
-        return [self.function]
-
-    def execute_batch(self, tups: Sequence[Tuple]) -> Any:
-        parts = [tups]
-        for part in parts:
-            parts += self.push_results(part, self.call(part))
-
-    def call(self, tups: Sequence[Tuple]) -> Any:
-        return self.function(self.batches.argument([self.chain.read(tup) for tup in tups]))
 
     def push_results(self, tups: Sequence[Tuple], result: Any) -> list[Sequence[Tuple]]:
         """Pass the results on. If their times are needed but unknown, return the tuples by time, for further calls."""
@@ -116,6 +101,27 @@ class BatchSteps(Steps):
             self.chain.time = time
             self.chain.push(element)
         return []
+
+
+class BatchSteps(BatchResults):
+    """`map_batches`."""
+
+    mixed_times = True
+
+    def __init__(self, function: Callable[[Any], Any], batches: Batches) -> None:
+        self.function = function
+        self.batches = batches
+
+    def functions(self) -> list[Any]:
+        return [self.function]
+
+    def execute_batch(self, tups: Sequence[Tuple]) -> Any:
+        parts = [tups]
+        for part in parts:
+            parts += self.push_results(part, self.call(part))
+
+    def call(self, tups: Sequence[Tuple]) -> Any:
+        return self.function(self.batches.argument([self.chain.read(tup) for tup in tups]))
 
 
 class AsyncBatchSteps(BatchSteps, AsyncSteps):

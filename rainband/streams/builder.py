@@ -6,12 +6,23 @@ from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar, overload
 
-from rainband import Config, EventTime, InvalidTopology, Spout, StatefulBolt, Topology, TopologyBuilder, Tuple
+from rainband import (
+    Config,
+    EventTime,
+    InvalidTopology,
+    LatestBolt,
+    Spout,
+    StatefulBolt,
+    Topology,
+    TopologyBuilder,
+    Tuple,
+)
 from rainband.formats import Fields
 from rainband.sources import IterableSpout, SourceSpout
 from rainband.streams.assembly import Assembly
 from rainband.streams.elements import fields_of
 from rainband.streams.iterables import ElementSpout, shape_of
+from rainband.streams.lookups import Lookups
 from rainband.streams.steps import Read, Shape, Step, reads_above, unused
 from rainband.streams.stream import Stream
 
@@ -24,6 +35,13 @@ def seconds_field(event_time: object) -> str:
     if isinstance(event_time, EventTime):
         return event_time.field if event_time.unit in (None, "s") else ""
     return event_time if isinstance(event_time, str) else ""
+
+
+def with_spout(declared: Any, spouts: Mapping[str, Spout]) -> Any:
+    """A declared spout, with the instance that `spouts` has for it."""
+    builder = TopologyBuilder("spout")
+    builder.set_spout(declared.id, spouts[declared.id])
+    return replace(declared, snapshot=builder._components[0].snapshot)
 
 
 class StreamBuilder(TopologyBuilder):
@@ -179,6 +197,11 @@ class StreamBuilder(TopologyBuilder):
         fields = {one.id: {name: stream.fields for name, stream in one.streams.items()} for one in components}
         subscribed = [(each.source, each.stream) for one in components for each in one.subscriptions]
         bolts = list(Assembly(steps, fields, subscribed).bolts())
+        spouts = {one.id: one.snapshot.original for one in components if one.kind == "spout"}
+        reading = {one.id: [(each.source, each.stream) for each in one.subscriptions] for one in components}
+        to_run = Lookups(bolts, spouts, reading).fit()
+        changed = {name: spout for name, spout in to_run.items() if spout is not spouts[name]}
+        components = [with_spout(one, changed) if one.id in changed else one for one in components]
         largest = max([Config(made.config)["topology.batch.size"] for made in bolts], default=0)
         room = {BUFFER: largest} if largest > Config()[BUFFER] else {}  # or the batch would never fill
         builder = TopologyBuilder(self._name, {**room, **self._config})
@@ -190,6 +213,8 @@ class StreamBuilder(TopologyBuilder):
             for component, stream in made.inputs:
                 if made.key:
                     inputs.fields_grouping(component, made.key, stream=stream)
+                elif isinstance(made.bolt, LatestBolt) and made.bolt.side == (component, stream):
+                    inputs.all_grouping(component, stream=stream)
                 elif isinstance(made.bolt, StatefulBolt) and not made.title:
                     inputs.global_grouping(component, stream=stream)
                 else:

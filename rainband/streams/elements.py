@@ -87,6 +87,12 @@ class Packed(NamedTuple):
     parts: tuple[Any, ...]
 
 
+class Deleted(NamedTuple):
+    """Takes the place of a row on its way to a lookup, to say that its key is gone."""
+
+    is_deleted: bool = True
+
+
 def packed(element: Any) -> Any:
     """The element in a form that can be sent, and that `unpacked` turns back."""
     if isinstance(element, Tuple):

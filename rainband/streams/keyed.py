@@ -138,26 +138,43 @@ class KeyedStream(Generic[K, V]):
         other: KeyedStream[K, W],
         within_s: tuple[float, float],
         lateness_s: float | None = None,
+        *,
+        match_none: bool = True,
         **options: Unpack[Placement],
     ) -> Stream[Joined[K, V, W]]:
-        """Each pair whose `right` is between `within_s[0]` and `within_s[1]` seconds after its `left`."""
-        return self._with(other, "join", stateful.Join(within_s, lateness_s), options)
+        """Each pair whose `right` is between `within_s[0]` and `within_s[1]` seconds after its `left`.
+
+        None equals None here. With `match_none=False`, a key that has None in it matches nothing, as in SQL.
+        """
+        return self._with(other, "join", stateful.Join(within_s, lateness_s, bool(match_none)), options)
 
     def left_join(
         self,
         other: KeyedStream[K, W],
         within_s: tuple[float, float],
         lateness_s: float | None = None,
+        *,
+        match_none: bool = True,
         **options: Unpack[Placement],
     ) -> Stream[Joined[K, V, W | None]]:
         """Like `join`, but an element of this stream that finds nobody is given with None."""
-        return self._with(other, "left_join", stateful.LeftJoin(within_s, lateness_s), options)
+        return self._with(other, "left_join", stateful.LeftJoin(within_s, lateness_s, bool(match_none)), options)
 
     def lookup(
-        self, table: KeyedStream[K, W], lateness_s: float | None = None, **options: Unpack[Placement]
+        self,
+        table: KeyedStream[K, W],
+        lateness_s: float | None = None,
+        *,
+        latest: bool = False,
+        match_none: bool = True,
+        **options: Unpack[Placement],
     ) -> Stream[Joined[K, V, W | None]]:
-        """Each element with the latest one that `table` had for its key at its time, or with None."""
-        return self._with(table, "lookup", stateful.Lookup(lateness_s), options)
+        """Each element with the latest one that `table` had for its key at its time, or with None.
+
+        With `latest`, it gets the one that was received last, once the table has caught up, and `lateness_s` is not
+        needed. That is also how a table is looked up that has no event time and whose source ends.
+        """
+        return self._with(table, "lookup", stateful.Lookup(lateness_s, bool(latest), bool(match_none)), options)
 
     def _running(self, aggregate: Aggregate, options: Placement) -> Stream[Any]:
         return self._aggregated(stateful.Running(aggregate), tuple, options)

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from bisect import bisect_right
+from functools import partial
 from typing import Any
 
 from rainband import ListEditor, Operator, Scope, Tuple
+from rainband.joins.operator import has_none
+from rainband.sources.deletions import DELETE
 from rainband.streams.aggregates import BuiltIn
-from rainband.streams.elements import Joined
+from rainband.streams.elements import Deleted, Joined, field_of
 from rainband.streams.links import Chain
 from rainband.windows import WindowOperator
 
@@ -52,15 +55,54 @@ def order_of(tup: Tuple) -> tuple[float, bool]:
 
 
 class LookupOperator(Operator):
-    """Takes the tuples of a key in order of time. Unlike with `in_order`, the table comes first at equal times."""
+    """With the table as a side input, an element meets the row that was received last. Otherwise the tuples of a key
+    are taken in order of time. Unlike with `in_order`, the table comes first at equal times.
+    """
 
     waiting: ListEditor
+
+    def __init__(self, bolt: Any) -> None:
+        super().__init__(bolt)
+        self.takes_latest = len(bolt.side_inputs) > 0
+        self.needs_lateness = not self.takes_latest
+        self.skips_none = not bolt.match_none
+        self.knows_times = "_latest_at" in vars(bolt) and not self.takes_latest
 
     def open(self, scope: Scope) -> None:
         super().open(scope)
         self.waiting = scope.list_editor("_waiting")
 
+    def sides_are_ready(self) -> bool:
+        return self.scope.has_caught_up(self.bolt.side_inputs[0])
+
     def receive(self, tup: Tuple) -> None:
+        is_element = is_left(tup)
+        if self.skips_none and has_none(tup["key"]):
+            if is_element:
+                self.join(tup, None)
+        elif self.takes_latest:
+            self.take(tup)
+        elif is_element:
+            self.wait_or_be_late(tup)
+        elif self.is_deletion(tup):
+            self.receive_deletion(tup)
+        elif tup.time < self.scope.clock and (not self.knows_times or tup.time >= self.bolt._latest_at):
+            self.take(tup)  # it has missed some elements, but the later ones must not get an older row
+        else:
+            self.wait_or_be_late(tup)
+
+    def receive_deletion(self, tup: Tuple) -> None:
+        """A deletion often has no time of its own, so it follows all rows of its key that came before it."""
+        time = tup.time
+        for other in self.waiting.read():
+            if other.time > time and not is_left(other):
+                time = other.time
+        if time < self.scope.clock:
+            self.take(tup)
+        else:
+            self.wait_or_be_late(Tuple.of(tup.values, tup.fields, tup.component, tup.stream, time))
+
+    def wait_or_be_late(self, tup: Tuple) -> None:
         if tup.time < self.scope.clock:
             self.scope.send_late(tup, f"the clock is already at {self.scope.clock:.15g}")
             return
@@ -69,11 +111,25 @@ class LookupOperator(Operator):
         self.scope.set_timer_before(tup.time, "next")
 
     def on_timer(self, at: float, name: Any) -> None:
-        tup = self.take_next()
+        self.take(self.take_next())
+
+    def take(self, tup: Tuple) -> None:
+        bolt = self.bolt
         if is_left(tup):
-            self.join(tup, self.bolt.latest)
-        else:
-            self.bolt.latest = self.bolt.chain.read(tup)
+            self.join(tup, bolt.latest)
+            return
+        bolt.latest = None if self.is_deletion(tup) else bolt.chain.read(tup)
+        if self.knows_times:
+            bolt._latest_at = max(bolt._latest_at, tup.time)
+
+    def is_deletion(self, tup: Tuple) -> bool:
+        """Whether it stands for a deleted row, or has come through other steps with the fields that say so."""
+        if type(tup["value"]) is Deleted:
+            return True
+        for deletions in self.bolt.deletions:
+            if deletions.kind_of(partial(field_of, element=self.bolt.chain.read(tup))) == DELETE:
+                return True
+        return False
 
     def give_up(self, at: float, name: Any) -> dict[str, Any]:
         return {"left": self.take_next(), "right": self.bolt.latest}

@@ -5,9 +5,11 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable
 from functools import reduce
+from math import inf
 from typing import Any
 
-from rainband import JoinBolt, ListState, State, StatefulBolt, Tuple, Window, WindowedBolt
+from rainband import JoinBolt, ListState, State, StatefulBolt, TopologyContext, Tuple, Window, WindowedBolt
+from rainband.sources import Deletions
 from rainband.streams.aggregates import Aggregate
 from rainband.streams.bolts import Steps
 from rainband.streams.elements import Joined, Top, Windowed
@@ -109,7 +111,8 @@ class TopWindow(Steps, WindowedBolt):
 
 
 class Join(Steps, JoinBolt):
-    def __init__(self, within_s: tuple[float, float], lateness_s: float | None) -> None:
+    def __init__(self, within_s: tuple[float, float], lateness_s: float | None, match_none: bool = True) -> None:
+        self.match_none = match_none
         self.within_s = within_s
         self.lateness_s = lateness_s
 
@@ -124,11 +127,25 @@ class LeftJoin(Join):
 
 
 class Lookup(Steps, StatefulBolt, operator=LookupOperator):
+    """`lookups.py` sets `side_inputs` and `deletions`, when the spouts of the table are known."""
+
+    takes_latest = False
+    match_none = True
+    deletions: tuple[Deletions, ...] = ()
     latest = State[Any](None)
     _waiting = ListState[Tuple]()
 
-    def __init__(self, lateness_s: float | None) -> None:
+    def __init__(self, lateness_s: float | None, takes_latest: bool = False, match_none: bool = True) -> None:
         self.lateness_s = lateness_s
+        self.takes_latest = takes_latest
+        self.match_none = match_none
+        # Not in the class, because the plans of bolts that were pickled without it do not have this state.
+        self._latest_at = State(-inf)
+
+    def prepare(self, context: TopologyContext) -> None:
+        super().prepare(context)
+        for advice in [each.advice for each in self.deletions if each.advice and context.task_index == 0]:
+            context.report_notice(f"deleted keys stay in the table of this lookup: {advice}")
 
 
 class PaneWindow(Aggregating, StatefulBolt, operator=PaneOperator):

@@ -14,6 +14,7 @@ from rainband.streams.enriching import enriching
 from rainband.streams.frames import Batches, table_kind
 from rainband.streams.functions import argument_type, function_of, needs_loop, result_class
 from rainband.streams.keyed import KeyedStream
+from rainband.streams.sides import Latest, step_with_side
 from rainband.streams.steps import Address, BatchOptions, Calls, Head, Options, Placement, Read, Shape, Step, Write
 from rainband.tables.cache import CACHE_ROWS, CACHE_S
 
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 T = TypeVar("T", covariant=True)
 U = TypeVar("U")
 K = TypeVar("K")
+S = TypeVar("S")
 P = ParamSpec("P")
 
 
@@ -32,7 +34,8 @@ class Stream(Generic[T]):
     """Elements on their way through a topology. Each method adds a step, and leaves this stream as it is.
 
     A function may be `async`, or an object with `__call__` and `prepare(context)`. The options of a step are `name`,
-    `parallelism`, and as for a Bolt, `max_in_flight` and `blocking`.
+    `parallelism`, and as for a Bolt, `max_in_flight` and `blocking`. With `side=Latest(...)`, the function of `map`,
+    `flat_map`, `filter` or `map_batches` gets the newest element of another stream as its second argument.
     """
 
     def __init__(self, builder: StreamBuilder, *steps: Step) -> None:
@@ -58,7 +61,13 @@ class Stream(Generic[T]):
     def map(self, f: Callable[[T], Awaitable[U]], /, **options: Unpack[Options]) -> Stream[U]: ...
     @overload
     def map(self, f: Callable[[T], U], /, **options: Unpack[Options]) -> Stream[U]: ...
-    def map(self, f: Callable[[T], Any], /, **options: Unpack[Options]) -> Stream[Any]:
+    @overload
+    def map(
+        self, f: Callable[[T, S], Awaitable[U]], /, *, side: Latest[S], **options: Unpack[Options]
+    ) -> Stream[U]: ...
+    @overload
+    def map(self, f: Callable[[T, S], U], /, *, side: Latest[S], **options: Unpack[Options]) -> Stream[U]: ...
+    def map(self, f: Callable[..., Any], /, **options: Any) -> Stream[Any]:
         """What `f` returns for each element."""
         return self._then("map", f, self._shape_of(result_class(f)), options)
 
@@ -68,7 +77,16 @@ class Stream(Generic[T]):
     def flat_map(
         self, f: Callable[[T], Iterable[U] | AsyncIterable[U]], /, **options: Unpack[Options]
     ) -> Stream[U]: ...
-    def flat_map(self, f: Callable[[T], Any], /, **options: Unpack[Options]) -> Stream[Any]:
+    @overload
+    def flat_map(
+        self,
+        f: Callable[[T, S], Awaitable[Iterable[U]] | Iterable[U] | AsyncIterable[U]],
+        /,
+        *,
+        side: Latest[S],
+        **options: Unpack[Options],
+    ) -> Stream[U]: ...
+    def flat_map(self, f: Callable[..., Any], /, **options: Any) -> Stream[Any]:
         """All that `f` returns or yields for each element."""
         return self._then("flat_map", f, self._shape_of(result_class(f, has_many=True)), options)
 
@@ -78,7 +96,9 @@ class Stream(Generic[T]):
     def filter(self, f: Callable[[T], TypeIs[U]], /, **options: Unpack[Options]) -> Stream[U]: ...
     @overload
     def filter(self, f: Callable[[T], object], /, **options: Unpack[Options]) -> Stream[T]: ...
-    def filter(self, f: Callable[[T], object], /, **options: Unpack[Options]) -> Stream[Any]:
+    @overload
+    def filter(self, f: Callable[[T, S], object], /, *, side: Latest[S], **options: Unpack[Options]) -> Stream[T]: ...
+    def filter(self, f: Callable[..., object], /, **options: Any) -> Stream[Any]:
         """The elements for which `f` is true."""
         return self._then("filter", f, self.shape, options)
 
@@ -112,8 +132,16 @@ class Stream(Generic[T]):
     def map_batches(self, f: Callable[[list[T]], Iterable[U]], /, **options: Unpack[BatchOptions]) -> Stream[U]: ...
     @overload
     def map_batches(self, f: Callable[[Any], Any], /, **options: Unpack[BatchOptions]) -> Stream[Any]: ...
+    @overload
     def map_batches(
-        self, f: Callable[[Any], Any], /, *, of: Any = None, size: int = 1000, wait_s: float = 1.0, **options: Any
+        self, f: Callable[[list[T], S], Iterable[U]], /, *, side: Latest[S], **options: Unpack[BatchOptions]
+    ) -> Stream[U]: ...
+    @overload
+    def map_batches(
+        self, f: Callable[[Any, S], Any], /, *, side: Latest[S], of: type | None = None, **options: Unpack[BatchOptions]
+    ) -> Stream[Any]: ...
+    def map_batches(
+        self, f: Callable[..., Any], /, *, of: Any = None, size: int = 1000, wait_s: float = 1.0, **options: Any
     ) -> Stream[Any]:
         """Call `f` with up to `size` elements at once. A batch that is not full waits up to `wait_s`.
 
@@ -126,6 +154,9 @@ class Stream(Generic[T]):
         bolt = (AsyncBatchSteps if needs_loop(f) else BatchSteps)(f, batches)
         config: dict[str, object] = {"topology.batch.size": size, "topology.batch.timeout.ms": round(wait_s * 1000)}
         shape = self._shape_of(of or result_class(f, has_many=True))
+        if "side" in options:
+            head = step_with_side(self, "map_batches", f, shape, options, batches)
+            return self.builder.add_step(replace(head, config=config))
         return self.builder.add_step(Head("map_batches", self.steps, shape, f, bolt=bolt, config=config, **options))
 
     @overload
@@ -207,7 +238,9 @@ class Stream(Generic[T]):
     def _passed_on(self, method: str, name: str = "") -> Stream[T]:
         return self.builder.add_step(Step(method, self.steps, self.shape, name=name))
 
-    def _then(self, method: str, f: object, shape: Shape, options: Options) -> Stream[Any]:
+    def _then(self, method: str, f: object, shape: Shape, options: Any) -> Stream[Any]:
+        if "side" in options and method in ("map", "flat_map", "filter"):
+            return self.builder.add_step(step_with_side(self, method, function_of(f, method), shape, options))
         return self.builder.add_step(Step(method, self.steps, shape, function_of(f, method), **options))
 
     def _shape_of(self, of: type | None) -> Shape:

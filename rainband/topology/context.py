@@ -96,6 +96,13 @@ class TopologyContext:
         """
         self.metrics.outage = describe_error(reason) if isinstance(reason, BaseException) else str(reason or "")
 
+    def report_degraded(self, reason: str | None) -> None:
+        """Say that this task works, but not as it should, for example with outdated data. Pass None when that is over.
+
+        In between, the topology counts as degraded, and the page and `rainband health` show the reason.
+        """
+        self.metrics.degraded = str(reason or "")
+
     def dead_letter(
         self,
         values: Sequence[object],

@@ -156,6 +156,8 @@ class WorkerClocks:
         if spout.task not in self.no_lag_at:
             lag = spout.context.metrics.metrics.get(LAG)
             has_no_lag = isinstance(lag, Gauge) and lag.is_set and lag.value <= 0
+            # Many sources report no lag before their first read, or between two pages.
+            has_no_lag = has_no_lag and not spout.runner.emitter.event_clock.unread_now()
             if not (has_no_lag or reading.is_idle or reading.clock == END):
                 return False
             self.no_lag_at[spout.task] = now

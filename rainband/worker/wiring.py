@@ -292,7 +292,7 @@ class Wiring:
         emitter = TransactionEmitter(setup, Call(local_task.component))
         pending = self.pending_trees(local_task.task) if component.waits else None
         executor = self.executor_of.get(local_task.task, local_task.task)
-        blocks = local_task.instance.blocking
+        blocks = runs_off_loop(local_task.instance)
         task = bind_transactions(
             local_task.instance, emitter, self.wall, Inputs(self.plan, component, self.stream_numbers), pending,
             instruments, self.counts_every_try(local_task.instance), local_task.context.config["topology.batch.size"],
@@ -302,7 +302,7 @@ class Wiring:
         if task.execute_batch is not None:
             with_batches(task, task.batch_size, patience_s)
         if isinstance(task, StatefulTask):
-            self.stateful[local_task.task] = task
+            self.stateful[local_task.task], task.scope.context = task, local_task.context
             if task.due_trees is not None:
                 self.tracker.due_trees[local_task.task] = task.due_trees
         return task

@@ -12,6 +12,7 @@ from rainband import EventTime
 from rainband.formats import Json
 from rainband.formats.fields import Decoded, attempt
 from rainband.sources.contract import Block, SourceContext
+from rainband.sources.deletions import Tombstone
 from rainband.sources.messages import part_or_none, with_parts
 
 
@@ -34,6 +35,7 @@ class Messages:
     """`spout` is given if it has a `decode` or an `event_time` method of its own, which must see each message."""
 
     context: SourceContext
+    marks_tombstones = False
 
     def __init__(self, metadata: Sequence[str], tombstones: bool, spout: Any) -> None:
         self.metadata = [METADATA[name] for name in metadata]
@@ -68,7 +70,8 @@ class Messages:
         decode = self.context.decoder.decode
         if not all(values):
             decoded = iter(decode([value for value in values if value is not None]))
-            rows = [self._tombstone() if value is None else next(decoded) for value in values]
+            pairs = zip(messages, values, strict=True)
+            rows = [self._tombstone(message) if value is None else next(decoded) for message, value in pairs]
         else:
             rows = decode(values)
         return list(map(partial(with_parts, self.metadata), rows, messages)) if self.metadata else rows
@@ -78,7 +81,7 @@ class Messages:
         spout.written_at = time_stamp(message)
         values = attempt(spout.decode, message)
         if message.value() is None and isinstance(values, Exception | None):
-            values = self._tombstone()
+            values = self._tombstone(message)
         if isinstance(values, str | bytes) or not isinstance(values, Sequence | Exception | None):
             values = TypeError(f"decode() returned {values!r:.80}, which is not a list of values")
         row = with_parts(self.metadata, tuple(values) if isinstance(values, Sequence) else values, message)
@@ -87,8 +90,9 @@ class Messages:
         return time if isinstance(time, Exception) else row
 
     def _time_of(self, row: tuple[Any, ...]) -> float | None:
-        value = self.spout.event_time(row, "default")
+        value = None if type(row[0]) is Tombstone else self.spout.event_time(row, "default")
         return None if value is None else EventTime("FIELD").seconds(value)
 
-    def _tombstone(self) -> Decoded:
-        return (None,) * len(self.context.decoder.fields.names) if self.tombstones else None
+    def _tombstone(self, message: Any) -> Decoded:
+        value = Tombstone(message.key()) if self.marks_tombstones else None
+        return (value,) * len(self.context.decoder.fields.names) if self.tombstones else None

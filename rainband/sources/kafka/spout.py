@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping, Sequence
+from copy import copy
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Self
 
 from rainband import EventTime, TopologyContext, UsageError
 from rainband.formats import Format, Json, Lines, Raw
 from rainband.formats.decoding import Decoder
 from rainband.formats.schemas import check_for_messages
 from rainband.sources.contract import Source, SourceContext
+from rainband.sources.deletions import Deletions
 from rainband.sources.kafka.messages import METADATA, Messages
 from rainband.sources.kafka.source import KafkaSource
 from rainband.sources.kafka.watching import COMMITTED, EARLIEST, LATEST, Subscription
@@ -45,6 +47,7 @@ class KafkaSpout(SourceSpout):
     written_at: float | None = None
     __metadata: tuple[str, ...] = ()
     __tombstones = False
+    __marks_tombstones = False
     __group = ""
 
     def __init__(
@@ -95,9 +98,18 @@ class KafkaSpout(SourceSpout):
         has_code = getattr(self.decode, "__func__", None) is not KafkaSpout.decode
         has_method = callable(self.event_time) and getattr(self.event_time, "__func__", None) is not written_at
         messages = Messages(self.__metadata, self.__tombstones, self if has_code or has_method else None)
+        messages.marks_tombstones = self.__marks_tombstones
         subscription = Subscription(*_topics(self.topic), self.start, self.follow_s)
         settings = {"bootstrap.servers": self.servers, **self.settings}
         return KafkaSource(subscription, messages, settings, self.secret, self.__group)
+
+    def as_table(self, is_only_reader: bool) -> tuple[Self, Deletions]:
+        spout, fields = copy(self), tuple([name for name in self.default_fields() if name not in self.__metadata])
+        if is_only_reader:
+            spout.__tombstones = spout.__marks_tombstones = True
+        advice = 'its KafkaSpout has other readers too, so pass it tombstones=True and metadata=["key"]'
+        emits_them = is_only_reader or (self.__tombstones and "key" in self.__metadata)
+        return spout, Deletions(value_fields=fields, advice="" if emits_them else advice)
 
     def source_context(self, task: TopologyContext, without: Collection[str] = ()) -> SourceContext:
         context = super().source_context(task, [*without, *self.__metadata])

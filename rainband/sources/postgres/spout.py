@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Sequence
+from copy import deepcopy
 from dataclasses import dataclass
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Self
 from zlib import crc32
 
 from rainband import EventTime, TopologyContext, UsageError
@@ -13,6 +14,7 @@ from rainband.connections.addresses import POSTGRES, Address, checked_names
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.sources.copies import is_copied
+from rainband.sources.deletions import Deletions
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata
 from rainband.sources.postgres.pgoutput import Change, lsn_text
 from rainband.sources.postgres.rows import WHOLE, RowMaker, values_of
@@ -62,6 +64,14 @@ class PostgresChanges(MessageSpout):
         own = [name for name in self.default_fields() if name not in metadata]
         self.__added = [] if op_field in own else [op_field]
         self.outputs = (*own, *self.__added, *metadata)
+
+    def as_table(self, is_only_reader: bool) -> tuple[Self, Deletions]:
+        spout = deepcopy(self)
+        source = spout.make_source()
+        assert isinstance(source, ChangeSource)
+        if source.fetch_unchanged is None:  # each row replaces the whole one before it
+            source.fetch_unchanged = True
+        return spout, Deletions(op_field=source.op_field)
 
     def source_context(self, task: TopologyContext, without: Collection[str] = ()) -> SourceContext:
         return super().source_context(task, [*without, *self.__added])

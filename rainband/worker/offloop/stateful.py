@@ -21,7 +21,8 @@ from rainband.state.rows import ABSENT
 from rainband.topology.tuples import Tuple
 from rainband.worker.letters.letter import Letter
 from rainband.worker.offloop.call import CURRENT_CALL, CallsInFlight, OffLoopCall
-from rainband.worker.offloop.runners import CallRunner, ThreadCallRunner
+from rainband.worker.offloop.runners import CallRunner
+from rainband.worker.offloop.virtual import VirtualCallRunner
 from rainband.worker.tasks.retries import EXECUTE, NO_KEY, FailedWork
 from rainband.worker.tasks.side_inputs import SideInputTask
 from rainband.worker.tasks.stateful import BROADCAST, ON_TIMER, Fired
@@ -268,7 +269,7 @@ class BlockingStatefulTask(SideInputTask):
     def on_loop(self, read: Callable[[], Any]) -> Any:
         """The result of `read`. The thread of the open call waits for the loop to run it."""
         call = self.open
-        if call is None or CURRENT_CALL.get() is not call or not isinstance(self.runner, ThreadCallRunner):
+        if call is None or CURRENT_CALL.get() is not call or isinstance(self.runner, VirtualCallRunner):
             return read()
         result: Future[Any] = Future()
         self.reads.append((read, result))

@@ -64,6 +64,7 @@ class LocalTask:
             emitted=emitter.emitted + user.more_emitted,
             transferred=emitter.transferred,
             errors=errors,
+            degraded=user.degraded,
             counters=user.counters(),
             gauges=user.gauges(),
             histograms=user.histograms(),

@@ -1,0 +1,116 @@
+"""`LatestBolt` gives all its tasks the newest tuple of one input, such as a model or a set of rules.
+
+The tuple is shared state, so it survives crashes and deploys. What `load` makes of it need not be picklable, and is
+kept beside the state under the number of its version.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from math import inf
+from typing import Any
+
+from rainband import ListState, MapState, Operator, State, StatefulBolt, Tuple, UsageError
+
+
+class LatestOperator(Operator):
+    """`loaded` has the value of the current version, and that of the next one while its call may still be undone."""
+
+    def __init__(self, bolt: Any) -> None:
+        super().__init__(bolt)
+        self.needs_lateness = False
+        declared = [*vars(bolt).values(), *[one for kind in type(bolt).__mro__ for one in vars(kind).values()]]
+        self.keyed = any(isinstance(one, State | ListState | MapState) and not one.shared for one in declared)
+        self.sides = [(side, "default") if isinstance(side, str) else side for side in bolt.side_inputs]
+        self.loaded: dict[int, Any] = {}
+        self.offered: Tuple | None = None  # the last tuple that was given to `load`
+        self.refusal = ""  # why that has failed
+
+    def problems(self) -> Iterable[str]:
+        if not self.bolt_defines("execute"):
+            yield f"{type(self.bolt).__name__} has no execute: define execute(self, tup), which reads self.latest"
+
+    def receive(self, tup: Tuple) -> Any:
+        self.forget_old()
+        if self.is_side(tup):
+            self.offer(tup)
+        else:
+            self.show()
+            self.bolt.execute(tup)
+
+    def is_side(self, tup: Tuple) -> bool:
+        return (tup.component, tup.stream) in self.sides
+
+    def forget_old(self) -> None:
+        """Call it at the start of a call, when no rollback can bring an earlier version back."""
+        if len(self.loaded) > 1:
+            self.loaded = {version: value for version, value in self.loaded.items() if version >= self.bolt._version}
+
+    def offer(self, tup: Tuple) -> None:
+        """Make the tuple the current version, unless it cannot be loaded."""
+        bolt, kept = self.bolt, self.bolt._element_of(tup)
+        version = bolt._version + 1
+        if tup is not self.offered or not (self.refusal or version in self.loaded):  # its call may be tried again
+            self.offered, self.refusal = tup, self.load(version, kept)
+        bolt._refusal = self.refusal
+        if not self.refusal:
+            bolt._version, bolt._newest = version, kept
+        self.report(self.refusal)
+
+    def load(self, version: int, kept: Any) -> str:
+        """Returns why it has failed, or ''."""
+        try:
+            self.loaded[version] = self.bolt.load(kept)
+        except Exception as error:
+            self.scope.context.report_error(error)
+            return f"{type(error).__name__}: {error}"
+        return ""
+
+    def report(self, refusal: str) -> None:
+        context, has_value = self.scope.context, self.bolt._version in self.loaded
+        text = f"load has failed with {refusal}" if refusal else None
+        context.report_degraded(f"it keeps the old version, because {text}" if text and has_value else None)
+        context.report_outage(None if has_value else text)
+
+    def sides_are_ready(self) -> bool:
+        """After a restart, the stored version is loaded again. Rows wait for as long as that fails."""
+        version, refusal = self.bolt._version, self.bolt._refusal
+        if version and version not in self.loaded:
+            refusal = self.load(version, self.bolt._newest) or refusal
+        self.report(refusal)
+        return version in self.loaded or (not version and all(self.scope.input_clock(s) == inf for s in self.sides))
+
+    def show(self) -> None:
+        """Give the bolt the value of the current version."""
+        version = self.bolt._version
+        if not version:
+            why = f", because load has failed with {self.bolt._refusal}" if self.bolt._refusal else ""
+            raise UsageError(f"the input of the shared value has ended without one{why}", "Give it at least one row")
+        self.bolt.latest = self.loaded[version]
+
+
+class LatestBolt(StatefulBolt, operator=LatestOperator):
+    """Subscribe to `side` by all_grouping. `execute` gets the tuples of the other inputs, and reads `self.latest`.
+
+    Those wait until the first tuple of `side` is loaded. If `load` raises later, the old value stays.
+    """
+
+    side: str | tuple[str, str] = ""
+    """The input that has the versions of the value: a component, or a pair (component, stream)."""
+    latest: Any = None
+    """What `load` has returned for the newest tuple of `side`."""
+
+    _newest = State[Any](None, shared=True)
+    _version = State(0, shared=True)
+    _refusal = State("", shared=True)
+
+    @property
+    def side_inputs(self) -> Sequence[str | tuple[str, str]]:  # type: ignore[override]
+        return [self.side]
+
+    def load(self, tup: Any) -> Any:
+        """Make the value of a tuple of `side`. It is called once for each task and version, and after a restart."""
+        return tup
+
+    def _element_of(self, tup: Tuple) -> Any:
+        return tup

@@ -1,0 +1,180 @@
+"""Fits each `lookup` to the spouts of its table, once the bolts of a topology are known.
+
+The spouts decide whether the table has event time, and how its rows say that a key is gone. A deletion has only its
+key, so it must not go through the steps of the table like a row: a filter would drop it, and a model would refuse it.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+from rainband import InvalidTopology, Spout, StatefulBolt, TopologyContext, Tuple
+from rainband.sources import Deletions, SourceSpout
+from rainband.sources.deletions import TRUNCATE, Tombstone
+from rainband.streams.assembly import Assembled
+from rainband.streams.bolts import PlainSteps, Steps
+from rainband.streams.elements import Deleted
+from rainband.streams.functions import field_read_by
+from rainband.streams.links import Chain
+from rainband.streams.program import Node, Outlet
+from rainband.streams.stateful import Lookup
+from rainband.streams.steps import Address
+
+NO_KEY = (
+    "this deletion lacks the key of the lookup, so the old row stays. Key the table by its primary key or by the key "
+    "of its messages, or let PostgreSQL log whole rows with REPLICA IDENTITY FULL"
+)
+NO_TRUNCATE = "a lookup cannot empty its table, so the old rows stay. Deploy it again with --drop-state"
+
+
+class Lookups:
+    """`spouts` are those of the topology by name, and `inputs` what its other components subscribe to."""
+
+    def __init__(self, bolts: Sequence[Assembled], spouts: Mapping[str, Spout], inputs: dict[str, list[Address]]):
+        self.bolts = {made.name: made for made in bolts}
+        self.spouts = dict(spouts)
+        self.inputs = inputs | {made.name: made.inputs for made in bolts}
+
+    def fit(self) -> dict[str, Spout]:
+        """Change the bolts. Returns the spouts to run, of which some may be changed copies. Raises InvalidTopology."""
+        for made in self.bolts.values():
+            if isinstance(made.bolt, Lookup):
+                self.choose_mode(made, made.bolt)
+                self.follow_deletions(made.inputs[1], made.bolt)
+                if made.bolt.side_inputs or made.bolt.deletions:
+                    self.keep_order(made.inputs[1][0])
+        return self.spouts
+
+    def spouts_above(self, component: str) -> list[str]:
+        found, todo = {component}, [component]
+        while todo:
+            above = {name for name, _ in self.inputs.get(todo.pop(), ())} - found
+            found |= above
+            todo += above
+        return sorted(found & self.spouts.keys())
+
+    def choose_mode(self, made: Assembled, bolt: Lookup) -> None:
+        own, table = [self.spouts_above(component) for component, _ in made.inputs]
+        undated = [name for name in table if self.spouts[name].event_time is None]
+        # If one spout feeds both sides, its order says which row an element meets.
+        is_static = undated == table and all(ends(self.spouts[name]) and name not in own for name in table)
+        if bolt.takes_latest or is_static:
+            bolt.side_inputs = [made.inputs[1]]
+        elif undated and any(self.spouts[name].event_time is not None for name in own):
+            what = f"lookup() has elements with event time, but its table '{undated[0]}' has none ({made.site})"
+            raise InvalidTopology(what, "Pass latest=True, or give that spout event_time")
+
+    def follow_deletions(self, table: Address, bolt: Lookup) -> None:
+        steps = self.bolts[table[0]]
+        for name in self.spouts_above(table[0]):
+            spout = self.spouts[name]
+            if not isinstance(spout, SourceSpout):
+                continue
+            is_direct = type(steps.bolt) is PlainSteps and steps.inputs == [(name, "default")]
+            is_direct = is_direct and len(streams_of(steps.bolt)) == 1
+            is_only_reader = is_direct and self.readers((name, "default")) == 1
+            self.spouts[name], deletions = spout.as_table(is_only_reader)
+            if deletions is not None:
+                bolt.deletions = (*bolt.deletions, deletions)
+                if is_direct and not deletions.advice:
+                    steps.bolt = TableSteps(steps.bolt, deletions)
+
+    def readers(self, address: Address) -> int:
+        return sum([inputs.count(address) for inputs in self.inputs.values()])
+
+    def keep_order(self, component: str) -> None:
+        """Run the steps that only the table needs in one task, so that no row of a key overtakes a newer one."""
+        made = self.bolts.get(component)
+        if made is None or not isinstance(made.bolt, Steps) or isinstance(made.bolt, StatefulBolt):
+            return
+        if made.parallelism is None and len(streams_of(made.bolt)) == 1:
+            made.parallelism = 1
+            for above, _ in made.inputs:
+                self.keep_order(above)
+
+
+def streams_of(bolt: Any) -> list[str]:
+    return list(bolt.outputs)
+
+
+def ends(spout: Spout) -> bool:
+    return isinstance(spout, SourceSpout) and spout.source_to_read().ends
+
+
+class TableSteps(PlainSteps):
+    """The steps between a spout that has deletions and a lookup. For a deletion, they only find the key."""
+
+    def __init__(self, steps: Any, deletions: Deletions) -> None:
+        vars(self).update(vars(steps))
+        self.deletions = deletions
+
+    def prepare(self, context: TopologyContext) -> None:
+        super().prepare(context)
+        self.context = context
+        self.found: list[Any] = []
+        first = without_filters(self.program.first)
+        self.finding = Chain(replace(self.program, first=first), lambda row, **_: self.found.append(row[0]))
+        self.key_field = key_field_of(first)
+
+    def execute(self, tup: Tuple) -> None:
+        kind = self.deletions.kind_of(tup.__getitem__)
+        if not kind:
+            self.take(tup)
+            return
+        keys = [] if kind == TRUNCATE else self.keys_of(tup)
+        for key in keys:
+            self.emit([key, Deleted()], stream=streams_of(self)[0])
+        if not keys:
+            reason = NO_TRUNCATE if kind == TRUNCATE else NO_KEY
+            self.context.dead_letter(tup.values, reason, fields=tup.fields, component=tup.component)
+
+    def keys_of(self, tup: Tuple) -> list[Any]:
+        if not self.deletions.value_fields:
+            return self.computed_keys(tup)
+        marks = [value.key for value in tup.values if type(value) is Tombstone]
+        message_key = marks[0] if marks else tup["key"]
+        if "key" in tup.fields and "key" not in self.deletions.value_fields:  # the steps may read the message's key
+            values = [None if type(value) is Tombstone else value for value in tup.values]
+            with suppress(Exception):  # or else they need the value, which it lacks
+                if keys := self.computed_keys(Tuple.of(values, tup.fields, tup.component, tup.stream, tup.time)):
+                    return keys
+        return [] if message_key is None else list(meanings_of(message_key, self.key_field))
+
+    def computed_keys(self, tup: Tuple) -> list[Any]:
+        self.found.clear()
+        if self.key_field in tup.fields:
+            self.found.append(tup[self.key_field])
+        else:
+            self.finding.take(tup)
+        return [key for key in self.found if key is not None]
+
+
+def without_filters(node: Node) -> Node:
+    after: list[Node | Outlet] = [without_filters(each) if isinstance(each, Node) else each for each in node.after]
+    return replace(node, function=None if node.method == "filter" else node.function, after=after)
+
+
+def key_field_of(node: Node | Outlet) -> str:
+    """The field of the spout's rows that is the key, or '' if a function computes or may change it."""
+    while isinstance(node, Node) and node.function is None and node.after:
+        node = node.after[0]
+    return field_read_by(node.function) if isinstance(node, Node) and node.method == "key_by" else ""
+
+
+def meanings_of(message_key: bytes, field: str) -> Iterator[Any]:
+    """The keys that a message's key may stand for: its bytes, its text, or what it says as JSON."""
+    yield message_key
+    with suppress(ValueError):
+        yield message_key.decode()
+        parsed = json.loads(message_key)
+        if isinstance(parsed, dict):
+            parsed = parsed["payload"] if parsed.keys() == {"schema", "payload"} else parsed  # as Debezium writes it
+        if isinstance(parsed, dict):
+            parsed = [parsed[field]] if field in parsed else list(parsed.values())
+        parts = parsed if isinstance(parsed, list) else [parsed]
+        if parts and all(isinstance(part, str | int | float) and part == part for part in parts):
+            yield parts[0] if len(parts) == 1 else tuple(parts)

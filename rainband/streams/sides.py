@@ -1,0 +1,184 @@
+"""`Latest`, and the bolts of the steps that are given one as `side`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import groupby
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+
+from rainband import InvalidTopology, LatestBolt, Tuple
+from rainband.joins.latest import LatestOperator
+from rainband.streams.bolts import AsyncSteps, BatchResults, awaited
+from rainband.streams.frames import Batches
+from rainband.streams.functions import function_of, is_async, needs_loop, signature_of
+from rainband.streams.links import Apply, Chain
+from rainband.streams.program import Node
+from rainband.streams.steps import Head, Shape, Step
+
+if TYPE_CHECKING:
+    from rainband.streams.stream import Stream
+
+S = TypeVar("S", covariant=True)
+E = TypeVar("E")
+
+
+class Latest(Generic[S]):
+    """The newest element of a stream, for all tasks of a step. Its function gets that as a second argument.
+
+    `load` makes the value of an element, once for each task and version. If it raises, the old value stays.
+    """
+
+    @overload
+    def __init__(self, stream: Stream[S], /) -> None: ...
+    @overload
+    def __init__(self, stream: Stream[E], /, load: Callable[[E], S]) -> None: ...
+    def __init__(self, stream: Stream[Any], /, load: Callable[[Any], Any] | None = None) -> None:
+        if not hasattr(stream, "steps"):
+            raise InvalidTopology(f"Latest() was given {stream!r:.80}", "Pass a stream, such as builder.source(...)")
+        if load is not None and is_async(function_of(load, "Latest")):
+            raise InvalidTopology(f"Latest() was given load={load!r:.80}", "Pass a function that is not async")
+        self.stream = stream
+        self.load = None if load is None else function_of(load, "Latest")
+
+
+def step_with_side(
+    stream: Stream[Any], method: str, f: Any, shape: Shape, options: Any, batches: Batches | None = None
+) -> Head:
+    """The step for a function that gets the value of `options["side"]` too. Raises InvalidTopology."""
+    side, options = options["side"], {name: value for name, value in options.items() if name != "side"}
+    if not isinstance(side, Latest) or side.stream.builder is not stream.builder:
+        fix = "Pass Latest(stream), with a stream of the same builder"
+        raise InvalidTopology(f"{method}() was given side={side!r:.80}", fix)
+    signature = signature_of(f)
+    try:
+        if signature.parameters:
+            signature.bind(None, None)
+    except TypeError:
+        what = f"the function of {method}() cannot take the value of `side`"
+        raise InvalidTopology(what, "Give it two parameters: the element, and that value") from None
+    kind: type[SideSteps] = SideSteps
+    if needs_loop(f):
+        kind = AsyncSideSteps
+    elif batches is not None or options.get("blocking"):
+        kind = ManySideSteps
+    # One task passes the versions on, so that all tasks get them in the same order.
+    versions = stream.builder.add_step(Step("side", side.stream.steps, side.stream.shape, parallelism=1)).steps
+    bolt = kind(method, f, side.load, batches)
+    shape = replace(shape, is_packed=shape.is_packed or side.stream.shape.is_packed)  # results may hold the value
+    return Head(method, (*stream.steps, *versions), shape, f, bolt=bolt, key=(), **options)
+
+
+class SideOperator(LatestOperator):
+    def problems(self) -> Iterable[str]:
+        return ()
+
+
+class ManyOperator(SideOperator):
+    """Takes batches, for functions that get them, and for those whose calls leave the worker's loop."""
+
+    def receive(self, tup: Tuple) -> Any:
+        return self.receive_batch([tup])
+
+    def receive_batch(self, tups: list[Tuple]) -> Any:
+        for run in self.runs(tups):
+            self.bolt.execute_many(run, self.scope.select)
+
+    def runs(self, tups: list[Tuple]) -> Iterator[list[Tuple]]:
+        """Take the versions among the tuples, and yield the elements between them."""
+        self.forget_old()
+        for is_side, run in groupby(tups, self.is_side):
+            if is_side:
+                for tup in run:
+                    self.scope.select(tup)
+                    self.offer(tup)
+            else:
+                self.show()
+                yield list(run)
+
+
+class AsyncOperator(ManyOperator):
+    async def receive_batch(self, tups: list[Tuple]) -> Any:  # type: ignore[override]
+        for run in self.runs(tups):
+            await self.bolt.execute_many(run, self.scope.select)
+
+
+class SideSteps(BatchResults, LatestBolt, operator=SideOperator):
+    """A step whose function gets `latest` too. Except for `map_batches`, `step` is the link that calls it."""
+
+    step: Apply
+
+    def __init__(self, method: str, function: Any, loader: Any, batches: Batches | None) -> None:
+        self.method = method
+        self.function = function
+        self.loader = loader
+        if batches is not None:
+            self.batches = batches
+
+    def functions(self) -> list[Any]:
+        return [self.function, self.loader]
+
+    def make_chain(self) -> Chain:
+        if self.method == "map_batches":
+            return super().make_chain()
+        first = Node(self.method, self.program.first.label, self.apply, [self.program.first])
+        chain = Chain(replace(self.program, first=first), self.emit)
+        assert isinstance(chain.first, Apply)
+        self.step = chain.first
+        return chain
+
+    def apply(self, argument: Any) -> Any:
+        return self.function(argument, self.latest)
+
+    def _element_of(self, tup: Tuple) -> Any:
+        return self.chain.read(tup)
+
+    def load(self, tup: Any) -> Any:
+        return tup if self.loader is None else self.loader(tup)
+
+    def execute(self, tup: Tuple) -> None:
+        self.chain.take(tup)
+
+
+class ManySideSteps(SideSteps, operator=ManyOperator):
+    def execute_many(self, tups: Sequence[Tuple], select: Callable[[Tuple], None]) -> Any:
+        if self.method != "map_batches":
+            for tup in tups:
+                select(tup)
+                self.chain.take(tup)
+            return
+        parts = [tups]
+        for part in parts:
+            parts += self.push_results(part, self.call(part))
+
+    def call(self, tups: Sequence[Tuple]) -> Any:
+        return self.apply(self.batches.argument([self.chain.read(tup) for tup in tups]))
+
+
+class AsyncSideSteps(ManySideSteps, operator=AsyncOperator):
+    """The calls of one batch run together, and their results keep their order."""
+
+    prepare = AsyncSteps.prepare
+    cleanup = AsyncSteps.cleanup
+
+    async def execute_many(self, tups: Sequence[Tuple], select: Callable[[Tuple], None]) -> None:
+        if self.method == "map_batches":
+            parts = [tups]
+            for part in parts:
+                parts += self.push_results(part, await awaited(self.call(part)))
+            return
+        room = asyncio.Semaphore(self.max_in_flight)
+
+        async def result_of(element: Any) -> Any:
+            async with room:
+                return await awaited(self.apply(element))
+
+        elements = [self.chain.read(tup) for tup in tups]
+        results = await asyncio.gather(*map(result_of, elements), return_exceptions=True)
+        for tup, element, result in zip(tups, elements, results, strict=True):
+            if isinstance(result, BaseException):
+                result.add_note(self.step.note)
+                raise result
+            select(tup)
+            self.step.go_on(element, result)
