@@ -1,4 +1,5 @@
 -- The queries of Nexmark, over the tables persons, auctions and bids, and the static table side.
+-- The table arriving_bids is bids with the column `arrived AS now()` and `WATERMARK FOR arrived AS arrived`.
 -- 0
 SELECT * FROM bids;
 -- 1
@@ -39,6 +40,8 @@ QUALIFY row_number() OVER (PARTITION BY id ORDER BY price DESC, b.moment) = 1;
 SELECT *, strftime(moment, '%Y-%m-%d') AS day, strftime(moment, '%H:%M') AS minute FROM bids;
 -- 11
 SELECT bidder, count(*) AS bids, window_start, window_end FROM SESSION(bids, moment, INTERVAL 10 SECOND) GROUP BY ALL;
+-- 12
+SELECT bidder, count(*) AS bids, window_start, window_end FROM TUMBLE(arriving_bids, arrived, INTERVAL 10 SECOND) GROUP BY ALL;
 -- 13
 SELECT auction, bidder, price, value FROM bids JOIN side ON auction % 100 = key;
 -- 14

@@ -1,37 +1,30 @@
-"""What results that change cost: a batch beside few and many stored rows, the delay from PostgreSQL, and Nexmark."""
+"""What results that change cost: a batch beside few and many stored rows, and the delay from PostgreSQL."""
 
 from __future__ import annotations
 
 import statistics
 import tempfile
 import time
+from collections import defaultdict
 from pathlib import Path
 
 import duckdb
 import psycopg
 from servers.postgres import LogicalPostgres
 
-from benchmarks.nexmark import events
-from benchmarks.nexmark.in_sql import QUERIES
 from benchmarks.results import WrongCount
 from rainband import Bolt, LocalCluster, Tuple
 from rainband.build import optimisation
 from rainband.client.running import Running
 from rainband.sql import Query
 
-STORED, BATCH, BATCHES = (10_000, 10_000_000), 10_000, 9
+STORED, BATCH, BATCHES = (10_000, 10_000_000), 10_000, 15
 BEST = """SELECT country, count(*), sum(cents), min(cents), max(cents) FROM orders JOIN customers USING (customer)
     GROUP BY country ORDER BY 3 DESC, 1 LIMIT 5"""
 KEYED = {
     "orders": "id BIGINT PRIMARY KEY, customer BIGINT, cents BIGINT",
     "customers": "customer BIGINT PRIMARY KEY, country BIGINT",
 }
-NEXMARK = {
-    "persons": "id BIGINT, name TEXT, city TEXT, state TEXT",
-    "auctions": "id BIGINT, seller BIGINT, category BIGINT, initial_bid BIGINT, expires DOUBLE",
-    "bids": "auction BIGINT, bidder BIGINT, price BIGINT, channel TEXT",
-}
-EVENTS = (100_000, 1_000_000)
 LIVE: dict[tuple[object, ...], int] = {}
 
 
@@ -40,11 +33,6 @@ class Fold(Bolt):
 
     def execute(self, tup: Tuple) -> None:
         LIVE[tup.values[:-1]] = LIVE.get(tup.values[:-1], 0) + (1 if tup.values[-1] == "insert" else -1)
-
-
-class Discard(Bolt):
-    def execute(self, tup: Tuple) -> None:
-        pass
 
 
 def followed(folder: str, name: str, columns: str, options: str = "") -> str:
@@ -62,23 +50,27 @@ def cpu_until_quiet(cluster: LocalCluster, running: Running) -> float:
     return time.process_time() - began
 
 
-def batch_ms(stored: int) -> float:
-    """The median for a join, totals and a top n. A fifth of the changes are deletions, and a tenth are of customers."""
+def batch_ms(stored: int) -> list[float]:
+    """Through a join, totals and a top n. A fifth of the changes are deletions, and a tenth are of customers.
+
+    Now and then a checkpoint writes all state anew. That shows in the mean, and not in the median.
+    """
     LIVE.clear()
     customers, truth = stored // 10, duckdb.connect()
     values = {
         "orders": f"(random() * {customers})::BIGINT, (random() * 1e7)::BIGINT",
         "customers": "(random() * 19)::BIGINT",
     }
-    truth.execute(
-        "SELECT setseed(0.5);" + "".join([f"CREATE TABLE {name} ({KEYED[name]}, op TEXT);" for name in KEYED])
-    )
+    truth.execute("SELECT setseed(0.5)")
+    for name, columns in KEYED.items():
+        truth.execute(f"CREATE TABLE {name} ({columns.replace(' PRIMARY KEY', '')}, op TEXT)")
     with tempfile.TemporaryDirectory() as folder, LocalCluster(virtual_clock=True, check_values=False) as cluster:
 
         def change(name: str, keys: str, deleted: float) -> None:
             op = f"if(random() < {deleted}, 'delete', 'put')"
             truth.execute(f"CREATE OR REPLACE TABLE batch AS SELECT key, {values[name]}, {op} FROM ({keys}) t(key)")
-            truth.execute(f"INSERT OR REPLACE INTO {name} FROM batch; COPY batch TO '{folder}/part' (HEADER false)")
+            truth.execute(f"DELETE FROM {name} WHERE {KEYED[name].split()[0]} IN (SELECT key FROM batch)")
+            truth.execute(f"INSERT INTO {name} FROM batch; COPY batch TO '{folder}/part' (HEADER false)")
             with Path(folder, f"{name}.csv").open("ab") as file:
                 file.write(Path(folder, "part").read_bytes())
 
@@ -95,24 +87,7 @@ def batch_ms(stored: int) -> float:
     views = ", ".join([f"{name} AS (FROM main.{name} WHERE op = 'put')" for name in KEYED])
     if {row for row, count in LIVE.items() if count} != set(truth.sql(f"WITH {views} {BEST}").fetchall()):
         raise WrongCount(f"the best countries of {stored} orders differ from DuckDB's")
-    return 1000 * statistics.median(times)
-
-
-def nexmark_us(query: int) -> float:
-    """CPU microseconds per event: a long run less a short one. The tests compare its results with DuckDB's."""
-    seconds = []
-    for count in (EVENTS[0], *EVENTS):  # the first run imports what the others need
-        with tempfile.TemporaryDirectory() as folder, LocalCluster(virtual_clock=True, check_values=False) as cluster:
-            time_columns = "date_time DOUBLE, moment AS to_timestamp(date_time)"
-            script = "".join([followed(folder, name, f"{own}, {time_columns}") for name, own in NEXMARK.items()])
-            made = [events.event(number) for number in range(count)]
-            for name, kind in zip(NEXMARK, (events.Person, events.Auction, events.Bid), strict=True):
-                lines = [",".join(map(str, event)) + "\n" for event in made if isinstance(event, kind)]
-                Path(folder, f"{name}.csv").write_text("".join(lines))
-            del made
-            running = cluster.submit(Query(script + QUERIES[query]).topology(show=Discard()))
-            seconds.append(cpu_until_quiet(cluster, running))
-    return 1e6 * (seconds[2] - seconds[1]) / (EVENTS[1] - EVENTS[0])
+    return [1000 * seconds for seconds in times]
 
 
 def delay_s(commits: int = 1000) -> float:
@@ -149,9 +124,12 @@ def delay_s(commits: int = 1000) -> float:
 
 
 def compare(rounds: int) -> dict[str, object]:
-    few, many = [statistics.median([batch_ms(stored) for _ in range(rounds)]) for stored in STORED]
-    found = {"batch with few rows: ms": few, "batch with many rows: ms": many, "many of few": many / few}
-    found["commit to total: s"] = statistics.median([delay_s() for _ in range(rounds)])
-    for query in (3, 4, 18, 19):
-        found[f"query {query}: us"] = statistics.median([nexmark_us(query) for _ in range(rounds)])
-    return {"build": optimisation(), **{name: round(value, 2) for name, value in found.items()}}
+    found: dict[str, list[float]] = defaultdict(list)
+    for _ in range(rounds):
+        few, many = map(batch_ms, STORED)
+        for name, average in {"median": statistics.median, "mean": statistics.mean}.items():
+            found[f"{name} batch with few rows: ms"].append(average(few))
+            found[f"{name} batch with many rows: ms"].append(average(many))
+            found[f"{name} batch: many of few"].append(average(many) / average(few))
+        found["commit to total: s"].append(delay_s())
+    return {"build": optimisation(), **{name: round(statistics.median(values), 2) for name, values in found.items()}}

@@ -1,11 +1,15 @@
 """The queries of Nexmark in SQL give what DuckDB gives."""
 
+from collections import Counter
+
 import pytest
 
 from benchmarks.nexmark import events
 from benchmarks.nexmark.in_sql import QUERIES
 from kit.changes import logged
-from kit.queries import bag, cluster_to_kill_in, in_duckdb, moment, run, table, topology_of, written
+from kit.connectors import QUICK, until
+from kit.queries import WRITTEN, bag, cluster_to_kill_in, in_duckdb, moment, run, table, topology_of, written
+from rainband import LocalCluster
 from rainband.sql import Query
 
 COLUMNS = {
@@ -32,7 +36,7 @@ def files(tmp_path_factory):
     return folder, script
 
 
-@pytest.mark.parametrize("number", QUERIES)
+@pytest.mark.parametrize("number", sorted(QUERIES.keys() - {12}))
 def test_equal_to_duckdb(files, number):
     (folder, script), query = files, QUERIES[number].replace("moment", "t")
     expected = in_duckdb(folder, SESSIONS if number == 11 else query, COLUMNS)
@@ -46,3 +50,20 @@ def test_equal_to_duckdb(files, number):
         assert (logged() if planned.changes else bag(written())) == bag(expected)
     else:
         assert bag(run(script + query).rows) == bag(expected)
+
+
+def test_windows_of_processing_time_close_and_count_each_bid_once(files):
+    """Query 12 has no single answer, because the windows depend on when the bids are read."""
+    folder, _ = files
+    script = f"""CREATE TABLE arriving_bids (bidder BIGINT, arrived AS now(), WATERMARK FOR arrived AS arrived) WITH (
+        connector = 'file', path = '{folder}/bids.jsonl', follow = true, batch_s = 0.1, idle_s = 0.2);"""
+    expected = dict(in_duckdb(folder, "SELECT bidder, count(*) FROM bids GROUP BY bidder", COLUMNS))
+
+    def counted():
+        return sum([Counter({bidder: bids}) for bidder, bids, _, _ in written()], Counter())
+
+    WRITTEN.clear()
+    with LocalCluster() as cluster:
+        cluster.submit(topology_of(script + QUERIES[12].replace("10 SECOND", "1 SECOND")).with_config(QUICK))
+        until(lambda: counted().total() >= sum(expected.values()), counted)
+    assert counted() == expected
