@@ -31,6 +31,7 @@ COMPARISONS = {
     "patterns": "benchmarks.patterns",
     "state-query": "benchmarks.state_query",
     "enrich": "benchmarks.enrich.measure",
+    "editor": "benchmarks.editing",
     "kafka-job": "benchmarks.kafka_job.measure",
     "large-state": "benchmarks.large_state",
     "moving-state": "benchmarks.moving_state",

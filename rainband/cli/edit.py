@@ -50,6 +50,7 @@ def edit_command(
     It prints an address with a token, which is valid until Ctrl-C. Unless a cluster runs, it starts one like
     `rainband up`, and Ctrl-C stops that too.
     """
+    import rainband.editor  # noqa: F401  # before a cluster starts: it may lack libraries
     from rainband.cli import daemons
     from rainband.cli.recall import Here, recall, remembered
     from rainband.ui.access import Role

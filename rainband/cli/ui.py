@@ -50,7 +50,7 @@ def ui_command(
         with (
             stopped_by_signals(),
             editor_for(flows, config, seeds) if flows else contextlib.nullcontext() as editor,
-            PageServer(control, config, extension=editor and editor.extension()) as server,
+            PageServer(control, config, extension=editor.extension() if editor else None) as server,
         ):
             if as_json:
                 print_json({"page": server.address})

@@ -21,7 +21,7 @@ POSTGRES_FORMATS = """SELECT set_config('DateStyle', 'ISO', true), set_config('I
     set_config('extra_float_digits', '3', true)"""
 
 
-def engine_of(who: str, text: str) -> Engine:
+def engine_of(who: str, text: str, *, makes_folder: bool = True) -> Engine:
     """An engine that has not connected yet. Raises UsageError, which quotes nothing of the URL."""
     try:
         url = sql.make_url(text.strip())
@@ -37,7 +37,7 @@ def engine_of(who: str, text: str) -> Engine:
         url = url.set(drivername="postgresql+psycopg")  # the URL is that of the user's web application
     if url.drivername in ("mysql", "mariadb") and find_spec("MySQLdb") is None:
         url = url.set(drivername=f"{url.drivername}+pymysql")
-    if url.get_backend_name() == "sqlite" and url.database:
+    if makes_folder and url.get_backend_name() == "sqlite" and url.database:
         Path(url.database).parent.mkdir(parents=True, exist_ok=True)
     try:
         driver = url.get_dialect().driver

@@ -7,3 +7,5 @@ and `routes` connects them to `ui`.
 
 Invariants: an edit changes no byte outside the statements that it concerns. The server never imports a flow's modules.
 """
+
+import rainband.sql  # noqa: F401  # says which extra to install, if its libraries are missing

@@ -59,7 +59,7 @@ def connector_forms() -> dict[tuple[str, str], Form]:
     forms = {}
     for name, connector in CONNECTORS.items():
         title = TITLES.get(name, name.capitalize())
-        sink = connector.sink and resolve_name(f"rainband.sinks:{connector.sink}")
+        sink: Any = connector.sink and resolve_name(f"rainband.sinks:{connector.sink}")
         if connector.spout:
             spout = resolve_name(f"rainband.sources:{connector.spout}")
             forms[name, "source"] = Form(
@@ -95,9 +95,9 @@ def _options(name: str, kind: type, side: str) -> list[Field]:
         if is_named:
             fields[option] = replace(fields[option], placeholder="the name of this step")
     if "secret" in fields:
-        note = "A password never goes into the file. Put it into a secret, and enter the secret's name here."
+        note = "Passwords never go into the flow. A secret is a file in the folder that --secrets names."
         fields["secret"] = replace(
-            fields["secret"], help=f"{fields['secret'].help} {note}", is_rare="url" not in fields
+            fields["secret"], help=f"{fields['secret'].help} {note}".strip(), is_rare="url" not in fields
         )
     if "format" in fields:
         choices = ("", *FORMATS, *["debezium"] * (side == "source"))
@@ -118,11 +118,15 @@ def _options(name: str, kind: type, side: str) -> list[Field]:
 
 
 def _parameters(kind: type) -> Iterator[Field]:
+    """Each sentence of the docstring, after the first, goes to the parameters that it names, up to a usual one."""
+    unused = _sentences(kind)[1:]
     for name, parameter in inspect.signature(kind).parameters.items():
         if name not in (*FROM_COLUMNS, "key"):
             default, is_required = parameter.default, parameter.default is parameter.empty
             shown = "" if is_required or default in (None, "", ()) else _shown(default)
-            text = " ".join([sentence for sentence in _sentences(kind) if re.search(rf"`{name}\b", sentence)][:2])
+            own = [sentence for sentence in unused if re.search(rf"`{name}\b", sentence)][:2]
+            unused = [sentence for sentence in unused if sentence not in own] if name in USUAL else unused
+            text = " ".join(own)
             yield Field(name, name, _kind_of(str(parameter.annotation)), text, shown, is_required=is_required)
 
 

@@ -82,7 +82,7 @@ class Add(Edit, frozen=True):
     """Add a step of a `kind` that reads the step `after`, whose `columns` help to fill its form.
 
     The steps in `before` then read the new step instead. A source and a sink need a `connector`. The server sets the
-    `module` for a Python function, and the `folder` for files that a sink writes.
+    `module` for a Python function, and the `stem` of the paths that sinks write to.
     """
 
     kind: str
@@ -91,7 +91,7 @@ class Add(Edit, frozen=True):
     before: tuple[str, ...] = ()
     columns: tuple[Column, ...] = ()
     module: str = "functions"
-    folder: str = "."
+    stem: str = "flow"
 
     def apply(self, flow: Flow) -> tuple[str, str]:
         after = _step(flow, self.after) if self.after and self.kind != "source" else None
@@ -121,9 +121,9 @@ class Add(Edit, frozen=True):
         ):
             values["key"] = [key for key in above["by"] if "." not in key]
         if self.connector == "sqlite":
-            values[f"{OPTION}url"] = f"sqlite:///{self.folder}/results.db"
+            values[f"{OPTION}url"] = f"sqlite:///{self.stem}.db"
         if self.connector == "file":
-            values[f"{OPTION}path"] = f"{self.folder}/{name}"
+            values[f"{OPTION}path"] = f"{self.stem}-{name}"
         insert = f"INSERT INTO {name} SELECT * FROM {name_of(after.name if after else '')};"
         return [f"CREATE TABLE {name} {write_table(values, 'sink')};\n{insert}"]
 

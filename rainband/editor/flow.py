@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
-from itertools import pairwise
+from itertools import dropwhile, pairwise
 
 from sqlglot import exp
 
@@ -20,7 +20,7 @@ from rainband.sql.planning.windows import FORMS
 from rainband.sql.query import RESULT
 from rainband.sql.syntax import QueryRefused, function_name, parse
 
-MODIFIERS = ("or", "replace", "temp", "temporary", "materialized", "if", "not", "exists")
+MODIFIERS = ("or", "replace", "temp", "temporary", "materialized")
 QUERIES = ("select", "with", "from", "values", "(", "pivot", "unpivot", "describe")
 NEWLINE = re.compile(r"\r\n|\r|\n")
 
@@ -176,12 +176,13 @@ def _classified(statement: Statement) -> Statement:
     first, *rest = statement.tokens
     if first.word == "with":  # its queries may lead up to an INSERT
         first, *rest = next((rest[at:] for at, token in outermost(rest) if token.word == "insert"), statement.tokens)
-    words = [token for token in rest[:8] if token.word not in MODIFIERS]
-    if len(words) > 1 and words[1].is_name:
-        if first.word == "create" and words[0].word in ("table", "view", "function"):
-            statement.kind, statement.name = words[0].word, words[1]
-        elif first.word == "insert" and words[0].word == "into":
-            statement.kind, statement.name = "insert", words[1]
+    kind, *rest = [*dropwhile(lambda token: token.word in MODIFIERS, rest)] or [first]
+    rest = rest[3:] if [token.word for token in rest[:3]] == ["if", "not", "exists"] else rest
+    if rest and rest[0].is_name:
+        if first.word == "create" and kind.word in ("table", "view", "function"):
+            statement.kind, statement.name = kind.word, rest[0]
+        elif first.word == "insert" and kind.word == "into":
+            statement.kind, statement.name = "insert", rest[0]
     if first.word in QUERIES:
         statement.kind = "select"
     return statement

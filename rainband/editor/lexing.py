@@ -182,12 +182,14 @@ def patched(old: Tokens, wanted: str, newline: str) -> str:
     known = {_flat(comment) for token in old[1:] for comment in comments_in(token.gap)}
     parts: list[str] = []
     orphans = ""  # gaps with comments, whose tokens are gone
-    spelled = [list(map(_spelling, tokens)) for tokens in (old, new)]
-    for action, start, end, new_start, new_end in SequenceMatcher(None, *spelled, autojunk=False).get_opcodes():
+    matcher = SequenceMatcher(None, list(map(_spelling, old)), list(map(_spelling, new)), autojunk=False)
+    for action, start, end, new_start, new_end in matcher.get_opcodes():
         gaps = [token.gap * bool(place) for place, token in enumerate(old[start:end], start)]
         if new_start < new_end:
             gap, before = new[new_start].gap * bool(new_start), gaps.pop(0) if gaps else ""
-            is_layout = before.strip() or (gap and newline in before)
+            # Between tokens of the same kinds as before, the spacing from before is safe.
+            is_alike = _kinds_around(old, start) == _kinds_around(new, new_start) and start < end
+            is_layout = is_alike or before.strip() or (gap and newline in before)
             gap = before if is_layout else _without(gap, known)
             parts += [orphans, "" if orphans[-1:].isspace() and not gap.strip() else gap]
             orphans = ""
@@ -197,6 +199,10 @@ def patched(old: Tokens, wanted: str, newline: str) -> str:
         parts.append(source_of([token._replace(gap=_without(token.gap, known)) for token in new[new_start:new_end]]))
         orphans += "".join([gap for gap in gaps if gap.strip()])
     return "".join([*parts, orphans])
+
+
+def _kinds_around(tokens: Tokens, at: int) -> list[str]:
+    return [token.text if token.kind == "sign" else token.kind for token in tokens[max(0, at - 1) : at + 1]]
 
 
 def _flat(comment: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
@@ -45,6 +46,10 @@ IN_FORMS = {ADD_WATERMARK: "Choose the event time in the form of its source, whi
 T = TypeVar("T")
 Progress = tuple[str, StepPreview | None]
 """A step, first without its preview when it begins. The name "" stands for a statement that is no step."""
+
+
+class Unfinished(UsageError):
+    """A form lacks something, as that of a new step usually does."""
 
 
 class Memory:
@@ -209,19 +214,31 @@ class Trial:
             needs_rows = isinstance(error, NeedsRows) or isinstance(error.__context__, NeedsRows)
             declared = self.script.tables.get(step.name.lower())
             found = StepPreview() if declared is None else shown([], self.order, declared.columns)
-            return msgspec.structs.replace(found, error=self._error(error, statement), needs_rows=needs_rows)
-        return msgspec.structs.replace(found, is_guessed=step.name.lower() in self.guessed, note=_note(step))
+            marks = {"needs_rows": needs_rows, "is_unfinished": isinstance(error, Unfinished)}
+            return msgspec.structs.replace(found, error=self._error(error, statement), **marks)
+        return msgspec.structs.replace(found, is_guessed=step.name.lower() in self.guessed, note=self._note(step))
+
+    def _note(self, step: Step) -> str:
+        table = self.script.tables.get(step.name.lower())
+        keys = table.key if table and step.is_sink else []
+        samples = [one.table.sample for one in self.results.get(step, []) if set(keys) <= set(one.table.columns)]
+        with suppress(NotImplementedError):  # Arrow cannot group by a list
+            if keys and (lost := sum([len(rows) - len(rows.group_by(keys).aggregate([])) for rows in samples])):
+                return f"{lost:,} of these rows replace an earlier one with the same {', '.join(keys)}. Check the key."
+        return _about_path(step)
 
     def _check_filled(self, statement: Statement, step: Step) -> None:
         if missing := next((token for token in statement.tokens if token.text == MISSING), None):
             line, column = self.flow.place(missing.start)
             what = f"line {line}, column {column}: an input or a column of this step is not chosen yet"
-            raise UsageError(what, "Choose it in the step's form")
+            raise Unfinished(what, "Choose it in the step's form")
         form = connector_forms().get((step.connector, "sink" if step.is_sink else "source"))
         for field in form.fields if form and step.name.lower() not in self.pasted else ():
             inner = CONNECTORS[step.connector].for_sink.get(field.label)
             if field.is_required and field.label not in step.options and inner not in step.options:
-                raise UsageError(f"the option {field.label} is missing", "Enter it in the step's form")
+                raise Unfinished(f"the option {field.label} is missing", "Enter it in the step's form")
+            if field.label == "url" and not {"url", "secret"} & step.options.keys():
+                raise Unfinished("the option url is missing", "Enter it in the step's form, or a secret that has it")
 
     def _run(self, statement: Statement, step: Step) -> None:
         script, name = self.script, statement.name.value if statement.name else step.name
@@ -302,7 +319,7 @@ class Trial:
         return StepError(message, *place, IN_FORMS.get(fix, fix))
 
 
-def _note(step: Step) -> str:
+def _about_path(step: Step) -> str:
     """Workers run in a copy of the folder, which each deploy replaces."""
     path = step.options["path"][0].value if step.connector == "file" and "path" in step.options else "/"
     url = step.options["url"][0].value if "url" in step.options else ""

@@ -42,11 +42,11 @@ from rainband.ui.questions import Nothing
 
 BODY_BYTES_MAX = 8 << 20
 MENU = ("filter", "compute", "split", "window", "total", "top", "join", "lookup", "merge", "python", "sql")
-NEW_FUNCTION = '''\
+NEW_FUNCTION = """\
 def {name}(text: str) -> str:
-    """The annotations give the types of the arguments and of the new column."""
+    # Annotations give the types.
     return text.upper()
-'''
+"""
 
 
 class Editor:
@@ -104,7 +104,8 @@ class Editor:
     def edit(self, order: EditOrder) -> DrawnFlow:
         edit, text, chosen = order.edit, order.text, ""
         if isinstance(edit, Add):
-            edit = msgspec.structs.replace(edit, module=_module_of(order.name), folder=str(self.folder.path))
+            stem = str(self.folder.file(order.name).with_suffix(""))
+            edit = msgspec.structs.replace(edit, module=_module_of(order.name), stem=stem)
         if edit is not None:
             text, chosen = edit.apply(Flow(text))
         flow = Flow(text)

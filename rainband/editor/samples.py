@@ -190,8 +190,8 @@ def _database_rows(table: Table, secrets: Secrets) -> list[Mapping[str, Any]]:
     )
     try:
         url = options.get("url") or secrets.find(options["secret"])
-        check_file(sqlalchemy.make_url(url))
-        engine = engine_of(table.name, url)
+        engine = engine_of(table.name, url, makes_folder=False)
+        check_file(engine.url)
         try:
             with engine.connect() as connection:  # which rolls back
                 query = sqlalchemy.select(sqlalchemy.text("*")).select_from(source).limit(SAMPLE_ROWS)

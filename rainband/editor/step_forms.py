@@ -66,7 +66,7 @@ FOUND = "found"  # the alias that tells a look-up from a join
 
 INPUT = Field("input", "Input", "input")
 RESULTS = Field(
-    "results", "Compute", "rows", placeholder="Add a result",
+    "results", "Compute", "rows", placeholder="Add a result", is_required=True,
     fields=(
         Field("function", "Function", "choice", choices=tuple(AGGREGATES)),
         Field("column", "Column", "column", when={"function": tuple(AGGREGATES)[1:]}),
@@ -75,7 +75,7 @@ RESULTS = Field(
 )  # fmt: skip
 TAKE = Field("take", "Columns to add", "columns", "If you choose none, all are added.", of="other")
 KEYS = Field(
-    "keys", "Rows match if these are equal", "rows", placeholder="Add a pair of columns",
+    "keys", "Rows match if these are equal", "rows", placeholder="Add a pair of columns", is_required=True,
     fields=(Field("left", "Input's column", "column"), Field("right", "Other column", "column", of="other")),
 )  # fmt: skip
 
@@ -379,7 +379,7 @@ KINDS = {kind.form.kind: kind for kind in (
     Kind(
         Form("filter", "Filter", "Keeps the rows that meet conditions.", (
             INPUT,
-            Field("conditions", "Conditions", "rows", placeholder="Add a condition", fields=(
+            Field("conditions", "Conditions", "rows", placeholder="Add a condition", is_required=True, fields=(
                 Field("column", "Column", "column", when={"test": tuple(TESTS)}),
                 Field("test", "Test", "choice", choices=(*TESTS, ANY_SQL)),
                 Field("value", "Value", placeholder="value", when={"test": (*list(TESTS)[:-2], ANY_SQL)}),
@@ -468,7 +468,7 @@ KINDS = {kind.form.kind: kind for kind in (
         Form("compute", "Compute", "Adds columns with formulas, or keeps only some columns.", (
             INPUT,
             Field("columns", "New columns", "rows", "A formula is SQL, such as `cents / 100` or `lower(name)`.",
-                  "Add a column", fields=(
+                  "Add a column", is_required=True, fields=(
                 Field("name", "Name", placeholder="name"), Field("expression", "Formula", "sql", placeholder="formula"),
             )),
             Field("keep", "Columns to keep", "columns", "If you choose none, all are kept."),

@@ -110,7 +110,7 @@ class QuerySource(Source):
     def engine(self) -> Any:
         from rainband.connections.databases import engine_of
 
-        return engine_of("SqlSpout", self.url or self.context.task.secret(self.secret))
+        return engine_of("SqlSpout", self.url or self.context.task.secret(self.secret), makes_folder=False)
 
     def partitions(self) -> list[str]:
         """A position means nothing in another column."""

@@ -114,13 +114,13 @@ def test_trending_tags_are_built_without_sql_deployed_and_changed(user, served):
     user.enter("step", "trending")
     user.enter("option.table", "trending")
     assert len(user.rows()) == len(counts(english))
-    assert not (folder / "results.db").exists()
+    assert not (folder / "trending-tags.db").exists()
 
     deploy(user, "Deploy", "posts starts over")
     browser.until_true("document.querySelectorAll('.results .legend li').length === 3")
     assert MARKUP in browser.text()
     closed = {key: n for key, n in counts(english).items() if key[0] < "02"}
-    until_stored(folder / "results.db", closed)
+    until_stored(folder / "trending-tags.db", closed)
 
     user.choose_step("filtered")
     user.enter("value", "de")
@@ -129,11 +129,13 @@ def test_trending_tags_are_built_without_sql_deployed_and_changed(user, served):
     deploy(user, "Replace", "posts continues", "trending-group continues")
     later = [post(170, "de", "rain"), post(171, "en", "rain"), post(300, "de", "tea")]
     append(folder / "posts.jsonl", later)
-    until_stored(folder / "results.db", counts([*english, later[0]]))  # the open window has the rows of both versions
+    until_stored(
+        folder / "trending-tags.db", counts([*english, later[0]])
+    )  # the open window has the rows of both versions
     assert browser.run("document.querySelectorAll('img[src=x]').length") == 0
 
     saved = (folder / "trending-tags.sql").read_text()
-    (folder / "again.sql").write_text(saved.replace("results.db", "again.db").replace("'de'", "'en'"))
+    (folder / "again.sql").write_text(saved.replace("trending-tags.db", "again.db").replace("'de'", "'en'"))
     submit = [sys.executable, "-m", "rainband", "submit", "again.sql", "--nimbus", served.nimbus]
     subprocess.run([*submit, "-ctopology.checkpoint.interval.secs=0.2"], cwd=folder, check=True, capture_output=True)
     until_stored(folder / "again.db", counts([*english, later[1]]))

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from kit.browser import Browser, chromium
+from kit.editing import User
 from kit.own_network import own_network
 from kit.placed import project_module
 from rainband.config.settings import Config
@@ -74,6 +75,16 @@ def test_the_tuples_of_a_component_are_shown(address: str, browser: Browser) -> 
     browser.run("document.querySelector('.tap input').value = 'page > 200'")
     browser.run("document.querySelector('.tap button').click()")
     browser.until_text("The newest")
+
+
+def test_tuples_are_shown_as_charts_which_say_that_they_are_a_sample(address: str, browser: Browser) -> None:
+    browser.open(f"{address}#/topology/shop/orders")
+    user = User(browser)
+    user.click("Show live tuples")
+    browser.until_text("Only a sample")
+    for shape, drawn in (("Lines", ".results .plot path[d*=L]"), ("Bars", ".results .bars i")):
+        browser.run(f"{user.element('button', shape)}.click()")
+        browser.until_true(f"!!document.querySelector('{drawn}')")
 
 
 def test_an_order_is_confirmed_and_then_carried_out(address: str, browser: Browser) -> None:

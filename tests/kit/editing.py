@@ -42,7 +42,18 @@ class Served:
 @contextmanager
 def rainband_edit(folder: Path, home: Path, *options: str) -> Iterator[Served]:
     """With its own cluster, unless the options name one."""
-    command = [sys.executable, "-m", "rainband", "edit", str(folder), "--json", "--port=0", "-cnimbus.port=0", *options]
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "rainband",
+        "edit",
+        str(folder),
+        "--json",
+        "--port=0",
+        "-cnimbus.port=0",
+        *options,
+    ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, env={**os.environ, "HOME": str(home)}) as process:
         try:
             assert process.stdout is not None
@@ -55,7 +66,7 @@ class User:
     def __init__(self, browser: Browser) -> None:
         self.browser = browser
 
-    def _element(self, selector: str, text: str = "") -> str:
+    def element(self, selector: str, text: str = "") -> str:
         """An expression for the last element that fits and can be used. An open dialog hides all others."""
         within = "(document.querySelector('dialog[open]') ?? document)"
         fits = "!one.disabled && one.checkVisibility()"
@@ -65,7 +76,7 @@ class User:
         return found
 
     def _middle(self, selector: str, text: str = "") -> list[float]:
-        element = self._element(selector, text)
+        element = self.element(selector, text)
         self.browser.run(f"{element}.scrollIntoView({{block: 'nearest', inline: 'nearest'}})")
         return self.browser.run(
             f"(({{x, y, width, height}}) => [x + width / 2, y + height / 2])({element}.getBoundingClientRect())"
@@ -92,7 +103,7 @@ class User:
 
     def enter(self, name: str, text: str) -> None:
         """Replace what is in the field of that name, and leave it."""
-        element = self._element(f"[name={json.dumps(name)}]")
+        element = self.element(f"[name={json.dumps(name)}]")
         self.browser.run(f"{element}.focus(); {element}.select()")
         self.browser.type(text)
         self.browser.run("document.activeElement.blur()")
@@ -100,7 +111,7 @@ class User:
 
     def select(self, name: str, value: str) -> None:
         """The list of a <select> is no part of the page, so no mouse reaches it."""
-        element = self._element(f"select[name={json.dumps(name)}]:has([value={json.dumps(value)}])")
+        element = self.element(f"select[name={json.dumps(name)}]:has([value={json.dumps(value)}])")
         self.browser.run(f"{element}.value = {json.dumps(value)}; {element}.dispatchEvent(new Event('change'))")
         self.settle()
 

@@ -2,12 +2,12 @@
 
 import { h } from "./dom.js";
 import { count, number, rate } from "./format.js";
-import { verdictOf } from "./health.js";
 import { layOut } from "./layout.js";
 
 const BOX = { width: 150, height: 76 };
 const GAP = { along: 34, across: 18, around: 22 };
-const ZOOMS = [0.35, 0.5, 0.65, 0.8, 1, 1.25];
+const FAR = 0.65; // below this zoom, a box shows only its name, in larger letters
+const ZOOMS = [0.25, 0.35, 0.5, 0.65, 0.8, 1, 1.25];
 const CHOSEN = ".step[aria-current]";
 
 export class Canvas {
@@ -39,15 +39,15 @@ export class Canvas {
     const shape = this.laidOut();
     const near = ([source, target]) => source === page.chosen || target === page.chosen;
     const paths = shape.ways.map(pathOf);
-    return h("section", { key: "canvas", class: "canvas", "aria-label": "Canvas" }, this.tools(),
+    return h("section", { key: "canvas", class: shape.height > 260 ? "canvas tall" : "canvas", "aria-label": "Canvas" }, this.tools(),
       h("div", { class: "board", ref: (board) => this.opened(board), paint: (board) => this.follow(board), onwheel: sideways, onkeydown: (event) => this.press(event) },
-        h("div", { class: "sheet", style: { width: `${shape.width}px`, height: `${shape.height}px`, zoom: this.zoom } },
+        h("div", { class: this.zoom < FAR ? "sheet far" : "sheet", style: { "--zoom": this.zoom, width: `${shape.width}px`, height: `${shape.height}px`, zoom: this.zoom } },
           h("svg", { width: shape.width, height: shape.height, "aria-hidden": "true" },
             paths.map((d, index) => h("path", { class: near(shape.pairs[index]) ? "wire near" : "wire", d })),
             this.drag?.to && h("path", { class: "wire near drawn", d: pathOf([shape.places.get(this.drag.from), this.drag.to]) })),
           page.draft.steps.map((step) => this.box(step, shape.places.get(step.name))))),
-      h("p", { class: "hints" }, h("span", null, "Click a step's + to add the next, or drag it to connect."),
-        [["←→", "move"], ["Enter", "form"], ["A", "add"], ["C", "connect"], ["F2", "rename"], ["Del", ""]].map(([key, does]) => h("span", null, h("kbd", null, key), ` ${does}`))));
+      h("p", { class: "hints" }, h("span", null, "Click + to add the next step, or drag it to connect."),
+        [["←→", "move"], ["Enter", "form"], ["A", "add"], ["C", "connect"], ["F2", "rename"], ["Del", "delete"]].map(([key, does]) => h("span", null, h("kbd", null, key), ` ${does}`))));
   }
 
   tools() {
@@ -95,12 +95,12 @@ export class Canvas {
     const title = page.formOf(step)?.title ?? "Table";
     const what = ["source", "sink"].includes(kind) ? `${title} ${kind}` : title;
     const aside = preview ? preview.bad.length + preview.late.length : 0;
-    const rows = !preview ? "…" : preview.error ? (preview.needs_rows ? "needs rows" : "error") : preview.waits_for ? "waits" : count(preview.count, "row");
-    const marks = ["node step", kind, name === page.chosen && "chosen", preview?.error && "failing", preview?.waits_for && "waiting", live && verdictOf(now, step.component), this.drag?.over === name && "aimed"];
+    const rows = !preview ? "…" : preview.error ? (preview.is_unfinished ? "fill in its form" : preview.needs_rows ? "needs rows" : "error") : preview.waits_for ? "waits" : count(preview.count, "row");
+    const marks = ["node step", kind, name === page.chosen && "chosen", isOpen(preview) ? "open" : preview?.error && "failing", preview?.waits_for && "waiting", live && healthOf(now, step), this.drag?.over === name && "aimed"];
     return h("div", { key: name, class: "place", style: { left: `${x}px`, top: `${y - BOX.height / 2}px`, width: `${BOX.width}px`, height: `${BOX.height}px` } },
       h("button", { type: "button", class: marks.filter(Boolean).join(" "), "data-step": name, "aria-current": name === page.chosen && "true", tabindex: name === page.chosen ? 0 : -1,
         title: `${name}: ${step.summary}`, "aria-label": `${name}, ${what}, ${rows}${step.inputs.length ? `, reads ${step.inputs.join(" and ")}` : ""}`, onclick: () => page.choose(name) },
-        h("small", { class: "kind" }, what), h("strong", null, name), h("small", null, step.summary || "\u00a0"),
+        h("small", { class: "kind" }, what), h("strong", null, name.split(/(?<=_)/).map((part) => [part, h("wbr")])), h("small", null, step.summary || "\u00a0"),
         h("span", { class: "count" }, rows, live && h("b", { title: "on the cluster" }, rate(live.kind === "spout" ? live.emitted_per_s : live.executed_per_s))),
         aside > 0 && h("b", { class: "alarm aside" }, [[preview.bad, "bad"], [preview.late, "late"]].filter(([all]) => all.length).map(([all, word]) => `${number(all.length)} ${word}`).join(", "))),
       kind !== "sink" && h("button", { type: "button", class: "port", tabindex: -1, "aria-label": `Add a step after ${name}`, title: "Click to add a step, or drag onto a step",
@@ -156,6 +156,13 @@ export class Canvas {
     return ahead.sort((a, b) => far(a) - far(b))[0]?.[0];
   }
 }
+
+/** Whether a step only waits for the user to go on. */
+export const isOpen = (preview) => preview?.is_unfinished || preview?.needs_rows;
+
+/** The worst verdict on a table's component. The steps before a sink run in components that are named after it. */
+const healthOf = (now, { kind, component }) =>
+  now.health.findings.find((finding) => finding.component === component || (kind === "sink" && finding.component?.startsWith(`${component}-`)))?.verdict;
 
 /** From the right side of the first place to the left side of the last, and straight through those between. */
 function pathOf(way) {

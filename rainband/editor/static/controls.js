@@ -56,8 +56,7 @@ const CONTROLS = {
   column(field, value, set, around) {
     const all = around.columns(field);
     const fitting = all.filter((column) => !field.family || column.family === field.family);
-    const label = (path) => [path, all.find((column) => column.path === path)?.type.replace(/\(.*\)/, "").toLowerCase()].filter(Boolean).join(" · ");
-    return [select(field, value ?? "", set, ["", ...fitting.map((column) => column.path)], label),
+    return [select(field, value ?? "", set, ["", ...fitting.map((column) => column.path)]),
       all.length > 0 && !fitting.length && h("small", null, "No column is a timestamp. Give one that type in the source, or compute one there.")];
   },
   columns: (field, value, set, around) => chips(field, value, set, [...field.choices, ...around.columns(field).map((column) => column.path)]),
@@ -70,7 +69,7 @@ const CONTROLS = {
   },
   rows(field, given, set, around) {
     const blank = Object.fromEntries(field.fields.map((one) => [one.name, one.kind === "choice" ? one.choices[0] : ""]));
-    const rows = given.length || field.name === "columns" && field.fields[1].name === "type" ? given : [blank];
+    const rows = given.length || !field.is_required ? given : [blank];
     const change = (index, one) => (value, isTyping) => {
       const row = { ...rows[index], [one.name]: value };
       const column = around.columns(field.fields[0]).find(({ path }) => path === row.column);

@@ -5,7 +5,7 @@ import { call } from "./flows.js";
 import { verdict } from "./health.js";
 import { ask, poll, Stream, tell } from "./live.js";
 import { Tap } from "./tap.js";
-import { linkOf, problem, sentence, status } from "./words.js";
+import { linkOf, problem, sentence, status, words } from "./words.js";
 
 const TAPS = 3; // a browser has only six connections to a server
 
@@ -47,7 +47,13 @@ export class Deploy {
   status() {
     const { now } = this;
     if (!now) return h("span", { class: "status" }, "not running");
-    return [verdict(now.health), now.status !== "ACTIVE" && status(now.status), h("a", { href: linkOf(now.name), title: now.health?.findings?.[0]?.text }, "Watch or stop it")];
+    return [verdict(now.health), now.status !== "ACTIVE" && status(now.status), h("a", { href: linkOf(now.name) }, "Watch or stop it")];
+  }
+
+  /** The worst of what is wrong with the running flow. */
+  finding() {
+    const [found] = this.now?.health.findings ?? [];
+    return found && h("p", { class: `finding ${found.verdict}` }, "On the cluster: ", words(found.text, null, (name) => linkOf(this.now.name, name)));
   }
 
   tap(component) {
@@ -68,7 +74,7 @@ export class Deploy {
 
   open() {
     this.page.flush();
-    this.asked = { dropped: [], overwrite: false };
+    this.asked = { dropped: [], overwrite: false, replaces: !!this.stream };
     this.request(true);
   }
 

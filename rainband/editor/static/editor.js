@@ -154,6 +154,6 @@ export class EditorPage {
     const reload = () => this.attempt(async () => { await draft.open(); this.inspector.reset(); });
     const choices = failed?.code === "file_changed" && h("p", { class: "actions" },
       h("button", { type: "button", onclick: reload }, "Open the file on disk"), h("button", { type: "button", class: "danger", onclick: () => this.save(true) }, "Overwrite it"));
-    return [failed && h("div", null, problem(failed), choices), draft.errors.slice(0, 2).map((error) => h("div", null, this.text.mistake(error)))];
+    return [failed && h("div", null, problem(failed), choices), this.deploy.finding(), draft.errors.slice(0, 2).map((error) => h("div", null, this.text.mistake(error)))];
   }
 }

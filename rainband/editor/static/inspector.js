@@ -61,7 +61,7 @@ export class Inspector {
     const values = { ...step.values, ...this.entered };
     const fields = form.fields.filter((field) => applies(field, values));
     const isUsual = (field) => !field.is_rare || step.values[field.name]?.length > 0;
-    const rename = ({ target }) => target.value !== step.name && page.edit({ do: "rename", step: step.name, name: target.value, is_running: !!page.deploy.now }, document.activeElement === target && ".step[aria-current]");
+    const rename = ({ target }) => target.value !== step.name && page.edit({ do: "rename", step: step.name, name: target.value, is_running: !!page.deploy.stream }, document.activeElement === target && ".step[aria-current]");
     const leave = (event) => { if (event.key === "Escape") page.focus(".step[aria-current]"); };
     const around = {
       inputs: draft.steps.filter((other) => other !== step && other.kind !== "sink").map((other) => other.name),
@@ -69,7 +69,7 @@ export class Inspector {
       suggestions: (field) => (field.name === "option.path" && step.kind === "source" && step.connector === "file" ? page.listed.data : []),
     };
     const shown = (field) => h("div", { key: field.name, class: `field is-${field.kind}` },
-      h("span", { class: "label", "aria-hidden": "true" }, field.label, field.is_required && h("small", null, " required")),
+      h("span", { class: "label", "aria-hidden": "true" }, field.label, field.is_required && field.kind !== "rows" && h("small", null, " required")),
       field.name === "columns" && step.kind === "source" && this.guessed(step),
       control(field, values[field.name], (value, isTyping) => this.set(step, field, value, isTyping), around), field.help && h("small", null, words(field.help)),
       field.name === "option.path" && !values[field.name] && around.suggestions(field).length > 0 && h("div", { class: "chips" }, around.suggestions(field).slice(0, 8).map((path) =>

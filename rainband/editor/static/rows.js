@@ -1,5 +1,6 @@
 // What the chosen step makes of the samples, and what a sink gets on the cluster.
 
+import { isOpen } from "./canvas.js";
 import { h } from "./dom.js";
 import { count, number } from "./format.js";
 import { problem } from "./words.js";
@@ -41,8 +42,8 @@ export class Rows {
     const { page } = this;
     const isPasting = this.pasting === step.name || (preview.needs_rows && preview.error.fix.startsWith("Paste"));
     if (preview.waits_for) return h("p", { class: "none" }, "This step has no rows until the error in ", h("button", { type: "button", onclick: () => page.choose(preview.waits_for) }, preview.waits_for), " is corrected.");
-    return [preview.error && page.text.mistake(preview.error), preview.note && h("p", { class: "finding degraded" }, preview.note), isPasting && this.paste(step),
-      preview.columns.length > 0 && table(preview), !preview.error && !preview.count && h("p", { class: "none" }, "No row of the sample gets here."),
+    return [preview.error && h("div", { class: isOpen(preview) && "open" }, page.text.mistake(preview.error)), preview.note && h("p", { class: "finding degraded" }, preview.note), isPasting && this.paste(step),
+      preview.columns.length > 0 && table(preview, page.draft.previews.get(step.inputs[0])?.columns ?? preview.columns), !preview.error && !preview.count && h("p", { class: "none" }, "No row of the sample gets here."),
       preview.count > preview.rows.length && h("p", { class: "none" }, `The first ${number(preview.rows.length)} of ${count(preview.count, "row")}`)];
   }
 
@@ -78,11 +79,14 @@ function rowsIn(text) {
 
 const tables = new WeakMap(); // so that a page that is drawn twice a second does not make these anew
 
-function table(preview) {
+/** The columns that a step adds to those from `before` stand out. They come last, so the table begins scrolled to them. */
+function table(preview, before) {
+  const isNew = (name) => !before.includes(name);
+  const reveal = (element) => isNew(preview.columns.at(-1)) && !isNew(preview.columns[0]) && element.parentNode.scrollTo({ left: element.offsetWidth });
   const side = preview.types.map((type) => /^(U?\w*INT(EGER)?|DOUBLE|FLOAT|DECIMAL\(.*\))$/.test(type) && "number");
   if (!tables.has(preview)) {
-    tables.set(preview, h("table", { key: "table" },
-      h("thead", null, h("tr", null, preview.columns.map((name, index) => h("th", { scope: "col", class: side[index], title: preview.types[index] }, name, h("small", null, preview.types[index].replace(/\(.*\)/, "").toLowerCase()))))),
+    tables.set(preview, h("table", { key: `table of ${preview.columns.length}`, ref: reveal },
+      h("thead", null, h("tr", null, preview.columns.map((name, index) => h("th", { scope: "col", class: `${side[index] || ""} ${isNew(name) ? "new" : ""}`, title: preview.types[index] }, name, h("small", null, preview.types[index].replace(/\(.*\)/, "").toLowerCase()))))),
       h("tbody", null, preview.rows.map((row) => h("tr", null, row.map((cell, index) =>
         h("td", { class: cell === null ? `nothing ${side[index] || ""}` : side[index], "data-name": preview.columns[index], title: cell?.length > 40 && cell }, cell ?? "NULL")))))));
   }

@@ -53,7 +53,7 @@ export class Text {
     if (this.coloured.text !== text) this.coloured = { text, parts: coloured(text), numbers: text.split("\n").map((_, index) => index + 1).join("\n") };
     const errors = [...draft.errors, ...[...draft.previews.values()].map((preview) => preview.error)].filter((error) => error?.line);
     const row = (line, column = 1) => ({ "--line": line - 1, "--column": column - 1 });
-    const reveal = (mark) => document.activeElement === this.area || mark.scrollIntoView({ block: "center" });
+    const reveal = (mark) => document.activeElement === this.area || mark.closest(".sql").scrollTo({ top: mark.offsetTop - 60 });
     return h("section", { key: "sql", class: "sql" }, h("pre", { class: "numbers", "aria-hidden": "true" }, this.coloured.numbers),
       h("div", { class: "lines" }, h("pre", { "aria-hidden": "true" }, this.coloured.parts, "\n"),
         h("textarea", { key: "area", "aria-label": "The flow as SQL", value: text, wrap: "off", spellcheck: "false", autocapitalize: "off", ref: (area) => { this.area = area; },

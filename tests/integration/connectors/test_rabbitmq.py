@@ -13,9 +13,12 @@ from kit.notes import Note, notes
 from kit.reading import keeping, kept
 from kit.sinks import prepared, tuples, writing
 from rainband import Batch, LocalCluster
+from rainband.editor.previews import Previewer
+from rainband.editor.records import PreviewOrder
 from rainband.sinks import RabbitSink
 from rainband.sources import RabbitSpout
 from rainband.testing import check_sink, check_source
+from rainband.topology.secrets import Secrets
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -63,6 +66,17 @@ def test_conformance_over_tls(server):
 def test_nothing_is_lost_although_worker_and_server_die(server, cluster):
     topology = piped("rabbit", RabbitSpout("in", url=server.url, of=Note), RabbitSink("out", url=server.url))
     survive(cluster, server, topology, Queue(server, "in").send, Queue(server, "out").rows)
+
+
+def test_a_preview_asks_for_pasted_rows_and_leaves_the_queues_alone(server):
+    Queue(server, "given").send(notes(0, 1))
+    written, where = Queue(server, "written"), f"WITH (connector = 'rabbitmq', url = '{server.url}')"
+    text = f"CREATE TABLE given {where}; CREATE TABLE written {where}; INSERT INTO written SELECT * FROM given"
+    assert dict(Previewer(Secrets()).steps(PreviewOrder(text)))["given"].needs_rows
+    assert dict(Previewer(Secrets()).steps(PreviewOrder(text, {"given": [{"id": 7}]})))["written"].rows == [[7]]
+    with channel_of(server) as channel:
+        method, _, body = channel.basic_get("given")
+    assert (method.redelivered, json.loads(body)["id"], written.rows()) == (False, 0, [])
 
 
 def test_only_what_is_committed_is_acknowledged(server):

@@ -1,0 +1,164 @@
+"""Previews give the rows that a run gives, step by step, and say where a flow is wrong."""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from rainband import complete_topology
+from rainband.editor import starters
+from rainband.editor.edits import Add, Connect, Fill
+from rainband.editor.flow import Flow
+from rainband.editor.folder import Folder
+from rainband.editor.previews import Previewer
+from rainband.editor.records import PreviewOrder
+from rainband.sql import Query
+from rainband.topology.secrets import Secrets
+
+QUEUE = """CREATE TABLE t (k TEXT, n BIGINT, ts TIMESTAMP{})
+WITH (connector = 'rabbitmq', url = 'amqp://127.0.0.1:1');
+"""
+TIMED = QUEUE.format(", WATERMARK FOR ts AS ts - INTERVAL 1 SECOND")
+ROWS = [["a", 1, "2025-01-01 00:00:10"], ["b", 2, "2025-01-01 00:01:10"], ["a", 4, "2025-01-01 00:01:20"]]
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    return tmp_path
+
+
+def preview(text, previewer=None, **options):
+    steps = (previewer or Previewer(Secrets())).steps(PreviewOrder(text, **options))
+    return {name: found for name, found in steps if found is not None}
+
+
+@pytest.mark.parametrize("starter", [starter.name for starter in starters.STARTERS])
+def test_a_starting_flow_writes_what_its_preview_shows(starter, folder):
+    text = starters.start(Folder(folder), starter).text
+    steps, files = preview(text), sorted(folder.rglob("*"))
+    assert not any(step.error for step in steps.values())
+    assert sorted(folder.rglob("*")) == files
+    assert not (folder / "results.db").exists()
+    done = complete_topology(Query(text).topology(), check_values=False)
+    for sink in [step.name for step in Flow(text).steps.values() if step.is_sink]:
+        written, shown = [
+            sorted([(row[1], round(row[2], 6)) for row in rows])
+            for rows in (done.emitted(f"{sink}-rows"), steps[sink].rows)
+        ]
+        assert written
+        assert written == shown
+    assert done.statistics.dead_letters == sum([len(step.bad) for step in steps.values()])
+
+
+@pytest.mark.parametrize(
+    ("kind", "values", "rows"),
+    [
+        ("filter", {"conditions": [{"column": "n", "test": "is above", "value": "1"}]}, [["b", 2], ["a", 4]]),
+        ("filter", {"conditions": [{"column": "k", "test": "is", "value": "1", "family": "text"}]}, []),
+        ("compute", {"keep": ["k"], "columns": [{"name": "m", "expression": "2 * n"}]}, [["a", 2], ["b", 4], ["a", 8]]),
+        ("total", {"by": ["k"], "results": [{"function": "sum", "column": "n"}]}, [["a", 5], ["b", 2]]),
+        ("top", {"count": "1", "column": "n"}, [["a", 4]]),
+        ("window", {"time": "ts", "window": "session", "size": "30 seconds"}, [[1], [2]]),
+        ("window", {"time": "ts", "window": "hopping", "size": "2 minutes"}, [[1], [3], [2]]),
+        ("lookup", {"other": "u", "keys": [{"left": "k", "right": "k"}]}, [["a", 1, 7], ["b", 2, None], ["a", 4, 7]]),
+        ("join", {"other": "u", "keys": [{"left": "k", "right": "k"}], "take": ["x"]}, [["a", 1, 7], ["a", 4, 7]]),
+    ],
+)
+def test_the_form_of_a_step_does_what_it_says(kind, values, rows, folder):
+    with closing(sqlite3.connect(folder / "u.db")) as database:
+        database.executescript("CREATE TABLE u (k TEXT, x INT); INSERT INTO u VALUES ('a', 7)")
+    text, name = Add(kind, after="t").apply(
+        Flow(TIMED + "CREATE TABLE u WITH (connector = 'sqlite', url = 'sqlite:///u.db');")
+    )
+    step = preview(Fill(name, values).apply(Flow(text))[0], samples={"t": ROWS})[name]
+    assert step.error is None
+    assert [[cell for cell in row if not str(cell).startswith("202")] for row in step.rows] == rows
+
+
+def test_bad_and_late_rows_belong_to_the_step_that_sets_them_aside():
+    text = f"""{TIMED}CREATE VIEW cast_ AS SELECT *, k::INT AS i FROM t;
+    CREATE VIEW w AS SELECT window_start, sum(i) AS total FROM TUMBLE(cast_, ts, INTERVAL 1 MINUTE) GROUP BY ALL;"""
+    rows = [["1", 1, "2025-01-01 00:02:00"], ["x", 1, "2025-01-01 00:02:00"], ["3", "many", None], ["4", 1, None]]
+    steps = preview(text, samples={"t": [*rows, {"k": "5", "ts": "2025-01-01 00:00:00"}]})
+    assert [[one.row for one in steps["t"].bad], steps["t"].count] == [[rows[2]], 4]
+    assert [(one.row["k"], "Could not convert" in one.reason) for one in steps["cast_"].bad] == [("x", True)]
+    assert [(one.row["k"], "time is NULL" in one.reason) for one in steps["w"].bad] == [("4", True)]
+    assert ([one.row["k"] for one in steps["w"].late], steps["w"].rows) == (["5"], [["2025-01-01T00:02:00", 1]])
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
+def test_an_error_marks_its_step_and_place_and_the_other_branches_go_on(newline):
+    text = f"""{TIMED}CREATE VIEW wrong AS
+      SELECT nope FROM t; CREATE VIEW broken AS SELECT (k FROM t;
+    CREATE VIEW below AS SELECT * FROM wrong;
+    CREATE VIEW fine AS SELECT k FROM t; SET nonsense = 1;"""
+    steps = preview(text.replace("\n", newline), samples={"t": ROWS})
+    places = {name: (step.error.line, step.error.column) for name, step in steps.items() if step.error}
+    assert places == {"wrong": (4, 14), "broken": (4, 59), "": (6, 46)}
+    assert (steps["below"].waits_for, steps["fine"].rows) == ("wrong", [["a"], ["b"], ["a"]])
+
+
+def test_what_only_finite_input_allows_is_an_error_although_the_sample_ends():
+    window = "CREATE VIEW w AS SELECT window_start, count(*) FROM TUMBLE(t, ts, INTERVAL 1 MINUTE) GROUP BY ALL;"
+    steps = preview(f"{QUEUE.format('')}{window}\nSELECT * FROM w", samples={"t": ROWS})
+    assert "no watermark" in steps["w"].error.message
+    assert "event time" in steps["w"].error.fix
+    assert (steps["w"].error.line, steps["w"].count, steps["result"].error) == (3, 2, None)
+
+
+def test_a_queue_asks_for_rows_and_a_step_for_what_is_not_chosen():
+    text, _ = Add("merge", after="t").apply(Flow(TIMED))
+    source = preview(text)["t"]
+    assert source.needs_rows
+    assert source.columns == ("k", "n", "ts")
+    assert "Paste" in source.error.fix
+    assert "not chosen yet" in preview(text, samples={"t": ROWS})["merged"].error.message
+    text, _ = Connect("u", "merged").apply(Flow(text + "CREATE VIEW u AS SELECT 9 AS n;"))
+    assert sorted([row[1] for row in preview(text, samples={"t": ROWS})["merged"].rows]) == [1, 2, 4, 9]
+
+
+def test_a_source_with_a_key_shows_its_current_rows():
+    table = QUEUE.format(", PRIMARY KEY (k)").replace("url", "delete_if = {'n': 2}, url")
+    assert [row[:2] for row in preview(table, samples={"t": ROWS})["t"].rows] == [["a", 4]]
+
+
+def test_a_sink_warns_of_a_key_that_loses_rows_and_of_a_path_that_a_deploy_replaces(folder):
+    sink = "CREATE TABLE o (PRIMARY KEY ({})) WITH (connector = 'sqlite', url = 'sqlite:///o.db'); INSERT INTO o FROM t"
+    notes = [preview(TIMED + sink.format(key), samples={"t": ROWS})["o"].note for key in ("k", "n")]
+    assert notes[0].startswith("1 of these rows replace an earlier one with the same k")
+    assert notes[1].endswith(f"Write sqlite:///{folder}/o.db instead.")
+
+
+def test_a_lookup_join_is_previewed_with_the_first_rows_of_its_table(folder):
+    with closing(sqlite3.connect(folder / "u.db")) as database:
+        database.executescript("CREATE TABLE u (k TEXT, x INT); INSERT INTO u VALUES ('a', 7)")
+    table = "CREATE TABLE u (k TEXT, x INT) WITH (connector = 'sqlite', url = 'sqlite:///u.db', cache_s = 60);"
+    step = preview(f"{TIMED}{table} SELECT n, x FROM t JOIN u USING (k)", samples={"t": ROWS})["result"]
+    assert (step.error, step.rows) == (None, [[1, 7], [4, 7]])
+
+
+def test_the_sample_is_the_first_thousand_rows_and_is_kept_only_on_request(folder):
+    (folder / "n.jsonl").write_text("".join([json.dumps({"n": n}) + "\n" for n in range(1500)]))
+    text = "CREATE TABLE t WITH (connector = 'file', path = 'n.jsonl', follow = true); SELECT {}(n) FROM t"
+    previewer = Previewer(Secrets())
+    assert preview(text.format("max"), previewer)["result"].rows == [[999]]
+    (folder / "n.jsonl").write_text('{"n": 5}\n')
+    assert preview(text.format("count"), previewer, keep_samples=True)["result"].rows == [[1000]]
+    assert preview(text.format("count"), previewer)["result"].rows == [[1]]
+
+
+def test_an_odd_cell_is_a_bad_row_as_in_a_run(folder):
+    (folder / "n.csv").write_text("k,n\na,1\nb,2\nc,oops\n")
+    steps = preview("CREATE TABLE t WITH (connector = 'file', path = 'n.csv'); SELECT sum(n) FROM t")
+    assert (steps["result"].rows, len(steps["t"].bad)) == ([[3]], 1)
+
+
+def test_a_database_that_is_missing_is_not_created(folder):
+    for columns in ("", "(k TEXT)"):
+        step = preview(f"CREATE TABLE t {columns} WITH (connector = 'sqlite', url = 'sqlite:///new/t.db')")["t"]
+        assert "there is no file" in step.error.message
+    assert list(folder.iterdir()) == []
