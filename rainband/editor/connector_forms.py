@@ -25,6 +25,7 @@ TITLES = {
 # These belong to SQL, and not to a class. Each has its kind, the side that uses it, and its help.
 OF_SQL: dict[str, tuple[FieldKind, str, str]] = {
     "cache_s": ("number", "source", "Ask the database for single keys, and keep each answer for so many seconds."),
+    "cache_rows": ("number", "source", "With `cache_s`, at most so many answers are kept."),
     "batch_s": ("number", "source", "Rows are collected for up to so many seconds."),
     "batch_rows": ("number", "source", "At most so many rows are collected."),
     "idle_s": ("number", "source", "After so many seconds without rows, event time goes on without this source."),
