@@ -203,9 +203,10 @@ def _problems_of_keys(declared: DeclaredComponent, bolt: StatefulBolt) -> Iterat
         elif subscription.kind == GLOBAL:
             lengths.setdefault(0, subscription.source)
         elif subscription.kind == ALL and not sides:
+            is_side = (subscription.source, subscription.stream) in side_inputs_of(bolt)
             if not any(state.shared for state in states):
                 yield f"all_grouping({subscription.source!r}) gives no key: declare the state with shared=True"
-            elif not overrides(bolt, "execute"):
+            elif not overrides(bolt, "execute") and not (operator is not None and is_side):
                 yield f"all_grouping({subscription.source!r}) gives tuples without a window: define execute(self, tup)"
         elif not only_shared:
             yield (

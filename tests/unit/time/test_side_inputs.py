@@ -8,7 +8,16 @@ from math import inf
 import pytest
 
 from kit.waiting import Events, check_counts, count_below, drain, run_with_trouble, written
-from rainband import InvalidTopology, ListState, LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
+from rainband import (
+    InvalidTopology,
+    ListState,
+    LocalCluster,
+    Operator,
+    ReliableSpout,
+    State,
+    StatefulBolt,
+    TopologyBuilder,
+)
 from rainband.worker.tasks import side_inputs
 
 ROWS = 400
@@ -188,3 +197,16 @@ def test_wrong_side_inputs_are_refused(sides, message):
     bolt.side_inputs = sides
     with pytest.raises(InvalidTopology, match=message):
         around(bolt, Rules())
+
+
+def test_an_operator_takes_a_side_input_that_goes_to_all_tasks_without_execute():
+    class Kind(StatefulBolt, operator=Operator):
+        lateness_s = 0
+        side_inputs = ["rules"]
+        rules = ListState(shared=True)
+
+    builder = TopologyBuilder("sides")
+    builder.set_spout("rules", Rules())
+    builder.set_spout("main", Rules())
+    builder.set_bolt("kind", Kind()).all_grouping("rules").fields_grouping("main", ["rule"])
+    assert "kind" in builder.create_topology().components
