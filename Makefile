@@ -2,6 +2,7 @@
 # make test           lint, types, unit tests, examples, the seed corpus and a real kill; needs only Python
 # make test-deps      install the servers of test-full: Debian's packages (asks for root), and jars in ~/.cache
 # make test-full      all other tests: uncompiled, real servers, simulations and faults
+# make test-beam      Apache Beam's own tests on this runner, and ours; writes the manual's capability matrix
 # make test-kubernetes  install and upgrade the chart against a real API server; needs micromamba and openssl
 # make docs           build the manual as a searchable site
 # make wheel          build a fully optimised wheel in dist/
@@ -9,6 +10,7 @@
 # make lock           lock new test libraries in tests/constraints.txt; ARGS=--upgrade updates all
 # make bench          measure this machine; ARGS=--help lists the benchmarks
 # make bench-peers    measure other systems beside rainband
+# make bench-beam     measure the Beam runner beside Beam's own
 # make bench-faults   time the recovery from each fault
 # make exact          a million tuples by each grouping, a slow sink, long cuts: about 20 minutes
 # make chaos          every fault that has a test, also the slow ones; some need root
@@ -48,7 +50,7 @@ BUILT := RAINBAND_EXPECT=$(EXPECT) $(BIN)/python -P -m pytest
 BENCH := mkdir -p .venv/bench && ln -sfn ../../benchmarks .venv/bench/benchmarks && \
 	PYTHONPATH=$(CURDIR)/.venv/bench $(BIN)/python -P -m benchmarks
 
-.PHONY: help docs demo test test-deps test-full test-kubernetes smoke wheel release lock bench-faults lint types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery series exactly-once exact bench bench-peers install clean
+.PHONY: help docs demo test test-deps test-full test-beam test-beam-quick bench-beam test-kubernetes smoke wheel release lock bench-faults lint types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery series exactly-once exact bench bench-peers install clean
 
 help:
 	@sed -n 's/^# \(make .*\)/\1/p' Makefile
@@ -68,9 +70,26 @@ test-full: .venv/full $(INSTALLED)
 	PYTEST_ADDOPTS=--timeout=2400 nice -n 19 $(MAKE) simulation > .venv/simulation.log 2>&1 & \
 	$(BUILT) -q -n $$(($(JOBS) + 1)) --dist loadfile -m 'not (slow and faults)' tests/faults tests/integration; real=$$?; \
 	wait $$!; simulated=$$?; cat .venv/simulation.log; test $$real$$simulated = 00
+	$(MAKE) test-beam-quick
 
 test-deps: .venv/full $(INSTALLED)
 	PYTHONPATH=tests:examples $(BIN)/python -P -m kit.install
+
+# Beam holds back pyarrow and protobuf, so it has an environment of its own. That finds all other packages in .venv.
+BEAM := RAINBAND_EXPECT=$(EXPECT) PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 PYTHONPATH=tests .venv/beam/bin/python -P -m pytest -q -p pytest_timeout
+BEAMS_OWN := $(BEAM) -c /dev/null -p no:cacheprovider -p beam.suite --timeout=300 -W ignore --pyargs
+BEAM_MODULES := runners.portability.fn_api_runner.fn_runner_test::FnApiRunnerTest testing.test_stream_test io.textio_test metrics.metric_test \
+	$(foreach name,combinefn_lifecycle combiners deduplicate dofn_lifecycle ptransform sideinputs trigger userstate util window,transforms.$(name)_test)
+
+test-beam: .venv/beam/made $(INSTALLED)
+	$(BEAM) tests/beam
+	$(BEAMS_OWN) -p xdist.plugin -n $(JOBS) --outcomes .venv/beam/outcomes.json $(addprefix apache_beam.,$(BEAM_MODULES))
+	$(BIN)/python tests/beam/matrix.py .venv/beam/outcomes.json docs/writing/beam.md
+
+test-beam-quick: .venv/beam/made $(INSTALLED)
+	$(BEAMS_OWN) apache_beam.transforms.userstate_test apache_beam.transforms.sideinputs_test apache_beam.transforms.window_test \
+		> .venv/beam/quick.log 2>&1 & \
+	$(BEAM) -m 'not slow' tests/beam; ours=$$?; wait $$!; beams=$$?; cat .venv/beam/quick.log; test $$ours$$beams = 00
 
 test-kubernetes: .venv/tools .venv/kubernetes/bin/helm $(INSTALLED)
 	PATH="$(CURDIR)/.venv/kubernetes/bin:$$PATH" $(BUILT) -q tests/kubernetes
@@ -105,6 +124,8 @@ lock: .venv/made
 	$(BIN)/python -m pip install --quiet $(LOCKED) uv
 	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --no-header --no-annotate $(ARGS) \
 		--output-file tests/constraints.txt setup.cfg tests/requirements.txt tests/requirements-full.txt
+	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --no-header --no-annotate $(ARGS) \
+		--output-file tests/beam/constraints.txt tests/beam/requirements.txt
 
 install: $(INSTALLED)
 
@@ -175,6 +196,9 @@ simulate-bugs: .venv/tools $(INSTALLED)
 bench-peers: $(INSTALLED)
 	$(BENCH) peers --rounds $(or $(ROUNDS),3) $(ARGS)
 
+bench-beam: .venv/beam/made $(INSTALLED)
+	$(BENCH) beam --rounds $(or $(ROUNDS),3)
+
 # ARGS names one benchmark, see `make bench ARGS=--help`; without it all run and docs/benchmarks.md is written.
 bench: .venv/tools $(INSTALLED)
 	$(BENCH) $(or $(ARGS),all)
@@ -198,6 +222,12 @@ $(INSTALLED): .venv/made $(SOURCES)
 
 .venv/full: .venv/tools tests/requirements-full.txt
 	$(BIN)/python -m pip install --quiet --no-compile $(LOCKED) -r tests/requirements.txt -r tests/requirements-full.txt
+	@touch $@
+
+.venv/beam/made: .venv/tools tests/beam/requirements.txt tests/beam/constraints.txt
+	$(BIN)/python -m venv --clear --without-pip .venv/beam
+	$(BIN)/python -m pip --python .venv/beam/bin/python install --quiet --no-compile --no-deps -r tests/beam/constraints.txt
+	for site in .venv/beam/lib/python*/site-packages; do echo "$(CURDIR)/.venv/$${site#.venv/beam/}" > $$site/outer.pth; done
 	@touch $@
 
 clean:

@@ -36,6 +36,7 @@ LAYERS = (
     ("tables",),
     ("sql",),
     ("streams",),
+    ("beam",),
     ("", "storm"),  # the names users import
     ("demo",),
     ("cli", "ui", "drpc", "editor"),
@@ -44,15 +45,18 @@ LAYERS = (
 RANK = {room: rank for rank, line in enumerate(LAYERS) for room in line}
 # Written as a user would: they know the names users import and the formats, and no other room.
 LIBRARIES = {
+    "beam",
     "connections", "formats", "sql", "streams", "windows", "joins", "patterns", "sinks", "sources",
     "tables",
 }
+LAUNCHERS = {"beam/launching.py"}  # it reads settings, keys and requirements, as the command line does
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary
 
 # Each folder of the worker may import those before it; "" are the files beside the folders.
 WORKER_FOLDERS = ("letters", "flow", "trees", "tasks", "offloop", "reporting", "storage", "", "process")
 
 HOMES = {
+    "apache_beam": {"beam"},
     "duckdb": {"sql"},
     "sqlglot": {"sql", "editor"},
     "sqlalchemy": {"connections", "editor", "sinks", "sources", "sql", "tables"},
@@ -219,6 +223,8 @@ def layer_faults(path: Path, tree: ast.AST) -> Iterator[str]:
         if top != "rainband":
             if room not in HOMES.get(top, {room}):
                 yield f"{where}: {top} belongs to {', '.join(sorted(HOMES[top]))}"
+            continue
+        if path.relative_to(PACKAGE).as_posix() in LAUNCHERS:
             continue
         for target in {rest[0]} if rest else {name if name in RANK else "" for name in names}:
             if room in LIBRARIES and target not in {"", "extras", "buckets", "models", room, *libraries_below(room)}:

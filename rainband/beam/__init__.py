@@ -1,0 +1,41 @@
+"""Runs Apache Beam pipelines on rainband: `python job.py --runner=rainband.beam.RainbandRunner`.
+
+`fusion` cuts a pipeline into *stages*, and `assembly` makes a bolt of each. One call of such a bolt is one bundle,
+which Beam's own operations process (`bundles`). A tuple carries a *chunk* of many encoded elements (`chunks`,
+`outputs`), and the bolt's clock is the stage's input watermark.
+
+Each kind of stage has an operator: `stateless`, `scripted` (TestStream), `grouping` and `triggers` (GroupByKey),
+`pardo` (side inputs), `stateful` and `splittable`. rainband's key is a *lane*, which stands for many of Beam's keys.
+What a lane remembers is in `records` and `agenda`.
+"""
+
+from __future__ import annotations
+
+from importlib import import_module
+from importlib.util import find_spec
+from typing import TYPE_CHECKING
+
+from rainband.extras import missing_extra
+
+if TYPE_CHECKING:
+    from rainband.beam.connectors import ReadFromSpout, WriteToSink
+    from rainband.beam.result import RainbandResult
+    from rainband.beam.runner import RainbandOptions, RainbandRunner
+
+__all__ = ["RainbandOptions", "RainbandResult", "RainbandRunner", "ReadFromSpout", "WriteToSink"]
+
+_HOME_OF = {
+    "RainbandOptions": "runner",
+    "RainbandResult": "result",
+    "RainbandRunner": "runner",
+    "ReadFromSpout": "connectors",
+    "WriteToSink": "connectors",
+}
+
+
+def __getattr__(name: str) -> object:
+    if name not in _HOME_OF:
+        raise AttributeError(f"module 'rainband.beam' has no attribute {name!r}")
+    if find_spec("apache_beam") is None:
+        raise missing_extra("rainband.beam", "apache-beam", "beam")
+    return getattr(import_module(f"rainband.beam.{_HOME_OF[name]}"), name)

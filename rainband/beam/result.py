@@ -1,0 +1,128 @@
+"""`RainbandResult`, the handle of a job."""
+
+from __future__ import annotations
+
+import math
+from contextlib import ExitStack, suppress
+from typing import Any
+
+from apache_beam.metrics.metric import MetricsFilter
+from apache_beam.runners.runner import PipelineResult, PipelineState
+
+from rainband import NotReached, Refused, Running, TopologyFailed, TopologyNotFound
+from rainband.beam.bundles import log
+from rainband.beam.metrics import LATE, Totals
+from rainband.beam.stages import METRICS, Failures
+
+
+class RainbandResult(PipelineResult):  # type: ignore[misc]
+    """What `pipeline.run()` returns. `running` is the job's topology, or None if the pipeline is empty.
+
+    A job that has ended is removed from its cluster when this object notices. But a streaming job that has failed
+    stays, so that `--update` can continue from its last checkpoint.
+    """
+
+    def __init__(
+        self, running: Running | None, resources: ExitStack, failures: Failures | None, is_endless: bool
+    ) -> None:
+        super().__init__(PipelineState.RUNNING if running else PipelineState.DONE)
+        self.running = running
+        self._resources, self._failures, self._is_endless = resources, failures, is_endless
+        self._version = running.versions()[-1].number if running and failures is None else 0
+        self._totals: dict[str, bytes] = {}
+        self._error: BaseException | None = None
+        self._errors, self._topology_id = 0, ""
+        self._shown: set[str] = set()
+
+    @property
+    def state(self) -> Any:
+        """Beam's PipelineState."""
+        self._follow(0.0)
+        return self._state
+
+    def wait_until_finish(self, duration: float | None = None) -> Any:
+        """Wait for the end, or for `duration` milliseconds, and return the state.
+
+        If the job fails in this process, it raises the error of the step. On a cluster it raises TopologyFailed, with
+        the step and the traceback.
+        """
+        try:
+            self._follow(duration / 1000 if duration else math.inf)
+        except KeyboardInterrupt:
+            if self._failures is not None:
+                self._end(PipelineState.CANCELLED)
+            elif self.running is not None:
+                log.warning("the job goes on; to end it: rainband kill %s", self.running.name)
+            raise
+        if self._error is not None:
+            raise self._error
+        return self._state
+
+    def cancel(self) -> Any:
+        """End the job at once, without closing its windows. Returns the state."""
+        if self.state == PipelineState.RUNNING:
+            with suppress(NotReached, TopologyFailed):
+                self.metrics()
+            self._end(PipelineState.CANCELLED, remove=True)
+        return self._state
+
+    def drain(self) -> None:
+        """Raises Refused."""
+        raise Refused("rainband cannot drain a Beam job", "Use --update to change it, or cancel() to end it")
+
+    def metrics(self) -> Totals:
+        """Beam's metrics, so far or at the end."""
+        if self.running is not None and self._state == PipelineState.RUNNING:
+            self._totals = self.running.state(METRICS).get("totals", {})
+        return Totals(self._totals)
+
+    def _follow(self, timeout_s: float) -> None:
+        running = self.running
+        if running is None or self._state != PipelineState.RUNNING:
+            return
+        try:
+            found = running.wait_until(self._has_ended, timeout_s)
+            if self._was_updated():
+                self._end(PipelineState.UPDATED)
+            elif found.drained:
+                self._warn_of_late_elements()
+                self._end(PipelineState.DONE, remove=True)
+            else:
+                errors = [error.traceback or error.error for error in running.errors()]
+                raise TopologyFailed(f"{running.name} cannot start: {''.join(errors[-1:])}")
+        except NotReached:
+            return
+        except TopologyNotFound:
+            self._end(PipelineState.CANCELLED)
+        except TopologyFailed as failure:
+            self._error = self._failures[0] if self._failures else failure
+            self._end(PipelineState.FAILED, remove=not self._is_endless)
+
+    def _has_ended(self, statistics: Any) -> bool:
+        assert self.running is not None
+        if not self._failures and statistics.errors + statistics.restarts > self._errors:
+            self._errors = statistics.errors + statistics.restarts
+            for text in {f"{error.component}: {error.error}" for error in self.running.errors()} - self._shown:
+                self._shown.add(text)
+                log.warning("%s", text)
+        if statistics.topology_id != self._topology_id:  # by an update, or only by a rebalance
+            if self._was_updated():
+                return True
+            self._topology_id = statistics.topology_id
+        # In this process, a worker restarts only if a spout or a sink cannot be opened.
+        cannot_start = self._failures is not None and statistics.restarts > 0
+        return bool(statistics.drained or cannot_start)
+
+    def _was_updated(self) -> bool:
+        assert self.running is not None
+        return self._failures is None and self.running.versions()[-1].number != self._version
+
+    def _warn_of_late_elements(self) -> None:
+        for found in self.metrics().query(MetricsFilter().with_namespace("rainband").with_name(LATE))["counters"]:
+            log.warning("'%s' has dropped %d late element(s)", found.key.step, found.committed)
+
+    def _end(self, state: str, remove: bool = False) -> None:
+        self._state = state
+        with self._resources, suppress(TopologyNotFound):
+            if remove and self.running is not None and self._failures is None:
+                self.running.kill(wait_s=0)

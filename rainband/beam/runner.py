@@ -1,0 +1,111 @@
+"""`RainbandRunner` and its options."""
+
+from __future__ import annotations
+
+import re
+import secrets
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from apache_beam.options.pipeline_options import GoogleCloudOptions, PipelineOptions, SetupOptions, StandardOptions
+from apache_beam.runners.runner import PipelineRunner
+from apache_beam.transforms.environments import EmbeddedPythonEnvironment
+
+from rainband import Refused, UsageError
+from rainband.beam import launching
+from rainband.beam.assembly import topology_of
+from rainband.beam.bundles import log
+from rainband.beam.fusion import Fused, Fusion
+from rainband.beam.refusals import check_applied
+from rainband.beam.result import RainbandResult
+from rainband.beam.session import plain_options, save_session
+from rainband.beam.stages import Failures, Job, Kind
+
+PART_BYTES, PART_BYTES_WITH_BUDGET = 32 << 20, 1 << 20
+
+
+class RainbandOptions(PipelineOptions):  # type: ignore[misc]
+    """The options of this runner. It also reads --job_name, --update, --transform_name_mapping, --requirements_file."""
+
+    @classmethod
+    def _add_argparse_args(cls, parser: Any) -> None:
+        nimbus = "The Nimbus of a cluster, or several with commas between. Without it, the job runs in this process."
+        parser.add_argument("--rainband_nimbus", metavar="HOST:PORT", help=nimbus)
+        parser.add_argument("--rainband_workers", type=int, metavar="N", help="The number of workers (default: 1).")
+        config = "A setting of rainband, such as topology.state.memory.mb=256. May be repeated."
+        parser.add_argument("--rainband_config", action="append", metavar="KEY=VALUE", help=config)
+
+
+class RainbandRunner(PipelineRunner):  # type: ignore[misc]
+    """Runs a pipeline in this process, or with --rainband_nimbus on a cluster. What cannot run raises Refused.
+
+    In this process, `run` returns when a bounded pipeline or a TestStream has ended. Otherwise it returns at once.
+    """
+
+    runs_rainband_connectors = True
+
+    def apply(self, transform: Any, input: Any, options: Any) -> Any:  # noqa: A002
+        check_applied(transform)
+        return super().apply(transform, input, options)
+
+    def default_environment(self, options: Any) -> Any:
+        return EmbeddedPythonEnvironment.default()
+
+    def run_portable_pipeline(self, pipeline: Any, options: Any) -> RainbandResult:
+        own, cloud = options.view_as(RainbandOptions), options.view_as(GoogleCloudOptions)
+        nimbus, texts = own.rainband_nimbus, own.rainband_config or []
+        check_options(options)
+        settings, config = launching.settings_of([texts] if isinstance(texts, str) else texts, own.rainband_workers)
+        # Before Beam 2.65, a Reshuffle forgot the panes, which its expansion still does on request.
+        keeps_reshuffle = not options.is_compat_version_prior_to("2.65.0")
+        fused = Fusion(pipeline, settings["topology.workers"], not nimbus, keeps_reshuffle).run()
+        if not fused.stages:
+            return RainbandResult(None, ExitStack(), None, False)
+        if nimbus and (file := options.view_as(SetupOptions).requirements_file):
+            settings["topology.requirements"] = launching.pinned_requirements(file)
+        job = job_of(fused, options, settings)
+        topology = topology_of(cloud.job_name or automatic_name(), fused, job, settings)
+        is_endless = any(stage.emits_endlessly for stage in fused.stages)
+        with ExitStack() as resources:
+            if nimbus:
+                client = resources.enter_context(launching.connect(nimbus, config))
+                update = (cloud.transform_name_mapping or {}) if cloud.update else None
+                running = launching.submit(client, topology, fused.stages, update)
+                log.info("submitted %s; to watch it: rainband monitor %s", running.name, running.name)
+            else:
+                running = launching.start_here(resources, topology, settings, job.has_test_stream)
+            result = RainbandResult(running, resources.pop_all(), job.failures, is_endless)
+        must_end = job.has_test_stream or not (is_endless or options.view_as(StandardOptions).no_wait_until_finish)
+        if not nimbus and must_end:  # as Beam's local runners do, on which many programs rely
+            result.wait_until_finish()
+        return result
+
+
+def check_options(options: Any) -> None:
+    """Raises UsageError, or Refused for an option that would be ignored although the job needs it."""
+    nimbus, cloud = options.view_as(RainbandOptions).rainband_nimbus, options.view_as(GoogleCloudOptions)
+    if cloud.update and not (nimbus and cloud.job_name):
+        raise UsageError("--update replaces a job on a cluster", "Name it with --rainband_nimbus and --job_name")
+    setup = options.view_as(SetupOptions)
+    if nimbus and (setup.setup_file or setup.extra_packages):
+        what = f"rainband does not install {'--setup_file' if setup.setup_file else '--extra_package'}"
+        raise Refused(what, "The script's folder is uploaded anyway. List other packages in --requirements_file")
+
+
+def job_of(fused: Fused, options: Any, settings: dict[str, Any]) -> Job:
+    is_local = not options.view_as(RainbandOptions).rainband_nimbus
+    return Job(
+        options=plain_options(options),
+        session={} if is_local else save_session(options),
+        failures=Failures() if is_local else None,
+        part_bytes=PART_BYTES if settings.get(launching.BUDGET) is None else PART_BYTES_WITH_BUDGET,
+        has_test_stream=any(stage.kind is Kind.TEST_STREAM for stage in fused.stages),
+        has_changing_sides=any(side.is_eager for stage in fused.stages for side in stage.sides),
+    )
+
+
+def automatic_name() -> str:
+    script = re.sub(r"[^A-Za-z0-9]+", "-", Path(sys.argv[0]).stem).strip("-")[:40]
+    return f"{script or 'beam'}-{secrets.token_hex(3)}"

@@ -1,0 +1,128 @@
+"""A pipeline as data: its stages, the edges between them, and what all of them share."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import Any
+
+METRICS = "metrics"
+"""The name of the bolt that adds up Beam's metrics, and of the stream that leads to it."""
+TEST_CLOCK = ("processing-time", "clock")
+"""The stage whose watermark is the processing time of a TestStream, and its stream, which carries nothing."""
+
+
+class Kind(Enum):
+    """What a stage begins with."""
+
+    IMPULSE = auto()
+    SPOUT = auto()
+    TEST_STREAM = auto()
+    PASS = auto()  # Flatten and Reshuffle
+    GROUP = auto()  # a GroupByKey with one pane for each window
+    BATCH_TRIGGERS = auto()
+    TRIGGERS = auto()
+    PARDO = auto()  # with side inputs, or one that needs stable input
+    STATEFUL = auto()
+    SPLITTABLE = auto()
+
+
+class Route(Enum):
+    """How the elements of an edge are cut into tuples."""
+
+    TURN = auto()  # evenly over the lanes
+    RESTRICTION = auto()  # to the lane that has got the least work
+    KEY = auto()  # whole elements, by key
+    VALUES = auto()  # only the values, by key and window
+    WINDOWS = auto()  # the same, with a tuple for each window
+    SIDE = auto()  # to all tasks
+    ROW = auto()  # one tuple for each element, for a sink
+
+
+@dataclass(frozen=True)
+class Side:
+    """A side input. `source` is the component and the stream that it comes from."""
+
+    tag: str
+    collection: str
+    source: tuple[str, str]
+    is_endless: bool
+    is_eager: bool = False
+    """Whether a window can be read as soon as it has a value, and not only when it has ended."""
+    replaces: bool = False
+    """Whether a later pane replaces the earlier ones."""
+    by_key: bool = False
+    """Whether a pane replaces only the values of its own key."""
+    is_single: bool = False
+
+
+@dataclass(frozen=True)
+class Edge:
+    """A collection that leaves a stage on the stream `stream`."""
+
+    stream: str
+    collection: str
+    route: Route
+    lanes: int = 1
+    side: Side | None = None
+    fields: tuple[str, ...] = ()
+    step: str = ""
+
+    @property
+    def output(self) -> str:
+        """The name of its operation, which no step of the user has."""
+        return f"rainband/output/{self.stream}"
+
+
+@dataclass
+class Stage:
+    """The transform `step` and all that are fused behind it. Elements enter them at the collection `head`."""
+
+    name: str
+    step: str
+    kind: Kind
+    head: str
+    is_endless: bool
+    """Whether its input is unbounded."""
+    inputs: dict[tuple[str, str], str] = field(default_factory=dict)
+    """The collection of each main input, by component and stream."""
+    sides: list[Side] = field(default_factory=list)
+    edges: list[Edge] = field(default_factory=list)
+    descriptor: bytes = b""
+    """Its transforms, as Beam's ProcessBundleDescriptor."""
+    layout: dict[str, str] = field(default_factory=dict)
+    emits_endlessly: bool = False
+    finalizes: bool = False
+    """Whether one of its DoFns asks for bundle finalization."""
+    needs_stable_input: bool = False
+    gathers: bool = False
+    """Whether it waits for a large bundle, because each bundle becomes a file."""
+    combine: bytes = b""
+    """The CombinePayload, if it groups the accumulators of a lifted combiner."""
+    script: list[tuple[int, bytes]] = field(default_factory=list)
+    """For a TestStream: the watermark after each event, and the chunk that the event adds."""
+
+    @property
+    def input(self) -> str:
+        """The collection of its only main input."""
+        return next(iter(self.inputs.values()))
+
+
+class Failures(list[BaseException]):
+    """The errors of a job that runs in this process. The copies that its tasks get are the same list."""
+
+    def __deepcopy__(self, memo: object) -> Failures:
+        return self
+
+
+@dataclass(frozen=True)
+class Job:
+    """What all stages share. `failures` is None on a cluster."""
+
+    options: dict[str, Any]
+    session: dict[str, bytes]
+    failures: Failures | None
+    part_bytes: int
+    """How much encoded input a GroupByKey decodes at once."""
+    has_test_stream: bool
+    has_changing_sides: bool

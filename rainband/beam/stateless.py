@@ -1,0 +1,70 @@
+"""Stages that process their input as it arrives."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from apache_beam.transforms.window import GlobalWindow
+from apache_beam.utils.windowed_value import create
+
+from rainband import ReliableSpout, Tuple
+from rainband.beam.chunks import elements_of, unpack
+from rainband.beam.operator import StageOperator
+from rainband.beam.stages import Kind
+from rainband.beam.times import MIN, micros_of
+
+
+class Stateless(StageOperator):
+    """Begins with a Flatten, a Reshuffle, an Impulse or a spout. The clock after a spout subtracts its lateness."""
+
+    def __init__(self, bolt: Any) -> None:
+        super().__init__(bolt)
+        self.keyed = False
+        self.waits = self.stage.kind is Kind.SPOUT or self.stage.finalizes
+        self.coders: dict[str, Any] = {}
+
+    def take(self, tups: list[Tuple]) -> None:
+        windows = (GlobalWindow(),)
+        if self.stage.kind is Kind.IMPULSE:
+            self.run([create(b"", MIN, windows)])
+        elif self.stage.kind is Kind.SPOUT:
+            fields = tups[0].fields
+            self.run(create(dict(zip(fields, tup.values, strict=True)), micros_of(tup.time), windows) for tup in tups)
+        elif self.stage.inputs:  # a Flatten may have none
+            self.run(self.elements(tups))
+
+    def elements(self, tups: list[Tuple]) -> Iterator[Any]:
+        for tup in tups:
+            collection = self.stage.inputs[tup.component, tup.stream]
+            if collection not in self.coders:
+                self.coders[collection] = self.bundles.coder_of(collection).get_impl()
+            for _, _, rows in unpack(tup["chunk"]):
+                yield from elements_of(self.coders[collection], rows)
+
+
+class Impulse(ReliableSpout):
+    """Emits one tuple and finishes. From then on, the watermarks below follow the holds of the stages."""
+
+    outputs = ("at",)
+    has_emitted = False
+
+    def __init__(self, is_dated: bool) -> None:
+        if is_dated:
+            self.event_time = earliest
+
+    def next_tuple(self) -> None:
+        if not self.has_emitted:
+            self.has_emitted = True
+            self.emit([0], message_id=0)
+        self.finish()
+
+    def position(self) -> bool:
+        return self.has_emitted
+
+    def seek(self, position: bool) -> None:
+        self.has_emitted = position
+
+
+def earliest(values: object, stream: str) -> float:
+    return MIN / 1e6

@@ -1,0 +1,196 @@
+"""Connectors, options, failures and refusals, in one process."""
+
+import sqlite3
+import traceback
+from collections import Counter
+from contextlib import closing
+from typing import NamedTuple
+
+import apache_beam as beam
+import pytest
+from apache_beam.io.gcp.pubsub import WriteToPubSub
+from apache_beam.io.kafka import ReadFromKafka
+from apache_beam.runners.runner import PipelineState
+from apache_beam.testing.test_stream import TestStream as Stream
+from apache_beam.transforms import userstate
+from apache_beam.transforms.sql import SqlTransform
+from apache_beam.transforms.window import FixedWindows, Sessions
+from apache_beam.utils.timestamp import Timestamp
+from beam.pipelines import collect, pipeline
+
+from rainband import InvalidConfig, Refused, Spout, TopologyFailed, UsageError
+from rainband.beam import ReadFromSpout, WriteToSink, runner
+from rainband.beam.names import names_of
+from rainband.sinks import SqlSink
+from rainband.sources import IterableSpout
+from rainband.topology.streams import NAME
+
+
+class Total(NamedTuple):
+    user: str
+    start: Timestamp
+    clicks: int
+
+
+class Ordered(beam.DoFn):
+    SEEN = userstate.OrderedListStateSpec("seen", beam.coders.VarIntCoder())
+
+    def process(self, pair, seen=beam.DoFn.StateParam(SEEN)):
+        seen.add((Timestamp(pair[1]), pair[1]))
+        seen.clear_range(Timestamp(0), Timestamp(2))
+        yield [value for _, value in seen.read_range(Timestamp(0), Timestamp(9))]
+
+
+def rows_of(path, query):
+    with closing(sqlite3.connect(path)) as database:
+        return database.execute(query).fetchall()
+
+
+def test_a_spout_is_read_in_its_event_time_and_a_sink_is_written(tmp_path):
+    def total(pair, window=beam.DoFn.WindowParam):
+        return Total(pair[0], window.start, pair[1])
+
+    clicks = IterableSpout([("ann", 1), ("bo", 61), ("ann", 58)], outputs=["user", "at"], event_time="at")
+    with pipeline() as p:
+        users = p | ReadFromSpout(clicks, lateness_s=5) | beam.Map(lambda row: row["user"])
+        totals = users | beam.WindowInto(FixedWindows(60)) | beam.combiners.Count.PerElement() | beam.Map(total)
+        totals | WriteToSink(SqlSink("totals", url=f"sqlite:///{tmp_path}/db"), Total._fields)
+    found = rows_of(tmp_path / "db", "select user, substr(start, 12, 5), clicks from totals order by user")
+    assert found == [("ann", "00:00", 2), ("bo", "00:01", 1)]
+
+
+@pytest.mark.parametrize("event_time", [None, "at"])
+def test_a_spout_can_be_flattened_with_a_bounded_collection(event_time):
+    with pipeline() as p:
+        rows = p | ReadFromSpout(IterableSpout([{"at": 1}], event_time=event_time))
+        both = (rows, p | beam.Create([{"at": 2}])) | beam.Flatten() | beam.Map(lambda row: ("k", row["at"] + 1))
+        found = collect(both | beam.ParDo(Ordered()))
+    assert found[-1] == [2, 3]
+
+
+def test_an_ordered_list_is_sorted_and_cleared_across_bundles():
+    stream = Stream()
+    for value in (5, 1, 9, 3):
+        stream.add_elements([("k", value)])
+    with pipeline() as p:
+        found = collect(p | stream | beam.ParDo(Ordered()))
+    assert found == [[5], [5], [5], [3, 5]]
+
+
+@pytest.mark.parametrize("flags", [[], ["--rainband_config=topology.state.memory.mb=1"], ["--rainband_workers=2"]])
+def test_a_large_input_is_grouped_part_by_part(flags, monkeypatch):
+    monkeypatch.setattr(runner, "PART_BYTES", 2000)
+    monkeypatch.setattr(runner, "PART_BYTES_WITH_BUDGET", 20_000)
+    numbers = range(30_000)
+    with pipeline(*flags) as p:
+        pairs = (
+            p
+            | beam.Create(numbers[::1000])
+            | beam.FlatMap(lambda n: [(m % 7001 * (m % 2), m) for m in range(n, n + 1000)])
+        )
+        found = collect(pairs | beam.GroupByKey() | beam.MapTuple(lambda key, values: (key, len(values))))
+    assert sorted(found) == sorted(Counter(n % 7001 * (n % 2) for n in numbers).items())
+
+
+def test_a_small_output_becomes_one_file(tmp_path):
+    with pipeline() as p:
+        p | beam.Create(["a", "b", "c"]) | beam.io.WriteToText(str(tmp_path / "out"))
+    assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {"out-00000-of-00001": "a\nb\nc\n"}
+
+
+def test_a_failure_has_the_type_the_step_and_the_traceback_of_the_error():
+    def invert(number):
+        return 1 / number
+
+    p = pipeline()
+    p | ReadFromSpout(IterableSpout([0])) | beam.Map(lambda row: row["value"]) | "Invert" >> beam.Map(invert)
+    result = p.run()
+    with pytest.raises(ZeroDivisionError, match="while running 'Invert'") as caught:
+        result.wait_until_finish()
+    assert "return 1 / number" in "".join(traceback.format_exception(caught.value))
+    assert result.state == PipelineState.FAILED
+
+
+def test_a_row_without_a_field_of_the_sink_fails_the_job(tmp_path):
+    p = pipeline()
+    p | beam.Create([{"a": 1}]) | "Save" >> WriteToSink(SqlSink("t", url=f"sqlite:///{tmp_path}/db"), ["a", "b"])
+    with pytest.raises(Exception, match=r"'Save' writes \['a', 'b'\], but got \{'a': 1\}"):
+        p.run()
+
+
+def test_a_spout_that_cannot_be_opened_fails_the_job():
+    class Broken(Spout):
+        outputs = ("a",)
+
+        def open(self, context):
+            raise OSError("no such device")
+
+        def next_tuple(self):
+            pass
+
+    p = pipeline()
+    p | ReadFromSpout(Broken())
+    with pytest.raises(TopologyFailed, match="no such device"):
+        p.run().wait_until_finish()
+
+
+@pytest.mark.parametrize(
+    ("transform", "refusal"),
+    [
+        (lambda: ReadFromKafka({}, ["t"], expansion_service="unused"), "ReadFromKafka, which is a cross-language"),
+        (lambda: SqlTransform("select 1", expansion_service="unused"), "SqlTransform, which is a cross-language"),
+        (lambda: WriteToPubSub("projects/abcdef/topics/abc"), "WriteToPubSub: it has no Pub/Sub"),
+    ],
+)
+def test_foreign_transforms_are_refused_when_they_are_applied(transform, refusal):
+    with pytest.raises(Refused, match=refusal):
+        pipeline() | beam.Create([b""]) | transform()
+
+
+class Primitive(beam.PTransform):
+    def expand(self, collection):
+        return beam.PCollection.from_(collection)
+
+
+@pytest.mark.parametrize(
+    ("transform", "flags", "error", "text"),
+    [
+        ("Odd" >> Primitive(), [], Refused, "'Odd', which is the unknown primitive"),
+        (beam.WindowInto(Sessions(1)) | "Keep" >> beam.ParDo(Ordered()), [], Refused, "Keep', which has state or"),
+        (beam.Keys(), ["--rainband_nimbus=127.0.0.1:1"], Refused, "TestStream 'TestStream' cannot run on a cluster"),
+        (beam.Keys(), ["--update"], UsageError, "--update replaces a job on a cluster"),
+        (beam.Keys(), ["--rainband_config=topology.worker=2"], InvalidConfig, "Did you mean 'topology.workers'"),
+        (beam.Keys(), ["--rainband_config=2"], UsageError, "is not KEY=VALUE"),
+    ],
+)
+def test_what_cannot_run_is_refused_before_the_start(transform, flags, error, text):
+    p = pipeline(*flags)
+    source = p | Stream().add_elements([("k", 1)])
+    found = collect(source)
+    source | transform
+    with pytest.raises(error, match=text):
+        p.run()
+    assert found == []
+
+
+def test_an_empty_pipeline_is_done_and_no_job_can_be_drained():
+    result = pipeline().run()
+    assert result.wait_until_finish() == PipelineState.DONE
+    with pytest.raises(Refused, match="cannot drain"):
+        result.drain()
+
+
+def test_components_are_named_after_their_steps():
+    steps = [
+        "Count/Map(<lambda at a.py:7>)",
+        "a b",
+        "a-b",
+        "metrics",
+        "数",
+        "Very/" * 30 + "Long",
+        "Very/" * 31 + "Long",
+    ]
+    names = list(names_of(steps).values())
+    assert names[0] == "Count.Map-lambda"
+    assert len({*names, "metrics"}) == len(steps) + 1
+    assert all(NAME.fullmatch(f"{name}.side10") for name in names)
