@@ -20,6 +20,7 @@ COMPARISONS = {
     "connectors": "benchmarks.connectors",
     "autoscaling": "benchmarks.autoscaling",
     "sinks": "benchmarks.sinks",
+    "beam": "benchmarks.beam.measure",
     "local-checks": "benchmarks.local_checks",
     "sql": "benchmarks.nexmark.sql_costs",
     "sql-changes": "benchmarks.nexmark.sql_changes",
