@@ -28,8 +28,7 @@ class Clock(Protocol):
 class SystemClock:
     """The machine's clocks."""
 
-    def now(self) -> float:
-        return time.monotonic()
+    now = staticmethod(time.monotonic)  # a turn reads it several times, and a method would take three times as long
 
     def wall(self) -> float:
         return time.time()

@@ -14,7 +14,7 @@ from mypy_extensions import i64
 from rainband.errors import WireError
 from rainband.messaging.frames import ACKS, CREDIT
 from rainband.worker.flow.outbox import HOLD_ROWS, HOLD_SHARE
-from rainband.worker.tasks.run_ready import run_ready
+from rainband.worker.tasks.run_ready import has_long_queue, run_ready
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.trees.pending_limit import PendingLimit
 
@@ -27,6 +27,8 @@ SHARE: Final = 4  # tuples of a pass per task here, so that each of many tasks g
 FRAMES: Final = 256
 READ_TUPLES: Final = 512  # a pass reads no further frame after so many tuples
 SLOW_PASS_S: Final = 0.1  # after such a pass it reads all frames, so that no ack waits long behind tuples
+SKIPPED_MAX: Final = 32  # passes in a row without a turn of the spouts, within SKIPPED_S
+SKIPPED_S: Final = 0.01
 ROOM_LIMIT_MIN: Final = 512  # a spout with a smaller pending limit uses any room at once
 ROOM_S: Final = 0.05
 NEVER: Final = float("inf")
@@ -56,6 +58,8 @@ class WorkerLoop:
         self.timer_at: float = worker.started
         self.wake_at: float = worker.started
         self.passed_at: float = worker.started
+        self.spouts_ran_at: float = worker.started
+        self.skipped: i64 = 0  # passes since then
 
     def run_pass(self, now: float) -> float:
         """Returns when the next pass is due."""
@@ -78,7 +82,7 @@ class WorkerLoop:
             self.timer_at = min(self.timer_at, run_ready(run_queue, worker.clock.now()))
         # This comes before the spouts run, because each finished tree makes room under the pending limit.
         self.tracker.process_trees()
-        more = self.run_spouts(now)
+        more = self.spouts_wait(now) or self.run_spouts(now)
         if self.has_state and worker.keeper.advance_clocks(now):
             more = True
         if worker.probes.is_busy:
@@ -130,6 +134,19 @@ class WorkerLoop:
     def calls_max(self) -> i64:
         usual: i64 = TURN_WITH_STATE if self.has_state else TURN
         return max(usual, self.share_of_tasks())
+
+    def spouts_wait(self, now: float) -> bool:
+        """Whether the spouts skip this pass, because the worker has not caught up with its peers' tuples yet.
+
+        Their rows would only wait in a queue, or be shuffled to other workers because the inboxes here are full.
+        """
+        if self.flusher.outboxes and self.skipped < SKIPPED_MAX and now < self.spouts_ran_at + SKIPPED_S:
+            if self.unread or has_long_queue(self.run_queue):
+                self.skipped += 1
+                return True
+        self.skipped = 0
+        self.spouts_ran_at = now
+        return False
 
     def run_spouts(self, now: float) -> bool:
         """Give each spout a turn. Returns whether one may have more to do at once."""

@@ -134,8 +134,6 @@ class Worker:
         number = topology_number(self.assignment.topology_id, self.assignment.generation)
         self.links = Links(self.address, self.incarnation, number, buffer_bytes)
         wiring = self.wiring
-        self.backlogs = Backlogs(wiring.bolts, self.links)
-        self.loads = ShuffleLoads(self.plan, wiring.targets, self.links)
         self.outboxes: dict[str, Outbox] = {}
         self.inbound = Inbound(
             self.run_queue, self.tracker, wiring.runners, wiring.targets, wiring.credit_limit, wiring.source,
@@ -144,6 +142,8 @@ class Worker:
         bytes_max: int = self.config["topology.max.value.bytes"]
         self.outbound = Outbound(self.tracker, pickle_types, bytes_max, self.value_refused)
         self.flusher = Flusher(self.run_queue, self.tracker, self.links, self.outboxes, self.inbound, self.outbound)
+        self.backlogs = Backlogs(wiring.bolts, self.flusher.send_soon)
+        self.loads = ShuffleLoads(self.plan, wiring.targets, self.flusher.send_soon)
 
     # Assignment
 
@@ -285,6 +285,7 @@ class Worker:
             # The process with the other side of these counters is gone.
             outbox.credit_of_departed.clear()
             outbox.grants.clear()
+            outbox.notes.clear()
         for task in tasks:
             # The address stays the same, but the next process there has not granted any credit yet.
             self.wiring.targets[task].move_to(None, outbox, is_new_process=True)

@@ -95,6 +95,17 @@ class Flusher:
             self.outbound.send_tuples(outbox, link)
         link.send(DATA, message)
 
+    def send_soon(self, address: str, kind: int, message: bytes) -> None:
+        """Send a message with the next frame of tuples or acks if one is waiting, and otherwise at once.
+
+        Messages that go to all peers at regular times would otherwise outnumber the frames with tuples.
+        """
+        outbox = self.outboxes.get(address)
+        if outbox is not None and outbox.dirty:
+            outbox.notes.append((kind, message))
+        else:
+            self.links.link(address).send(kind, message)
+
     def flush_grants(self) -> None:
         """Put grants into the outboxes. Grants for senders that are not in our assignment yet have to wait."""
         waiting = []

@@ -55,7 +55,11 @@ class Outbound:
                 self.send_range(batch, 0, len(batch.rows), link)
 
     def send_reports(self, outbox: Outbox, link: Link) -> None:
-        """Move credit grants and all reports about trees into `link`."""
+        """Move notes, credit grants and all reports about trees into `link`."""
+        if outbox.notes:
+            for kind, message in outbox.notes:
+                link.send(kind, message, None)
+            outbox.notes = []
         if outbox.grants:
             link.send(CREDIT, encode(outbox.grants), None)
             outbox.grants = []

@@ -92,6 +92,7 @@ class Outbox:
         self.verdicts: list[int] = []
         self.timeout_resets: list[int] = []
         self.grants: list[int] = []
+        self.notes: list[tuple[int, bytes]] = []  # other messages with their kinds, see `Flusher.send_soon`
         self.credit_of_departed: dict[int, tuple[int, int]] = {}  # (sent, granted) of tasks that have left that worker
 
     def mark(self) -> None:

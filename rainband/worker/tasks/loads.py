@@ -8,6 +8,7 @@ The same reports carry the rates by which locality.py keeps tuples in their work
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
@@ -16,7 +17,6 @@ from rainband.errors import WireError
 from rainband.groupings.choosers import Shuffle
 from rainband.groupings.specs import LOCAL_OR_SHUFFLE, SPREADING_KINDS
 from rainband.messaging.frames import LOAD
-from rainband.messaging.links import Links
 from rainband.topology.plan import Plan
 from rainband.worker.flow.targets import Edge, Target
 from rainband.worker.tasks.bolts import BoltTask
@@ -96,9 +96,10 @@ class ShuffledBolt:
 class ShuffleLoads:
     """The loads of all tasks that a shuffle chooses from, in this worker and in others."""
 
-    def __init__(self, plan: Plan, targets: dict[int, Target], links: Links) -> None:
+    def __init__(self, plan: Plan, targets: dict[int, Target], send: Callable[[str, int, bytes], None]) -> None:
+        """`send` takes the address of a peer, the kind of a message, and the message."""
         self.targets = targets
-        self.links = links
+        self.send = send
         self.meters: dict[int, LoadMeter] = {}
         self.bolts: list[ShuffledBolt] = []
         self.look_at = 0.0
@@ -124,14 +125,14 @@ class ShuffleLoads:
             changed = {one.task: (one.queue_s, one.cost_s) for one in bolt.targets if self.measure(one, now)}
             if changed:
                 for address in sorted({one.outbox.address for one in bolt.senders if one.outbox is not None}):
-                    self.links.link(address).send(LOAD, encode((changed, {})))
+                    self.send(address, LOAD, encode((changed, {})))
             bolt.adjust()
             for number, stream in bolt.streams.items():
                 if rate := stream.measure(now, bolt.shares):
                     for address in stream.peers:
                         rates.setdefault(address, {})[number] = rate
         for address in sorted(rates):
-            self.links.link(address).send(LOAD, encode(({}, rates[address])))
+            self.send(address, LOAD, encode(({}, rates[address])))
 
     def measure(self, target: Target, now: float) -> bool:
         """Update the load of a task if it runs here. Returns whether it has changed."""

@@ -27,6 +27,15 @@ def run_ready(run_queue: RunQueue, at: float) -> float:
     return due_at
 
 
+def has_long_queue(run_queue: RunQueue) -> bool:
+    """Whether a task that may run has half of the tuples that its inbox has room for, and waits for no batch."""
+    for runners in run_queue.ready:
+        for runner in runners:
+            if isinstance(runner, BoltTask) and runner.batch_wanted == 1 and 2 * runner.input() > runner.inbox_room:
+                return True
+    return False
+
+
 def run_each(run_queue: RunQueue, runners: list[TaskRunner], at: float, due_at: float) -> tuple[float, float]:
     """Give each of `runners` one turn. Returns when the last one ended, and when the first waiting task is due."""
     current_task = run_queue.current_task

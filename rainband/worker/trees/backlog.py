@@ -15,7 +15,6 @@ import msgspec
 
 from rainband.errors import WireError
 from rainband.messaging.frames import BACKLOG
-from rainband.messaging.links import Links
 
 SOON_S = 0.001
 LATER_S = 0.05
@@ -59,9 +58,10 @@ class Backlogs:
     During a round, `look_at` is the next time to check. The first check comes after SOON_S, later ones less often.
     """
 
-    def __init__(self, bolts: Callable[[], Iterable[QueuedTask]], links: Links) -> None:
+    def __init__(self, bolts: Callable[[], Iterable[QueuedTask]], send: Callable[[str, int, bytes], None]) -> None:
+        """`send` takes the address of a peer, the kind of a message, and the message."""
         self._bolts = bolts
-        self._links = links
+        self._send_to = send
         self._number = 0
         self._own: Backlog | None = None
         self._awaited: set[str] = set()
@@ -119,4 +119,4 @@ class Backlogs:
                 self._send(peer, number, True)
 
     def _send(self, peer: str, number: int, answered: bool) -> None:
-        self._links.link(peer).send(BACKLOG, encode((number, answered)))
+        self._send_to(peer, BACKLOG, encode((number, answered)))

@@ -9,7 +9,6 @@ import pytest
 from kit.bench import Bench
 from kit.parts import Numbers, Pass, Sink
 from rainband.errors import WireError
-from rainband.messaging.links import Links
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt, ManualBolt
 from rainband.topology.context import TopologyContext
@@ -89,8 +88,7 @@ def test_what_waits_for_a_slow_bolt_brings_no_more(pass_at: int, last_at: int) -
 
 
 def test_what_is_no_question_is_refused() -> None:
-    links = Links("127.0.0.1:1", 1, 1)
-    backlogs = Backlogs(list, links)
+    backlogs = Backlogs(list, lambda peer, kind, message: None)
     for payload in (b"", b"\x01", b"\x92\xc0\xc3"):
         with pytest.raises(WireError, match="bad question"):
             backlogs.hear("127.0.0.1:2", payload, 0.0)
