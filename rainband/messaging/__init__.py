@@ -2,7 +2,8 @@
 
 The layers, each of which uses only those above it:
 
-    values    encodes rows of tuples, and decodes them to equal values of the same types
+    packing   writes small plain rows at their emit, and reads them
+    values    encodes all other rows, and decodes them to equal values of the same types
     frames    the format of one frame
     link      numbers, receipts, repeats and limits between this process and one peer; pure
     links     all links of a worker, and the process behind each address; pure

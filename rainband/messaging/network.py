@@ -76,6 +76,7 @@ class ZmqNetwork:
         self.address = f"{host}:{self.port}"
         self._out: dict[str, Socket] = {}
         self._unwanted: dict[str, int] = {}
+        self.watched_is_ready = True  # at the end of the last `wait`
         self._poller = zmq.Poller()
         self._poller.register(self._pull, zmq.POLLIN)
         self._poller.register(self._bell.descriptor, zmq.POLLIN)
@@ -152,9 +153,12 @@ class ZmqNetwork:
         return found
 
     def wait(self, timeout_s: float) -> None:
+        self.watched_is_ready = False
         for item, _ in self._poller.poll(poll_ms(timeout_s)):
             if item == self._bell.descriptor:
                 self._bell.clear()
+            elif item is not self._pull:
+                self.watched_is_ready = True
 
     def wake(self) -> None:
         self._bell.ring()

@@ -125,6 +125,7 @@ PACKING_API int64_t packing_put_number(PyObject *buffer, int64_t at, int64_t num
 typedef struct {
     const uint8_t *at, *end;
     PyObject *recent;
+    int has_containers; /* the current row */
 } PackingReader;
 
 static inline int packing_take(PackingReader *reader, int size, uint64_t *number) {
@@ -227,20 +228,24 @@ static inline PyObject *packing_take_value(PackingReader *reader, int depth) {
     Py_ssize_t count = is_map ? packing_take_length(reader, first, MP_SHORT_MAP, MP_MAP_16)
                               : packing_take_length(reader, first, MP_SHORT_ARRAY, MP_ARRAY_16);
     if (count < 0) return NULL;
+    reader->has_containers = 1;
     if (is_map) return packing_take_dict(reader, count, depth - 1);
     return packing_take_items(reader, PyList_New(count), depth - 1);
 }
 
 PACKING_API PyObject *packing_unpack_rows(PyObject *data, int64_t count, int64_t width, PyObject *recent) {
     const uint8_t *start = (const uint8_t *)PyBytes_AS_STRING(data);
-    PackingReader reader = {start, start + PyBytes_GET_SIZE(data), recent};
+    PackingReader reader = {start, start + PyBytes_GET_SIZE(data), recent, 0};
     if (count < 0 || count > reader.end - start || (count > 0 && width < 0)) Py_RETURN_NONE;
     PyObject *rows = PyList_New((Py_ssize_t)count);
     for (Py_ssize_t index = 0; rows != NULL && index < count; index++) {
         PyObject *row = NULL;
+        reader.has_containers = 0;
         int first = reader.at < reader.end ? *reader.at++ : MP_NONE;
         if (packing_take_length(&reader, first, MP_SHORT_ARRAY, MP_ARRAY_16) == width)
             row = packing_take_items(&reader, PyTuple_New((Py_ssize_t)width), PACKING_DEPTH_MAX);
+        /* Such a row is in no cycle. Taking it from the collector later would touch rows that have left the cache. */
+        if (row != NULL && width > 0 && !reader.has_containers) PyObject_GC_UnTrack(row);
         if (row == NULL) Py_CLEAR(rows);
         else PyList_SET_ITEM(rows, index, row);
     }

@@ -307,7 +307,7 @@ def is_busy(engine: Engine, topology_id: str) -> bool:
     spouts = [spout for wiring in wirings for spout in wiring.local_spouts.values()]
     if sum(wiring.offloop.in_flight for wiring in wirings) > sum(spout.runner.is_reading for spout in spouts):
         return True
-    if any(spout.runner.emitter.pending or (spout.reliable and spout.reliable.unfinished.rows) for spout in spouts):
+    if any(spout.runner.emitter.pending or (spout.reliable and spout.reliable.unfinished_count) for spout in spouts):
         return True
     bolts = [bolt for wiring in wirings for bolt in wiring.bolts()]
     has_timers = any(isinstance(bolt, OtherTimersTask) and bolt.has_other_timers for bolt in bolts)

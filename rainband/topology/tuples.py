@@ -95,6 +95,8 @@ class Tuple:
             if position is None:
                 raise self._source.unknown(key)
             return self._values[position]
+        if type(key) is int:
+            return self._values[key]
         position_or_slice: Any = key
         return self._values[position_or_slice]
 
@@ -153,6 +155,8 @@ class TimedTuple(Tuple):
             if position is None:
                 raise self._source.unknown(key)
             return self._values[position]
+        if type(key) is int and 0 <= key < len(self._values) - 1:
+            return self._values[key]
         position_or_slice: Any = key
         return self._values[:-1][position_or_slice]
 

@@ -1,6 +1,6 @@
 """worker: runs tasks, and moves tuples between them.
 
-`Worker.step(now)` (worker.py) does one pass over all work of the process. All tasks take turns on that one thread, so
+`Worker.step(now)` (loop.py) does one pass over all work of the process. All tasks take turns on that one thread, so
 there are no queues between threads and no locks. The folders follow the path of a tuple:
 
     letters/    dead letters and late rows, which are kept until somebody replays them

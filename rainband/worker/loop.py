@@ -141,7 +141,7 @@ class WorkerLoop:
         Their rows would only wait in a queue, or be shuffled to other workers because the inboxes here are full.
         """
         if self.flusher.outboxes and self.skipped < SKIPPED_MAX and now < self.spouts_ran_at + SKIPPED_S:
-            if self.unread or has_long_queue(self.run_queue):
+            if self.unread or (self.run_queue.ready_count > 0 and has_long_queue(self.inbound.runners)):
                 self.skipped += 1
                 return True
         self.skipped = 0
@@ -187,9 +187,10 @@ class WorkerLoop:
         acks smaller ones. At its ceiling the limit cannot make up for the unused room, so the spout does not wait.
         """
         spout.hit_pending_limit = False
+        limit.peers = len(self.flusher.outboxes)
         limit.limit_reached(now, int(spout.acked + spout.failed - spout.timed_out))
         spout.pending_limit = limit.size
-        spout.room_wanted = min(limit.size // HOLD_SHARE, HOLD_ROWS * len(self.flusher.outboxes))
+        spout.room_wanted = min(limit.size // HOLD_SHARE, HOLD_ROWS * limit.peers)
         if spout.room_until == 0.0 and self.room_limit_min <= limit.size < limit.ceiling:
             spout.room_until = now + ROOM_S
 

@@ -8,8 +8,8 @@ An emit never blocks. If the target has no room, the tuple waits in its overflow
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from math import isfinite
-from typing import Any, Final, Union
+from math import inf, isfinite
+from typing import Any, Final, Union, cast
 
 from mypy_extensions import i64
 
@@ -18,13 +18,14 @@ from rainband.acker.tree import Tree, TreeGroup, anchor_of_all
 from rainband.clock import to_seconds
 from rainband.errors import ArgumentForgotten, EmitRefused, ValueRefused
 from rainband.messaging.columns import surely_sendable
+from rainband.messaging.packing import pack_row
 from rainband.messaging.values import PLAIN_TYPES, check_value
 from rainband.state.clocks import AHEAD_MAX_S, BEGINNING, SpoutClock
 from rainband.topology import advice
-from rainband.topology.tuples import CLOSED, Tuple
+from rainband.topology.tuples import CLOSED, Source, Tuple
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.flow.run_queue import Cause
-from rainband.worker.flow.spout_turns import Turn, plain_time_of, time_of
+from rainband.worker.flow.spout_turns import Turn, position_of_time, time_of
 from rainband.worker.flow.targets import Target
 from rainband.worker.flow.task_setup import TaskSetup
 
@@ -76,6 +77,7 @@ class Emitter:
         self.active = False
         self.check_thread: Callable[[], object] | None = None  # set if user code has started threads
         self.time = 0.0
+        self.scratch = bytearray()
 
     @property
     def emitted(self) -> int:
@@ -144,7 +146,9 @@ class Emitter:
             kind = type(value)
             # Comparing with three types first is faster than a lookup in the set.
             if kind is not str and kind is not int and kind is not float and kind not in PLAIN_TYPES:
-                self.check_types(row, out)
+                # Packing is the fastest way to look at all parts of lists and dicts.
+                if (kind is not dict and kind is not list) or pack_row(self.scratch, i64(0), row) < 0:
+                    self.check_types(row, out)
                 break
         return row
 
@@ -445,6 +449,8 @@ class SpoutEmitter(Emitter):
         self.acked_at_once: list[object] = []  # message ids, if acks are turned off
         self.partition = ""
         self.event_time: object = None
+        self.time_source: Source | None = None  # of the last row, and where its rows have their event time
+        self.time_position: i64 = -1
         self.given_time: float | None = None  # of the row that is being emitted, if its source has dated it
         self.event_clock = SpoutClock(0.0)
         self.wall: Callable[[], float] | None = None
@@ -537,21 +543,26 @@ class SpoutEmitter(Emitter):
     def dated(self, row: tuple[object, ...], out: OutputStream) -> tuple[object, ...]:
         """Add the event time from the spout, or the current time. It advances the spout's clock after this turn."""
         assert self.wall is not None
-        wall = self.last_wall
-        time = self.given_time
-        if time is None:
-            time = plain_time_of(self.event_time, row, out.source)
-        if time is None or time > wall:  # the rows of a backlog need no look at the clock
-            wall = self.last_wall = self.wall()
-        if time is None:
-            time = time_of(self.component, self.event_time, row, out.source, wall)
-        if time is None:  # so the row must not move the clock
-            return (*row, self.event_clock.latest(wall))
+        if out.source is not self.time_source:
+            self.time_source, self.time_position = out.source, position_of_time(self.event_time, out.source)
+        given: object = self.given_time
+        if given is None and self.time_position >= 0:
+            given = row[self.time_position]
+        # Most times are floats, and the rows of a backlog need no look at the clock.
+        if type(given) is not float or not -inf < given <= self.last_wall:
+            self.last_wall = self.wall()
+            if self.given_time is None:
+                given = time_of(self.component, self.event_time, row, out.source, self.last_wall)
+            if given is None:  # so the row must not move the clock
+                return (*row, self.event_clock.latest(self.last_wall))
+        time = cast(float, given)
         if self.by_turn and self.turn is None:
             self.begin_turn()
-        self.event_clock.note_disorder(self.event_clock.newest(self.partition) - time)
-        self.event_clock.emitted(time, self.partition, self.run_queue.now, wall if self.ignores_future else None)
-        return row + (time,)
+        clock = self.event_clock
+        if time < clock.clock or self.partition:
+            clock.note_disorder(clock.newest(self.partition) - time)
+        clock.emitted(time, self.partition, self.run_queue.now, self.last_wall if self.ignores_future else None)
+        return row + (given,)
 
     def emit_rows(self, rows: list[Any], start: int, times: Sequence[float | None] | None, partition: str) -> int:
         """Emit a batch from `start` on, where checkpoints replay. It shares one tree, and moves the clock once.

@@ -24,7 +24,7 @@ from rainband.worker.flow.wire import ASK, AckMessage, Ids, RunReader, TupleMess
 if TYPE_CHECKING:
     from rainband.worker.trees.tracker import TreeTracker
 
-PROXIES_MASK: Final = 1023
+PROXIES_MASK: Final = 127  # a proxy that is replaced much later has left the processor's cache
 OnError = Callable[[int, EmitRefused], None]
 decode_data: Final = msgspec.msgpack.Decoder(TupleMessage).decode
 decode_acks: Final = msgspec.msgpack.Decoder(AckMessage).decode

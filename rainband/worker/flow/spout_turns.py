@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from math import inf, isfinite
-from typing import cast
+from math import isfinite
 
 from rainband.acker.tree import Tree
 from rainband.errors import ValueRefused
@@ -24,14 +23,9 @@ class Turn:
         self.message_ids: list[object] = []
 
 
-def plain_time_of(event_time: object, row: tuple[object, ...], source: Source) -> float | None:
-    """`time_of` for most rows, whose named field is a float. None for the others."""
-    if isinstance(event_time, str) and source.stream == "default":
-        position = source.index.get(event_time)
-        if position is not None and type(row[position]) is float:
-            time = cast(float, row[position])
-            return time if -inf < time < inf else None
-    return None
+def position_of_time(event_time: object, source: Source) -> int:
+    """The position of the field that is the event time if it has a float, or -1 if only `time_of` knows the time."""
+    return source.index.get(event_time, -1) if isinstance(event_time, str) and source.stream == "default" else -1
 
 
 def time_of(component: str, event_time: object, row: tuple[object, ...], source: Source, wall: float) -> float | None:

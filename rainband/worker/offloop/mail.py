@@ -106,7 +106,7 @@ class SpoutDelivery(Delivery):
             return 0
         room = int(spout.pending_limit) - len(spout.emitter.pending)
         if self.reliable is not None:  # rows that wait for a retry are not pending, but take memory
-            room = min(room, self.context.config["topology.max.spout.pending"] - len(self.reliable.unfinished.rows))
+            room = min(room, self.context.config["topology.max.spout.pending"] - self.reliable.unfinished_count)
         return max(0, room)
 
     def due_at(self) -> float:

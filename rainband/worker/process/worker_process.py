@@ -87,7 +87,7 @@ from rainband.worker.worker import Worker
 
 logger = logging.getLogger("rainband.worker")
 CHECK_S = 1.0  # how often to look at files and other things that seldom change
-SERVE_S = 0.01  # how often a busy loop reads what the supervisor has sent. An idle one does so in each pass
+SERVE_S = 0.01  # how often a busy loop reads what the supervisor has sent. An idle one is woken by it
 GENERATION_S = 0.02
 ANSWER_S = 2.0
 CRASH_REPORT_S = 10.0
@@ -299,19 +299,23 @@ class WorkerProcess:
             if worker.state is WorkerState.CRASHED:
                 return self._end(1)
             if now >= self.serve_at or deadline > now:
-                self._serve(now, idle=deadline > now)
+                if self._serve(now, idle=deadline > now):
+                    deadline = now  # a message may have brought work, such as a sink's batch to write
                 if self.shell.is_finished(now):
                     return self._end(0)
             if deadline > now:
                 network.wait(min(deadline, self.shell.beat_at, self.check_at, self.shell.stop_at) - clock.now())
             now = clock.now()
 
-    def _serve(self, now: float, *, idle: bool) -> None:
-        """Handle messages of the supervisor. Run periodic checks and send a heartbeat if that is due or work has just
-        ended.
+    def _serve(self, now: float, *, idle: bool) -> bool:
+        """Handle messages of the supervisor, and return whether there were any. Run periodic checks and send a
+        heartbeat if that is due or work has just ended.
         """
-        self.serve_at = now + SERVE_S
-        for message in self.supervisor_link.receive():
+        messages = []
+        if now >= self.serve_at or self.network.watched_is_ready:
+            self.serve_at = now + SERVE_S
+            messages = self.supervisor_link.receive()
+        for message in messages:
             self._obey(message, now)
         if now >= self.check_at:
             self.check_at = now + CHECK_S
@@ -330,6 +334,7 @@ class WorkerProcess:
             logger.info("%s while the supervisor was down: stopping", self.orphan_check.unwanted)
             self.shell.stop_at_once(now)
         self.shell.serve(now, idle=idle)
+        return bool(messages)
 
     def _await_answer(self) -> None:
         """Wait until the supervisor has answered our hello. It names the dead peers, so no tuple may be sent before."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from rainband.topology.components import Bolt, ManualBolt, Spout
+from rainband.topology.components import Bolt, ManualBolt, Spout, overrides
 from rainband.worker.flow.emitters import BoltEmitter, Emitter, ManualEmitter, SpoutEmitter
 from rainband.worker.tasks.bolts import BatchBoltTask, BoltTask, ManualBatchTask, ManualBoltTask, PlainBoltTask
 from rainband.worker.tasks.instruments import Instruments, instrumented, notifying
@@ -81,6 +81,7 @@ def make_spout_task(
         ack = notifying(instruments, component, emitter.task, ack, True)
         fail = notifying(instruments, component, emitter.task, fail, False)
     task = SpoutTask(emitter, instance.next_tuple, ack, without_reason(fail), wait_s)
+    task.hears_acks = instruments is not None or overrides(instance, "ack")
     bind_emits(instance, emitter, instruments)
     bind_methods(instance, {"finish": task.finish})
     return task

@@ -66,6 +66,8 @@ class ReplayingSpout:
         self.position: Callable[[], object] | None = self.position_to_store if can_seek(instance) else None
         self.checkpoints_replay = emitter.acks_wait and self.position is not None
         self.partitions_known = -1  # how many its position had when it was last asked, if that is a dict
+        self.highest_id: int | None = None  # of the rows so far, as long as `count_if_rising` counts them
+        self.counted = 0
         self.hears_acks = overrides(instance, "ack")
         self.user_next: Callable[[], object] = instance.next_tuple
         self.user_ack: Callable[[Any], object] = instance.ack
@@ -91,6 +93,7 @@ class ReplayingSpout:
         self.task = SpoutTask(self.emitter, self.next_tuple, self.ack, self.fail, wait_s)
         if self.checkpoints_replay and not self.hears_acks and self.instruments is None:
             self.task.ack_unheard = self.ack_unheard
+            self.highest_id = -1
         return self.task
 
     def finish(self) -> None:
@@ -144,7 +147,11 @@ class ReplayingSpout:
 
     @property
     def drained(self) -> bool:
-        return self.finished and not self.unfinished.rows
+        return self.finished and self.unfinished_count == 0
+
+    @property
+    def unfinished_count(self) -> int:
+        return len(self.unfinished.rows) + self.counted
 
     @property
     def takes_batches(self) -> bool:
@@ -155,11 +162,32 @@ class ReplayingSpout:
         """Note a row that is about to be emitted. Raises EmitRefused for a message id that is still pending."""
         if message_id is NOT_GIVEN:
             raise argument_forgotten(self.emitter.component, "message_id")
-        if self.checkpoints_replay:
-            self.unfinished.add(message_id, NOT_KEPT)
-        else:
+        if not self.checkpoints_replay:
             row = self.unfinished.emitted(message_id, row_to_keep(values), stream, direct, partition)
             row.time = self.emitter.given_time
+        elif not self.count_if_rising(message_id):
+            self.unfinished.add(message_id, NOT_KEPT)
+
+    def count_if_rising(self, message_id: object) -> bool:
+        """Only count a row whose id is above all earlier ones, such as an offset. It cannot be pending already.
+
+        A dict of all ids since the last checkpoint does not fit into the processor's cache.
+        """
+        highest = self.highest_id
+        if highest is not None and type(message_id) is int and message_id > highest and self.feed is None:
+            self.highest_id = message_id
+            self.counted += 1
+            return True
+        self.stop_counting()
+        return False
+
+    def stop_counting(self) -> None:
+        """Enter the rows that were only counted among the unfinished ones, as all later rows will be."""
+        if self.highest_id is not None:
+            self.highest_id, self.counted = None, 0
+            for message_id in self.emitter.uncovered():
+                if message_id is not None:
+                    self.unfinished.rows.setdefault(message_id, NOT_KEPT)
 
     def emit(
         self,
@@ -211,6 +239,7 @@ class ReplayingSpout:
     def not_sent(self, error: BaseException, message_id: object, values: object, stream: str, known: bool) -> None:
         """Remember a row that was not emitted. It becomes a dead letter unless the spout handles `error`."""
         if known:
+            self.stop_counting()
             self.unfinished.forget(message_id)
         self.letters.unsent = Unsent(error, [message_id], [values], stream)
 
@@ -273,6 +302,10 @@ class ReplayingSpout:
         """Finish the rows of a checkpoint without a call for each. Returns the ids of letters, which need one."""
         rows = self.unfinished.rows
         others: list[object] = []
+        if self.highest_id is not None:
+            others = [message_id for message_id in message_ids if message_id in rows] if rows else []
+            self.counted -= len(message_ids) - len(others)
+            return others
         for message_id in message_ids:
             if rows.get(message_id) is NOT_KEPT:
                 del rows[message_id]

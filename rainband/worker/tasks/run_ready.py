@@ -27,12 +27,11 @@ def run_ready(run_queue: RunQueue, at: float) -> float:
     return due_at
 
 
-def has_long_queue(run_queue: RunQueue) -> bool:
-    """Whether a task that may run has half of the tuples that its inbox has room for, and waits for no batch."""
-    for runners in run_queue.ready:
-        for runner in runners:
-            if isinstance(runner, BoltTask) and runner.batch_wanted == 1 and 2 * runner.input() > runner.inbox_room:
-                return True
+def has_long_queue(runners: dict[int, TaskRunner]) -> bool:
+    """Whether a task that waits for no batch has half of the tuples that its inbox has room for."""
+    for runner in runners.values():
+        if isinstance(runner, BoltTask) and runner.batch_wanted == 1 and 2 * runner.input() > runner.inbox_room:
+            return True
     return False
 
 

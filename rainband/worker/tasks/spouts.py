@@ -63,6 +63,7 @@ class SpoutTask(GatedTask):
         self.room_until = 0.0
         self.active = False
         self.finished = False
+        self.hears_acks = True  # false if its `ack` does nothing
         self.repeats = False  # it has its own `fail`, which may emit a row again
         self.calls_left: i64 = 0  # after `finish`, for rows that have failed since
         self.lost: i64 = 0
@@ -284,7 +285,7 @@ class SpoutTask(GatedTask):
         while self.acked_ids:
             done = self.acked_ids
             self.acked_ids = []
-            for message_id in done:
+            for message_id in done if self.hears_acks else []:
                 try:
                     result = self.on_ack(message_id)
                     if result is not None:

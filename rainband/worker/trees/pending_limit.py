@@ -7,8 +7,10 @@ The limit keeps queues short, so that their tuples stay in the processor's cache
 if that completes clearly more trees per second, and a smaller size if that completes as many. A round ends when as many
 trees have completed as the limit allows.
 
-Three cases need other rules:
+Four cases need other rules:
 
+- There are other workers. Their spouts have trials too, which disturb ours. So the limit doubles without a trial until
+  it allows good frames to all of them, as long as its trees complete within a tenth of a second.
 - The spout ran out of rows during the round. Then the input determines the rate and not the limit, so the round proves
   nothing. The limit doubles, so that rows that have piled up can enter at once.
 - Back-pressure stops the spout before the limit does. Then the limit falls to the number that was pending, and half of
@@ -27,6 +29,8 @@ import math
 
 START = 64
 SMALL = 256  # smaller limits leave too little work for one pass of the loop
+PER_PEER = 1024  # with fewer trees for each other worker, the frames to them are small
+PEERS_S = 0.1  # but no more for that reason than complete in this time
 ROUND_S = 0.05
 GAIN = 0.04  # keep twice the size if it brings at least this much more
 LOSS = -0.03  # keep half the size if it loses no more than this
@@ -47,6 +51,8 @@ class PendingLimit:
         self.timeout_s = timeout_s
         self.hops = hops
         self.size = min(START, ceiling)
+        self.peers = 0  # how many other workers there are
+        self.least = SMALL  # up to here the limit grows without a trial
         self.round_at = now
         self.round_settled = 0
         self.kept_size = self.size
@@ -97,12 +103,13 @@ class PendingLimit:
         self.round_settled = settled
         self.rounds += 1
         rate = done / elapsed
+        self.least = max(SMALL, min(PER_PEER * self.peers, int(rate * PEERS_S)))
         dry, self.dry = self.dry, False
         if dry:
             # The rate of the kept size is unknown now, because it was determined by the source and not by the limit.
             self.keep(self.bounded(2 * max(self.size, self.kept_size), rate), 0.0)
             self.smaller = True
-        elif self.size < SMALL:
+        elif self.size < SMALL or 2 * self.size <= self.least:
             self.keep(self.bounded(2 * self.size, rate), rate)
         elif self.size == self.kept_size:
             self.kept_rate = rate if self.kept_rate == 0.0 else self.kept_rate + NEW * (rate - self.kept_rate)
@@ -124,7 +131,7 @@ class PendingLimit:
         """Start a trial with the next size, if there is one in this direction."""
         self.trial_at = now
         size = self.bounded(max(SMALL, self.size // 2 if self.smaller else 2 * self.size), self.kept_rate)
-        if size == self.size:
+        if size == self.size or (self.smaller and 2 * size <= self.least):
             self.rest_then_turn(now)
         else:
             self.size = size

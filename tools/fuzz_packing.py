@@ -1,0 +1,66 @@
+"""Feeds damaged rows to the C decoder of rainband/messaging/packing.h, under AddressSanitizer and UBSan. Needs GCC.
+
+    .venv/bin/python tools/fuzz_packing.py [INPUTS] [SEED]
+
+Whatever the C decoder accepts, the Python one must read in the same way, and both must write it in the same way.
+"""
+
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from random import Random
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests"))
+
+from kit.twins import compiled_twins
+from rainband.messaging import packing
+
+SCALARS = (None, True, 0, -33, 300, -(1 << 63), 1 << 40, 0.5, "", "word", "é" * 20, "x" * 300, b"\x00", b"y" * 256)
+
+
+def random_value(random: Random, depth: int) -> object:
+    if depth == 0 or random.random() < 0.6:
+        return random.choice(SCALARS)
+    count = random.choice((0, 1, 2, 17))
+    parts = [random_value(random, depth - 1 if count < 3 else 0) for _ in range(count)]
+    return parts if random.random() < 0.5 else {f"k{number}": part for number, part in enumerate(parts)}
+
+
+def damaged(data: bytes, random: Random) -> bytes:
+    for _ in range(random.randint(1, 3)):
+        at = random.randrange(len(data) + 1)
+        put = random.choice((random.randbytes(1), bytes([random.randint(0xC0, 0xDF)]), b"\x91" * 9, data[at : at + 5]))
+        data = data[:at] if random.random() < 0.1 else data[:at] + put + data[at + random.randint(0, 2) :]
+    return data
+
+
+def fuzz(inputs: int, seed: int) -> None:
+    random, accepted = Random(seed), 0
+    recent: list[object] = [None] * packing.RECENT_TEXTS
+    with tempfile.TemporaryDirectory() as directory:
+        twins = compiled_twins(directory, "-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all")
+    for number in range(inputs):
+        if number % 50 == 0:
+            width, count = random.randint(0, 3), random.randint(1, 2)
+            rows = [tuple(random_value(random, 3) for _ in range(width)) for _ in range(count)]
+            whole = b"".join(map(packing.encode, rows))
+        data = damaged(whole, random)
+        found = twins.unpack_rows(data, count, width, recent)
+        if found is not None:
+            accepted += 1
+            assert repr(found) == repr(packing.unpack_rows(data, count, width, recent)), data
+            ours, theirs = bytearray(), bytearray()
+            end = twins.pack_row(ours, 0, found[0])
+            assert end == packing.pack_row(theirs, 0, found[0]), data
+            assert end < 0 or ours[:end] == theirs, data
+    print(f"{inputs:,} inputs, {accepted:,} of them accepted, no fault")
+
+
+if __name__ == "__main__":
+    if "ASAN_OPTIONS" not in os.environ:  # the sanitizer must be loaded first, and must see each allocation
+        library = subprocess.check_output(["cc", "-print-file-name=libasan.so"], text=True).strip()
+        added = {"LD_PRELOAD": library, "ASAN_OPTIONS": "detect_leaks=0", "PYTHONMALLOC": "malloc"}
+        os.execve(sys.executable, [sys.executable, *sys.argv], os.environ | added)
+    fuzz(int(sys.argv[1]) if sys.argv[1:] else 1_000_000, int(sys.argv[2]) if sys.argv[2:] else 1)
