@@ -8,6 +8,7 @@ calls between them are inlined. The default, 1, compiles them side by side, seve
 import contextlib
 import gc
 import os
+import re
 import runpy
 import subprocess
 import sys
@@ -23,6 +24,8 @@ BUILD = runpy.run_path(str(ROOT / "rainband" / "build.py"))
 WISH = os.environ.get("RAINBAND_COMPILE", "")
 LEVEL = os.environ.get("RAINBAND_OPT") or "1"
 PARTS = 12
+# The deallocator of any other class begins by untracking its object.
+UNTRACKED_TRASHCAN = re.compile(r"(\{\n) +CPy_TRASHCAN_BEGIN.*\n((?:.*\n)+?) +CPy_TRASHCAN_END.*\n")
 TWINS = "rainband/messaging/packing.h"
 # mypy sees the user's packages even in an isolated build. Checking pandas and the like would take a minute.
 # Without preserve_asts mypy skips the bodies of functions, which mypyc needs only in the hot files.
@@ -118,6 +121,17 @@ def use_c_twins() -> None:
         function_op(f"rainband.messaging.packing.{name}", list(takes), returns, f"packing_{name}", raises)
 
 
+def free_acyclic_objects_at_once(sources: list[str]) -> None:
+    """Take CPython's trashcan out of the classes that are marked as acyclic, where mypyc also puts it.
+
+    When objects are freed 50 levels deep, it links them by their header for the garbage collector. These objects have
+    none, so it would overwrite their neighbours. Their lists and tuples still use it, which limits the recursion.
+    """
+    for source in map(Path, sources):
+        if source.name.startswith("__native"):
+            source.write_text(UNTRACKED_TRASHCAN.sub(r"\1\2", source.read_text(encoding="utf-8")), encoding="utf-8")
+
+
 def extensions() -> list[Any]:
     """The compiled modules; rainband works without any of them, slower."""
     hot = [name for name in BUILD["HOT"] if (ROOT / name).exists()]
@@ -151,6 +165,7 @@ def extensions() -> list[Any]:
         extension.extra_compile_args = [*extension.extra_compile_args, "-fvisibility=hidden", "-fno-plt", "-w"]
         if not extension.name.startswith("rainband."):  # the large one, which the others only load
             extension.extra_compile_args += ["-include", TWINS]
+            free_acyclic_objects_at_once(extension.sources)
             extension.depends = [*extension.depends, TWINS]
     progress(f"compiling with -O{LEVEL}")
     return built

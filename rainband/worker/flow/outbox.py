@@ -109,12 +109,13 @@ class Outbox:
         batch = self.last_batch
         if batch is None or source is not self.last_source or batch.credited is not credited or batch.is_full:
             batch = self.batch_for(source, credited)
-        end: i64 = pack_row(batch.packed, batch.packed_size, row) if batch.is_plain else -1
-        if end >= 0:
-            batch.packed_size = end
-        else:
-            if batch.is_plain:
+        if batch.is_plain:
+            end = pack_row(batch.packed, batch.packed_size, row)
+            if end >= 0:
+                batch.packed_size = end
+            else:
                 batch = self.batch_of_objects(batch, source)
+        if not batch.is_plain:
             batch.rows.append(row)
         batch.targets.append(task)
         batch.anchors.append(anchor)

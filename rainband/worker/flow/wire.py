@@ -58,8 +58,10 @@ class IdBuffer:
         """`length` is below HAS_REPORT. `report` is 0 if the run carries none."""
         data = self.data
         at = put_number(data, self.size, root, ID_BYTES)
-        at = put_number(data, at, length if report == 0 else length | HAS_REPORT, LENGTH_BYTES)
-        self.size = at if report == 0 else put_number(data, at, report, ID_BYTES)
+        if report == 0:
+            self.size = put_number(data, at, length, LENGTH_BYTES)
+        else:
+            self.size = put_number(data, put_number(data, at, length | HAS_REPORT, LENGTH_BYTES), report, ID_BYTES)
 
     def add_report(self, root: i64, edges: i64) -> None:
         data = self.data

@@ -1,6 +1,9 @@
 """What a batch emits belongs to the trees of all its tuples. That must stay cheap, whatever follows the batch."""
 
 import asyncio
+import os
+import subprocess
+import sys
 
 import pytest
 
@@ -108,6 +111,17 @@ def test_a_group_is_visited_once_however_many_paths_lead_to_it():
     for _ in range(100):
         level = [TreeGroup(list(level)), TreeGroup(list(level))]
     assert sorted(int(leaf.root) for leaf in level[0].leaves()) == [1, 2]
+
+
+def test_a_long_chain_of_groups_is_freed_without_damage_to_other_memory():
+    code = """
+from rainband.acker.tree import Tree, TreeGroup
+tree = Tree(1)
+for _ in range(100_000):
+    tree = TreeGroup([tree, Tree(2)])
+del tree
+"""
+    subprocess.run([sys.executable, "-P", "-c", code], env=os.environ | {"PYTHONMALLOC": "debug"}, check=True)
 
 
 @pytest.mark.parametrize("between", [[Batches()] * 5, [Mixes()], [Pairs()]], ids=["batches", "mixed", "pairs"])
