@@ -22,7 +22,8 @@ from rainband.topology.graph import Topology
 
 EXAMPLES = Path(__file__).resolve().parent.parent.parent / "examples"
 SERVERS_NEEDED = {"kafka_to_postgres"}  # tests/integration/test_kafka.py runs it
-FILES = sorted(file for file in EXAMPLES.glob("*.py") if file.stem not in SERVERS_NEEDED)
+LIBRARY_NEEDED = {"online_learning"}  # tests/integration/test_online_learning.py runs it
+FILES = sorted(file for file in EXAMPLES.glob("*.py") if file.stem not in SERVERS_NEEDED | LIBRARY_NEEDED)
 GIVES_UP = {"dead_letters"}
 
 
@@ -179,3 +180,11 @@ def test_download_speed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None
     monkeypatch.chdir(tmp_path)
     speeds = {(cell, end): mbit for cell, mbit, _, end in complete_topology(example("download_speed")).emitted("speed")}
     assert [speeds["harbour", end] for end in (300, 360, 600)] == [30, 40, 60]
+
+
+def test_swapped_model() -> None:
+    """The rows of the test take turns: a payment, a model, a payment, a model, and then payments only."""
+    models = [['{"version": 1, "limit": 900}'], ['{"version": 2, "limit": 500}']]
+    payments = [[950], [100], [600], [600], [100]]
+    result = complete_topology(example("swapped_model"), {"models": models, "payments": payments})
+    assert dict(result.emitted("count")) == {"flagged by version 1": 1, "flagged by version 2": 2}

@@ -11,6 +11,7 @@ from confluent_kafka.admin import AdminClient
 from google.protobuf.descriptor_pb2 import EnumValueDescriptorProto
 from servers.kafka import CLUSTER, KafkaBroker
 
+from kit import waiting
 from kit.connectors import read_bounded, until
 from kit.reading import keeping, kept
 from kit.registry import Registry
@@ -20,6 +21,7 @@ from rainband.formats import Avro, Json, Protobuf
 from rainband.formats.schemas import message_encoder
 from rainband.sources import KafkaSpout
 from rainband.sources.kafka.watching import EARLIEST, Subscription, Watcher
+from rainband.streams import StreamBuilder
 from rainband.testing import check_source
 
 FIELDS = [{"name": "name", "type": "string"}, {"name": "number", "type": "int"}]
@@ -65,6 +67,22 @@ def test_it_conforms_with_a_pattern_of_topics(broker):
         topic.send(range(10), partition=0)
         topic.send([10, b"{", None], partition=1)
     check_source(KafkaSpout("^many-", servers=broker.servers, outputs=["n"]), [[n] for n in range(11)] * 2, bad=2)
+
+
+@pytest.mark.parametrize("event_time", [None, "at"])
+def test_a_tombstone_removes_its_key_from_the_table_of_a_lookup(broker, cluster, event_time):
+    topic = Topic(broker)
+    for number in range(3):
+        topic.send([json.dumps({"n": number, "at": 100})], key=str(number))
+    topic.send([None], key="1")
+    builder = StreamBuilder("lookup")
+    table = builder.source(topic.spout(["n", "at"], event_time=event_time)).key_by("n")
+    joined = builder.source(range(3)).key_by(int).lookup(table, latest=True)
+    joined.map(lambda pair: pair.right is not None).to("written", waiting.Written())
+    waiting.WRITTEN.clear()
+    running = cluster.submit(builder.create_topology())
+    running.wait_until(lambda _: len(waiting.written()) == 3, 25)  # sooner than the spout counts as idle
+    assert waiting.written() == [(True,), (False,), (True,)]
 
 
 def test_metadata_and_tombstones(broker, cluster):

@@ -30,6 +30,7 @@ from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
 from simulation.options import Options
 from simulation.stateful import SimStateFiles, StatefulLoad, StateOracle
+from simulation.waiting import WaitingLoad, WaitingOracle
 
 ROUNDS_MAX = 100_000
 CALM_ROUNDS = 60_000  # after them nobody dies, so that the run ends
@@ -52,10 +53,11 @@ class DenseCluster:
     """Up to three workers. Each round, some of them make a pass, and what is due happens.
 
     With an even seed, frames get lost and come twice, workers also die while others restart, and tasks move. With a
-    `directory`, the state is on disk there, and a worker that dies may lose its database.
+    `directory`, the state is on disk there, and a worker that dies may lose its database. With `waits`,
+    the topology is that of waiting.py, and all workers restart some time after one has halted.
     """
 
-    def __init__(self, seed: int, directory: Path | None = None) -> None:
+    def __init__(self, seed: int, directory: Path | None = None, waits: bool = False) -> None:
         self.directory = directory
         self.random = rng = Random(f"dense {seed}")
         self.slots = [Slot("h", 6700 + number) for number in range(rng.choice((1, 2, 2, 3, 3)))]
@@ -70,9 +72,11 @@ class DenseCluster:
         self.violations: list[str] = []
         self.clock = VirtualClock(1000.0)
         self.hub = MemoryHub(self.fate, self.clock.now())
-        self.load = StatefulLoad("t0", options, 0)
-        self.plan = self.load.topology.with_config({"topology.state.memory.mb": 1} if directory else {}).plan
-        self.oracle = StateOracle(self.load, options, lambda text: None, self.violations, self.clock.now)
+        self.load = (WaitingLoad if waits else StatefulLoad)("t0", options, 0)
+        config = {"topology.fail.on.dead.letter": waits, "topology.state.memory.mb": 1 if directory else None}
+        self.plan = self.load.topology.with_config({name: value for name, value in config.items() if value}).plan
+        oracle = WaitingOracle if waits else StateOracle
+        self.oracle = oracle(self.load, options, lambda text: None, self.violations, self.clock.now)
         self.known = TopologyCheckpoints()
         self.assignment = Assignment("t0-1", 1, TopologyStatus.ACTIVE, self.place(1), {"h": "10.0.0.1"})
         self.workers: dict[Slot, Worker] = {}
@@ -199,6 +203,9 @@ class DenseCluster:
             self.round()
             if self.violations:
                 return
+            halted = [slot for slot, worker in self.workers.items() if worker.user_errors.failure]
+            if halted and self.random.random() < 0.05:
+                self.kill(halted[0])
             all_run = len(self.workers) == len(self.assignment.slots())
             if number < CALM_ROUNDS and self.random.random() < self.kills and self.workers and (all_run or self.rough):
                 self.kill(self.random.choice(list(self.workers)))
@@ -207,9 +214,9 @@ class DenseCluster:
         self.violations.append(f"C8: after {ROUNDS_MAX} passes, rows {self.oracle.unfinished()} are not stored")
 
 
-def run_dense(seed: int, directory: Path | None = None) -> DenseOutcome:
+def run_dense(seed: int, directory: Path | None = None, waits: bool = False) -> DenseOutcome:
     """One whole run."""
-    cluster = DenseCluster(seed, directory)
+    cluster = DenseCluster(seed, directory, waits)
     cluster.play()
     for worker in cluster.workers.values():
         worker.keeper.close()

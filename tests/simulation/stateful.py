@@ -171,7 +171,7 @@ class StatefulLoad(Load):
         before = "source"
         kinds: tuple[type[Bolt], ...] = (Through, Halves, Slow)
         self.steps = {f"b{index}": rng.choice(kinds)() for index in range(rng.choice((0, 1, 1, 2)))}
-        bolts = {**self.steps, "keep": Keep(), "store": Store()}
+        bolts = {**self.steps, "keep": self.keeper(), "store": Store()}
         for name, bolt in bolts.items():
             declarer = builder.set_bolt(name, bolt, rng.choice((1, 2, 3)))
             if name in self.steps and rng.random() < 0.5:
@@ -181,7 +181,14 @@ class StatefulLoad(Load):
             self.made[name] = bolt
             self.inputs[name] = []  # what the laws of delivery would ask for
             before = name
+        self.add_more(builder)
         return builder.create_topology()
+
+    def keeper(self) -> Keep:
+        return Keep()
+
+    def add_more(self, builder: TopologyBuilder) -> None:
+        """A subclass may add bolts that no row has to pass."""
 
     def reaching_state(self, component: str, row: int, part: int) -> Iterator[Row]:
         """What comes to the state of a tuple that is on its way to `component`."""
@@ -256,7 +263,7 @@ class StateOracle(Oracle):
                     positions[task] = rows[0][0]
                 elif table == INPUTS and self.component_of[task] == "store":
                     to_store.update((values[0], values[1]) for _, _, values in rows)
-                elif table == INPUTS:
+                elif table == INPUTS and self.component_of[task] in self.load.made:
                     for _, _, values in rows:
                         to_state.update(self.load.reaching_state(self.component_of[task], values[0], values[1]))
                 elif table == SINK:

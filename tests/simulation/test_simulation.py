@@ -55,6 +55,13 @@ def test_checkpoints_and_restores_are_consistent_with_state_on_disk() -> None:
     assert sum(outcome.restores for outcome in outcomes) > 10
 
 
+def test_holds_other_timers_blocking_calls_and_failures_break_no_law() -> None:
+    with Pool(os.cpu_count()) as pool:
+        outcomes = pool.starmap(run_dense, [(seed, None, True) for seed in range(1, 13)], 1)
+    assert [outcome for outcome in outcomes if outcome.violation] == []
+    assert sum(outcome.restores for outcome in outcomes) > 20
+
+
 def test_seeds_that_failed_once_do_not_fail_again() -> None:
     with Pool(os.cpu_count()) as pool:
         outcomes = pool.map(run_known, read_corpus(CORPUS.read_text(encoding="utf-8")), 1)
