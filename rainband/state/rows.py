@@ -10,12 +10,14 @@ the moment of the cut, and no call ever waits for it.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import islice
 from typing import Any, Final
 
 from mypy_extensions import i64, mypyc_attr
 
 ABSENT: Final = object()
 AVERAGED_ROWS: Final = 100_000
+MEASURED_ROWS: Final = 500
 NEVER: Final = float("-inf")
 PLAIN_MODULES: Final = frozenset(("builtins", "datetime", "decimal", "fractions", "uuid", "pandas", "rainband"))
 
@@ -291,5 +293,12 @@ class Rows:
 
     @property
     def estimated_bytes(self) -> int:
-        """The size of all rows in a checkpoint, estimated from recently written rows."""
+        """The size of all rows in a checkpoint, estimated from recently written rows.
+
+        Values that are bytes, such as the pages of SQL, are measured instead: small ones are written far more often.
+        """
+        values = [row.value for row in list(islice(self.by_key.values(), MEASURED_ROWS)) if row.value is not ABSENT]
+        sizes = [len(value) for value in values if isinstance(value, bytes)]
+        if sizes and len(sizes) == len(values):
+            return self.size * sum(sizes) // len(sizes)
         return self.size * self.bytes_written // max(1, self.rows_written)

@@ -61,6 +61,16 @@ def test_state_leaves_memory_and_survives_a_kill_and_other_tasks(tmp_path, monke
     assert bag(found) == bag([row for row in in_duckdb(tmp_path, query) if row != ("key 0", 0)])
 
 
+def test_the_size_that_is_shown_follows_the_rows_and_not_the_last_batches(tmp_path):
+    wide = [{"id": number, "k": f"{number:1000}"} for number in range(2000)]
+    with cluster_to_kill_in() as cluster:
+        running = cluster.submit(topology_of(table(tmp_path, "a", wide, follow=True) + "SELECT DISTINCT k FROM a"))
+        for number in range(20):
+            append(tmp_path / "a.jsonl", [{"k": str(number)}])
+            cluster.advance(1)
+        assert 2e6 < running.statistics().components["result-aggregate"].state.bytes < 2.3e6
+
+
 def test_totals_continue_from_the_one_map_of_earlier_releases(tmp_path, monkeypatch):
     receive = TotalsOperator.receive
 
