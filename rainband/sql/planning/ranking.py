@@ -59,7 +59,8 @@ def without_ties(call: Node, names: Iterable[str]) -> Node:
     if function_name(function) not in BY_POSITION and not (spec and spec.text("kind").upper() == "ROWS"):
         return call
     call, given = call.copy(), order_of(call)
-    more = [name for name in sorted(names) if column(name) not in [ordered.this for ordered in given]]
+    alike = [*[ordered.this for ordered in given], *(call.args.get("partition_by") or ())]
+    more = [name for name in sorted(names) if column(name) not in alike]
     order = [*[ordered.copy() for ordered in given], *[exp.Ordered(this=column(name)) for name in more]]
     call.set("order", exp.Order(expressions=order) if order else None)
     return call
@@ -67,6 +68,18 @@ def without_ties(call: Node, names: Iterable[str]) -> Node:
 
 def order_of(call: Node) -> list[Node]:
     return call.args["order"].expressions if call.args.get("order") else []
+
+
+def _sort_key(order: Sequence[Node]) -> str:
+    """SQL for one value that sorts as these parts of an ORDER BY do."""
+    parts = []
+    for ordered in order:
+        way, nulls = (
+            "DESC" if ordered.args.get("desc") else "ASC",
+            "FIRST" if ordered.args.get("nulls_first") else "LAST",
+        )
+        parts.append(f"{text(ordered.this)}, '{way} NULLS {nulls}'")
+    return f"create_sort_key({', '.join(parts)})"
 
 
 def over_all_rows(rows: Relation, keys: Sequence[str], calls: Mapping[str, Node], top: int | None) -> Relation:
@@ -90,8 +103,13 @@ def top_rows(rows: Relation, keys: Sequence[str], name: str, call: Node, top: in
     columns = {**rows.columns, name: "BIGINT"}
     meaning, by = f"top {top} by {label(call)}", listed(keys, HASH)
     if not rows.changes:
-        both = together(repeated(summary(columns)), batch)
-        new = f"(SELECT {names}, {rank} AS {quote(name)}, {WEIGHT} FROM {both} QUALIFY {rank} <= {top})"
+        if top == 1 and function_name(call.this) == "row_number" and order_of(exact):  # which needs no sort
+            first = f"arg_min(struct_pack({names}), {_sort_key(order_of(exact))})"
+            groups = f"SELECT {first} AS __first FROM {together(summary(columns), batch)} GROUP BY {by}"
+            new = f"(SELECT __first.*, 1 AS {quote(name)}, 1 AS {WEIGHT} FROM ({groups}))"
+        else:
+            both = together(repeated(summary(columns)), batch)
+            new = f"(SELECT {names}, {rank} AS {quote(name)}, {WEIGHT} FROM {both} QUALIFY {rank} <= {top})"
         grows = f"every distinct {', '.join(keys)}" * bool(keys)
         fold, whole = replacing(new, columns), ""
     else:
