@@ -33,6 +33,7 @@ from rainband.errors import RainbandError, UsageError, describe_error
 from rainband.sql.connectors import CONNECTORS
 from rainband.sql.plan import Table
 from rainband.sql.planning.keyed import as_source
+from rainband.sql.planning.lookups import as_looked_up
 from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.script import Script, located
 from rainband.sql.planning.size import SizeLimit
@@ -142,6 +143,7 @@ class SampleScript(Script):
             table = super()._opened(table)
             return table, read_sample(table, self.functions, self.trial.secrets)
         options = table.options
+        table = as_looked_up(table) if "cache_s" in options else table
         table.ends = table.is_database or {"file": not options.get("follow"), "sql": not options.get("growing")}.get(
             table.connector, False
         )

@@ -95,6 +95,8 @@ def _timed(rows: Arrow, table: Table) -> Arrow:
 def _bounded(table: Table, functions: Sequence[Function]) -> TableSpout:
     if table.connector == "file" and table.options.get("path") == "-":
         raise NeedsRows("a preview cannot read standard input", PASTE)
+    if table.connector == "redis" and "cache_s" in table.options:
+        raise NeedsRows("a preview cannot list the hashes that Redis has", PASTE)
     spout = TableSpout(replace(table, spout=table.spout or database_spout(table)), functions)
     try:
         return spout.bounded(SAMPLE_ROWS)

@@ -66,7 +66,7 @@ FOUND = "found"  # the alias that tells a look-up from a join
 
 INPUT = Field("input", "Input", "input")
 RESULTS = Field(
-    "results", "Compute", "rows", placeholder="Add a result", is_required=True,
+    "results", "Results", "rows", placeholder="Add a result", is_required=True,
     fields=(
         Field("function", "Function", "choice", choices=tuple(AGGREGATES)),
         Field("column", "Column", "column", when={"function": tuple(AGGREGATES)[1:]}),

@@ -69,7 +69,7 @@ export class Deploy {
     if (!this.taps.has(component)) this.tap(component);
     const { failed, source, results } = this.taps.get(component);
     return [failed && problem(failed), results.view() ?? h("p", { class: "none" }, source ? "Waiting for rows. Only those that arrive from now on are shown." : "No row has arrived since you began to watch."),
-      !source && h("button", { key: "again", type: "button", onclick: () => this.tap(component) }, "Watch again")];
+      !source && h("p", { key: "ended", class: "none" }, this.now.drained && "The flow has read all its input. ", h("button", { type: "button", onclick: () => this.tap(component) }, "Watch again"))];
   }
 
   open() {
@@ -129,14 +129,18 @@ export class Deploy {
     const order = ["refused", "dropped", "continues", "starts over", "keeps nothing"];
     const outcomes = (found?.components ?? []).filter((one) => one.result !== "keeps nothing" || one.why).sort((a, b) => order.indexOf(a.result) - order.indexOf(b.result));
     const outcome = ({ component, result, why, fix }) => h("li", { class: ["refused", "dropped"].includes(result) && "bad" },
-      h("strong", null, component || page.name), ` ${result}`, why && h("small", null, sentence(why), fix && ` ${sentence(fix)}`),
+      h("strong", null, component || page.name), ` ${result}`, why.startsWith("with ") ? ` ${why}` : why && h("small", null, sentence(why), fix && ` ${sentence(fix)}`),
       result === "refused" && component && h("button", { type: "button", class: "danger", disabled: !!busy, onclick: again({ dropped: [...dropped, component] }) }, "Drop its state"));
+    const keeping = outcomes.filter((one) => one.component && ["continues", "refused"].includes(one.result)).map((one) => one.component);
+    const afresh = again({ isAfresh: !asked.isAfresh, dropped: asked.isAfresh ? [] : [...new Set([...dropped, ...keeping])] });
     const title = replaces ? `Replace the running ${page.name}` : `Deploy ${page.name}`;
     const isUnused = failed?.message.includes("nothing to run");
     return h("dialog", { key: "deploy", class: "wide", "aria-label": title, ref: (dialog) => dialog.showModal(), onclose: () => { if (this.asked === asked) this.asked = null; page.draw(); } },
       h("h2", null, title), busy && h("p", { role: "status" }, busy),
       found && !failed && [!busy && h("p", null, found.refused ? "The cluster would refuse this version, because state would be lost." : `The cluster would accept this flow. Deploy saves ${page.name}.sql, and ${replaces ? "replaces the running version" : "starts it"}.`),
-        h("ul", { class: "outcomes" }, outcomes.map(outcome))],
+        h("ul", { class: "outcomes" }, outcomes.map(outcome)),
+        replaces && h("label", { key: "afresh" }, h("input", { type: "checkbox", checked: !!asked.isAfresh, disabled: !!busy, onchange: afresh }),
+          "Start from the beginning: drop all state, read the sources again, and write their results again.")],
       failed && problem(isUnused ? { message: "this flow writes its rows nowhere", fix: "Add a sink after its last step." } : failed),
       h("p", { key: "command", class: "facts" }, "In a terminal, in the folder of the flows: ", h("code", null, `rainband submit ${page.name}.sql${replaces ? " --replace" : ""}${dropped.map((name) => ` --drop-state ${name}`).join("")}`)),
       h("footer", { key: "footer" }, h("button", { key: "cancel", type: "button", onclick: (event) => event.target.closest("dialog").close() }, "Cancel"),
