@@ -149,6 +149,7 @@ class BlockingStatefulTask(SideInputTask):
         self.own_trees = self.begin_own_trees(self.outgoing_clock()) if tups else []
         self.open = OffLoopCall(self, function, self.emitter.component, name, tups)
         self.open.retry = again
+        self.returned_at = self.run_queue.now  # a long pause before a call is not a long call
         return False
 
     # The end of a call
