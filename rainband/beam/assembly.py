@@ -31,7 +31,8 @@ from rainband.beam.triggers import BatchTriggers, Triggers
 OPERATORS: dict[Kind, type[StageOperator]] = {
     Kind.IMPULSE: Stateless,
     Kind.SPOUT: Stateless,
-    Kind.PASS: Stateless,
+    Kind.FLATTEN: Stateless,
+    Kind.RESHUFFLE: Stateless,
     Kind.TEST_STREAM: Scripted,
     Kind.GROUP: Grouping,
     Kind.BATCH_TRIGGERS: BatchTriggers,

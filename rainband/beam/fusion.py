@@ -38,8 +38,8 @@ OWN = {
     urns.primitives.IMPULSE.urn: Kind.IMPULSE,
     SPOUT: Kind.SPOUT,
     TEST_STREAM: Kind.TEST_STREAM,
-    FLATTEN: Kind.PASS,
-    RESHUFFLE: Kind.PASS,
+    FLATTEN: Kind.FLATTEN,
+    RESHUFFLE: Kind.RESHUFFLE,
 }
 # Beam's file sinks delete and rename files in these steps, and a replay must find the same files.
 RENAMES_FILES = re.compile(r"(^|/)(PreFinalize|FinalizeWrite|ParDo\(_MoveTempFilesIntoFinalDestinationFn\))$")
@@ -53,10 +53,10 @@ class Fused:
     connectors: dict[str, Any] = field(default_factory=dict)
 
 
-def leaves_of(pipeline: Any, keeps_reshuffle: bool) -> list[Any]:
+def leaves_of(pipeline: Any) -> list[Any]:
     """The primitive transforms, producers first, with combiners and splittable DoFns expanded into their phases."""
     components = pipeline.components
-    known = translations.KNOWN_COMPOSITES | {SINK} | ({RESHUFFLE} if keeps_reshuffle else set())
+    known = translations.KNOWN_COMPOSITES | {SINK, RESHUFFLE}
     context = translations.TransformContext(components, frozenset({GROUP, FLATTEN}))
     stages = translations.leaf_transform_stages(pipeline.root_transform_ids, components, None, known)
     for phase in (translations.pack_combiners, translations.lift_combiners, translations.expand_sdf):
@@ -67,8 +67,8 @@ def leaves_of(pipeline: Any, keeps_reshuffle: bool) -> list[Any]:
 class Fusion:
     """`workers` decides only how work is dealt out. On a cluster, keys always have all lanes, so that they can move."""
 
-    def __init__(self, pipeline: Any, workers: int, is_local: bool, keeps_reshuffle: bool) -> None:
-        self.leaves = leaves_of(pipeline, keeps_reshuffle)
+    def __init__(self, pipeline: Any, workers: int, is_local: bool) -> None:
+        self.leaves = leaves_of(pipeline)
         self.components = pipeline.components
         self.context = PipelineContext(self.components)
         self.is_local = is_local
@@ -124,7 +124,7 @@ class Fusion:
             lanes = self.key_lanes if is_keyed else self.turn_lanes
             producer.edges.append(Edge(stream, collection, route, lanes, step=step))
             stage.inputs[producer.name, stream] = collection
-        if mains and kind is not Kind.PASS:
+        if mains and kind not in OWN.values():
             stage.layout = self.layout_of(stage)
         self.fused.stages.append(stage)
         return stage

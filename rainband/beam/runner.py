@@ -58,9 +58,7 @@ class RainbandRunner(PipelineRunner):  # type: ignore[misc]
         nimbus, texts = own.rainband_nimbus, own.rainband_config or []
         check_options(options)
         settings, config = launching.settings_of([texts] if isinstance(texts, str) else texts, own.rainband_workers)
-        # Before Beam 2.65, a Reshuffle forgot the panes, which its expansion still does on request.
-        keeps_reshuffle = not options.is_compat_version_prior_to("2.65.0")
-        fused = Fusion(pipeline, settings["topology.workers"], not nimbus, keeps_reshuffle).run()
+        fused = Fusion(pipeline, settings["topology.workers"], not nimbus).run()
         if not fused.stages:
             return RainbandResult(None, ExitStack(), None, False)
         if nimbus and (file := options.view_as(SetupOptions).requirements_file):
@@ -102,6 +100,7 @@ def job_of(fused: Fused, options: Any, settings: dict[str, Any]) -> Job:
         failures=Failures() if is_local else None,
         part_bytes=PART_BYTES if settings.get(launching.BUDGET) is None else PART_BYTES_WITH_BUDGET,
         has_test_stream=any(stage.kind is Kind.TEST_STREAM for stage in fused.stages),
+        reshuffle_keeps_panes=not options.is_compat_version_prior_to("2.65.0"),
         has_changing_sides=any(side.is_eager for stage in fused.stages for side in stage.sides),
     )
 

@@ -18,7 +18,8 @@ class Kind(Enum):
     IMPULSE = auto()
     SPOUT = auto()
     TEST_STREAM = auto()
-    PASS = auto()  # Flatten and Reshuffle
+    FLATTEN = auto()
+    RESHUFFLE = auto()
     GROUP = auto()  # a GroupByKey with one pane for each window
     BATCH_TRIGGERS = auto()
     TRIGGERS = auto()
@@ -126,3 +127,5 @@ class Job:
     """How much encoded input a GroupByKey decodes at once."""
     has_test_stream: bool
     has_changing_sides: bool
+    reshuffle_keeps_panes: bool
+    """It does, unless --update_compatibility_version asks for the behaviour of an older Beam."""

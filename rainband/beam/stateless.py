@@ -31,6 +31,8 @@ class Stateless(StageOperator):
         elif self.stage.kind is Kind.SPOUT:
             fields = tups[0].fields
             self.run(create(dict(zip(fields, tup.values, strict=True)), micros_of(tup.time), windows) for tup in tups)
+        elif self.stage.kind is Kind.RESHUFFLE and not self.job.reshuffle_keeps_panes:
+            self.run(create(one.value, one.timestamp_micros, one.windows) for one in self.elements(tups))
         elif self.stage.inputs:  # a Flatten may have none
             self.run(self.elements(tups))
 

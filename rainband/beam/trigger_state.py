@@ -51,7 +51,7 @@ class TriggerState(trigger.UnmergedState):  # type: ignore[misc]
         for window, numbers in list(self.numbers.items()):
             if expiry_of(window, self.lateness) > watermark:
                 continue
-            if not self.cell.unfired.isdisjoint(numbers):  # the driver would lose these
+            if self.driver.is_lossless and not self.cell.unfired.isdisjoint(numbers):
                 state = self if self.window is not None else trigger.MergeableStateAdapter(self)
                 yield self.driver._output(window, True, state, Timestamp(micros=watermark), True)
             self.remove(window)

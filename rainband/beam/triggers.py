@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from apache_beam import CombineFn
 from apache_beam.portability.api import beam_runner_api_pb2 as api
-from apache_beam.transforms.trigger import AccumulationMode, create_trigger_driver
+from apache_beam.transforms.trigger import AccumulationMode, DataLossReason, create_trigger_driver
 from apache_beam.transforms.window import TimestampCombiner
 from apache_beam.utils.timestamp import Timestamp
 
@@ -34,6 +34,9 @@ class BatchTriggers(Grouping):
         self.driver = create_trigger_driver(self.windowing, clock=self)
         # The driver treats all windows as if they could merge, which is several times slower.
         self.driver.is_merging = self.merges = self.windowing.windowfn.is_merging()
+        # It also loses what no trigger has fired when a window expires, which only an unsafe trigger may do.
+        loss = self.windowing.triggerfn.may_lose_data(self.windowing)
+        self.driver.is_lossless = loss == DataLossReason.NO_POTENTIAL_LOSS
         self.window_coder = self.coder.window_coder.get_impl()
 
     def time(self) -> Any:
