@@ -12,7 +12,7 @@ import hashlib
 import logging
 import queue
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from rainband.clock import Clock
@@ -85,11 +85,17 @@ class HeldSubmits:
         self._held: list[HeldSubmit] = []
         self._retry_at: dict[str, float] = {}
         self._refusals: dict[str, str] = {}
+        self._copies: dict[str, tuple[str, float]] = {}  # where each blob was copied, and when
 
     def add(self, submit: HeldSubmit) -> None:
         if not any(held.digest == submit.digest for held in self._held):
             self._push(submit.digest)
         self._held.append(submit)
+
+    def without_copy(self, digests: Iterable[str], places: Sequence[str], since: float) -> tuple[str, ...]:
+        """Those that were not copied to one of `places` since then. The files of a large state come before a submit."""
+        self._copies = {digest: copy for digest, copy in self._copies.items() if copy[0] in places and copy[1] >= since}
+        return tuple([digest for digest in digests if digest not in self._copies])
 
     def copied(self, result: BundleCopied, now: float) -> list[HeldSubmit]:
         """Returns the submits that have all their copies now."""
@@ -97,6 +103,7 @@ class HeldSubmits:
             self._retry_at[result.digest] = now + COPY_AGAIN_S
             self._refusals[result.digest] = result.reason
             return []
+        self._copies[result.digest] = result.address, now
         ready = self._take(lambda held: held.digest == result.digest)
         for held in ready:
             if held.rest:

@@ -355,7 +355,9 @@ class NimbusService:
         state = tuple(sorted(request.start_from.blobs)) if request.start_from is not None else ()
         if not all(map(self._bundles.has, (digest, *state))):
             return False
-        self._held.add(HeldSubmit(peer, request_id, request, digest, self.clock.now() + COPY_S, state))
+        now = self.clock.now()
+        rest = self._held.without_copy(state, self._elsewhere(), now - self.config["nimbus.upload.expiry.secs"] / 2)
+        self._held.add(HeldSubmit(peer, request_id, request, digest, now + COPY_S, rest))
         return True
 
     def _pass_states(self, now: float) -> None:

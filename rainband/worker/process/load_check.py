@@ -2,13 +2,15 @@
 
     python -m rainband.worker.process.load_check HOME [KEYS]
 
-It calls no `open` or `prepare`, because the running version still owns the sources and sinks.
+It calls no `open` or `prepare`, because the running version still owns the sources and sinks. The same process warms
+up the slots of future workers: see `warm_up.py`.
 """
 
 from __future__ import annotations
 
 import os
 import sys
+import threading
 from pathlib import Path
 
 import msgspec
@@ -23,6 +25,7 @@ from rainband.worker.process.savepoint_files import NimbusConnection, SavepointF
 from rainband.worker.process.warm_up import warm_up
 from rainband.worker.savepoints import check_savepoint
 
+LOOK_S = 0.1
 NICENESS = 5  # the workers that still run come first
 
 
@@ -55,7 +58,15 @@ def load_everything(home: Path, nimbus: NimbusConnection) -> LoadResult:
     return LoadResult(is_whole=is_whole)
 
 
+def end_with(parent: int) -> None:
+    """Nobody could cancel a warm-up whose supervisor was killed, and its database must not move while it writes."""
+    while os.getppid() == parent:
+        threading.Event().wait(LOOK_S)
+    os._exit(1)
+
+
 def main(home: Path, keys: Path | None = None) -> None:
+    threading.Thread(target=end_with, args=(os.getppid(),), daemon=True).start()
     write_file(home / LOAD_RESULT, msgspec.msgpack.encode(load_everything(home, NimbusConnection(home.parent, keys))))
     os._exit(0)  # user code may have started threads
 

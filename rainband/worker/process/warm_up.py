@@ -56,7 +56,7 @@ def take_over(home: Path, port: int, taken_from: str, fetched: Path) -> None:
 
 @contextlib.contextmanager
 def locked(directory: Path) -> Iterator[None]:
-    """Wait for the process of an earlier warm-up, which goes on if its supervisor is killed."""
+    """Wait for the process of a warm-up that was cancelled, but has not ended yet."""
     handle = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
     try:
         fcntl.flock(handle, fcntl.LOCK_EX)
