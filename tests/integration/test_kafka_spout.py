@@ -76,12 +76,14 @@ def test_a_tombstone_removes_its_key_from_the_table_of_a_lookup(broker, cluster,
         topic.send([json.dumps({"n": number, "at": 100})], key=str(number))
     topic.send([None], key="1")
     builder = StreamBuilder("lookup")
-    table = builder.source(topic.spout(["n", "at"], event_time=event_time)).key_by("n")
+    spout = topic.spout(["n", "at"], event_time=event_time)
+    spout.idle_s = 3600  # so only its lag can say that it has caught up
+    table = builder.source(spout).key_by("n")
     joined = builder.source(range(3)).key_by(int).lookup(table, latest=True)
     joined.map(lambda pair: pair.right is not None).to("written", waiting.Written())
     waiting.WRITTEN.clear()
     running = cluster.submit(builder.create_topology())
-    running.wait_until(lambda _: len(waiting.written()) == 3, 25)  # sooner than the spout counts as idle
+    running.wait_until(lambda _: len(waiting.written()) == 3, 60)
     assert waiting.written() == [(True,), (False,), (True,)]
 
 

@@ -10,15 +10,17 @@ from servers import free_port
 from servers.daemon import PASSWORD
 from servers.postgres import LogicalPostgres
 
+from kit import waiting
 from kit.connectors import check_failing, check_query, piped, read_bounded, reading, serving, survive, until
 from kit.notes import Note, notes
 from kit.sinks import writing
 from rainband import LocalCluster, TopologyBuilder, UsageError
 from rainband.sinks import MqttSink, SqlSink
-from rainband.sources import PostgresChanges, SqlSpout
+from rainband.sources import FileSpout, PostgresChanges, SqlSpout
 from rainband.sources.postgres import catalog
 from rainband.sources.postgres.reader import UNSTORED_LOOKS
 from rainband.sql import Query
+from rainband.streams import StreamBuilder
 from rainband.testing import check_source
 
 LARGE = Random(1).randbytes(20_000).hex()
@@ -81,6 +83,27 @@ def test_conformance_over_tls_with_few_rights(db):
     query = "SELECT id::int8, text, date '2026-01-01' + id / 10 AS day FROM notes WHERE 'a :b' LIKE '%:b' ORDER BY id;"
     for growing in ((), "day"):
         check_source(SqlSpout(query, secret="db", of=Note, growing=growing), notes(0, 30), bad=1, secrets=secrets)
+
+
+def test_a_lookup_waits_for_the_snapshot_and_follows_updates_and_deletes(db, tmp_path):
+    db.add(notes(0, 3000))
+    (asked := tmp_path / "asked.jsonl").write_text('{"id": 2999}\n')
+    builder = StreamBuilder("lookup")
+    changes = PostgresChanges("notes", url=db.url, of=Note)
+    changes.idle_s = 3600  # so only its lag can say that it has caught up
+    table = builder.source(changes, name="notes").key_by("id")
+    joined = builder.source(FileSpout(asked, outputs=["id"], follow=True)).key_by("id").lookup(table, latest=True)
+    joined.map(lambda pair: pair.right and pair.right.text).to("written", waiting.Written())
+    waiting.WRITTEN.clear()
+    with LocalCluster() as cluster:
+        running = cluster.submit(builder.create_topology())
+        running.wait_until(lambda _: waiting.written(), 60)
+        db.run("UPDATE notes SET text = 'new' WHERE id = 1; DELETE FROM notes WHERE id = 2")
+        running.wait_until(lambda now: now.components["notes"].acked == 3002, 60)
+        with asked.open("a") as file:
+            file.write('{"id": 1}\n{"id": 2}\n')
+        running.wait_until(lambda _: len(waiting.written()) == 3, 60)
+    assert waiting.written() == [(notes(2999, 3000)[0][1],), ("new",), (None,)]
 
 
 def test_a_bounded_run_reads_the_present_rows_without_a_slot(db):
