@@ -80,7 +80,7 @@ class StateDatabase:
         self._connections: list[sqlite3.Connection] = []
 
     def reuse(self) -> bool:
-        """Open the file of an earlier worker. False if there is none, or it is incomplete or damaged."""
+        """Open the file of an earlier worker. False if there is none, or it is incomplete, damaged or of format 2."""
         with contextlib.suppress(sqlite3.Error, OSError, ValueError, msgspec.DecodeError):
             inode = self.path.stat().st_ino
             self.writer = self._connect()
@@ -114,19 +114,23 @@ class StateDatabase:
             self._write_contents()  # this marks it as complete
 
     @contextlib.contextmanager
-    def transaction(self) -> Iterator[None]:
+    def transaction(self, restarts_log: bool = True) -> Iterator[None]:
         """Write to tables, and store the changes of `contents` with that."""
         if self._is_rebuilding:
             yield
             return
+        with self.errors(), self.writer:
+            self._begin()
+            self._read_contents()
+            yield
+            self._write_contents()
+        if restarts_log:
+            self.restart_log()
+
+    def restart_log(self) -> None:
+        """Copy the log into the file. By itself SQLite would not wait for the reader, and the log would grow."""
+        statement = f"PRAGMA wal_checkpoint({'PASSIVE' if self.is_guest else 'RESTART'})"
         with self.errors():
-            with self.writer:
-                self._begin()
-                self._read_contents()
-                yield
-                self._write_contents()
-            # By itself SQLite would not wait for the reader, and its log would grow for ever.
-            statement = f"PRAGMA wal_checkpoint({'PASSIVE' if self.is_guest else 'RESTART'})"
             for _ in range(RESTART_TRIES):
                 ((is_busy, _, _),) = self.writer.execute(statement)
                 if not is_busy:
@@ -143,11 +147,12 @@ class StateDatabase:
 
     def _read_contents(self) -> None:
         ((data,),) = self.writer.execute("SELECT data FROM contents").fetchall()
-        self.contents = msgspec.json.decode(data, type=Contents)
+        self.contents = msgspec.msgpack.decode(data, type=Contents)
 
     def _write_contents(self) -> None:
         self.contents.boot = self.boot
-        self.writer.execute("REPLACE INTO contents (rowid, data) VALUES (1, ?)", (msgspec.json.encode(self.contents),))
+        data = msgspec.msgpack.encode(self.contents)
+        self.writer.execute("REPLACE INTO contents (rowid, data) VALUES (1, ?)", (data,))
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[sqlite3.Connection]:

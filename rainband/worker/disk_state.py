@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from math import inf
@@ -27,8 +28,8 @@ PAGES_SHARE = 1 / 16  # for each of the two connections
 REBUILD_SHARE = 0.5  # for pages, while no rows are cached
 PASSES_PER_LOOK = 4
 RETRY_S = 1.0
-DELETED_ROWS = 10_000  # of the groups that the worker has lost, in each
-DELETE_S = 0.1
+TIDY_S = 0.1
+DELETED_ROWS = 10_000  # in each TIDY_S
 GUESTS_S = 60.0  # how long rows that were loaded ahead are kept after a deploy has been given up
 SAVING = (TopologyStatus.SAVING, TopologyStatus.REBALANCING)
 
@@ -56,10 +57,12 @@ class DiskState:
         self.inline = inline
         self.thread = ThreadPoolExecutor(1, "rainband-disk")
         self.unstored: Writes | None = None
-        self.storing: Future[bool] | None = None
+        self.unstored_number = 0
+        self.storing: Future[None] | None = None
         self.store_at = 0.0
-        self.deleting: Future[bool] | None = None
-        self.delete_at = inf
+        self.tidying: Future[None] | None = None
+        self.tidy_at = 0.0
+        self.has_unheld = False  # the database may have rows that are to be deleted
         self.guests_until = -inf
         self.passes = 0
         self.is_saving = False
@@ -84,7 +87,7 @@ class DiskState:
         loading = Loading(self.database, taken, self.tables.targets())
         if self.database.reuse() and loading.finds_tables():
             loading.run(start.read)
-            self.delete_at = -inf
+            self.has_unheld = True
         else:
             with self.database.rebuild(cache_bytes):
                 loading.run(start.read)
@@ -115,9 +118,10 @@ class DiskState:
         self.chain.may_sweep = not (self.is_saving or self.checkpoints.is_copied)  # a pause is to send only changes
         if not self.chain.may_sweep:
             self.guests_until = now + GUESTS_S
-            self.database.end_reading()  # or the log would grow with all that another process loads
-        if self.deleting is not None or now >= self.delete_at:
-            self._delete_unheld(now)
+        if not self.chain.may_sweep or not (self.tidying is None or self.tidying.done()):
+            self.database.end_reading()  # or the log cannot be restarted, and grows
+        elif self.has_unheld and now >= self.tidy_at and self.unstored is None:
+            self._start_tidying(now)
         is_stored = self.unstored is not None and self._store(self.unstored, now)
         expires = not self.budget.holds_back and sum([expiry.expire_some() for expiry in self.tables.expiries]) > 0
         if expires:
@@ -128,36 +132,42 @@ class DiskState:
                 self.checkpoints.hurry()
         return expires
 
-    def _delete_unheld(self, now: float) -> None:
-        """Continue to delete the rows of the key groups and states that this worker has lost."""
+    def wakes_at(self, now: float) -> float:
+        """When there are more rows to delete."""
+        return now + TIDY_S if self.has_unheld else inf
+
+    def _start_tidying(self, now: float) -> None:
         self.database.end_reading()
-        if self.deleting is None:
-            self.deleting = self.thread.submit(delete_unheld, self.database, DELETED_ROWS)
-        if self.inline or self.deleting.done():
-            deleting, self.deleting = self.deleting, None
-            try:
-                self.delete_at = now + DELETE_S if deleting.result() else inf
-            except StoreError:  # the next checkpoint reports a full disk
-                self.delete_at = now + RETRY_S
-        elif now >= self.delete_at:
-            self.delete_at = now + DELETE_S
+        self.tidying, self.tidy_at = self.thread.submit(self._tidy), now + TIDY_S
+        if self.inline:
+            self.tidying.result()
+
+    def _tidy(self) -> None:
+        """On the thread: delete some rows of the groups and states that this worker has lost, and restart the log."""
+        with contextlib.suppress(StoreError):  # the next checkpoint reports a full disk
+            if self.has_unheld:
+                self.has_unheld = delete_unheld(self.database, DELETED_ROWS)
+            else:
+                self.database.restart_log()
+
+    def _write(self, writes: Writes, number: int, keeps_guests: bool) -> None:
+        """On the thread, which alone sets `has_unheld` once the worker runs."""
+        self.has_unheld |= self.tables.store(writes, number, keeps_guests)
 
     def _confirmed(self) -> None:
-        self.unstored, self.chain.writes = self.chain.writes, []
-        self.chain.stored = self.chain.number
+        self.unstored, self.unstored_number, self.chain.writes = self.chain.writes, self.chain.number, []
         self.checkpoints.waits_for_disk = True
 
     def _store(self, writes: Writes, now: float) -> bool:
         """Continue to write the confirmed checkpoint to the database. Returns whether it is there."""
-        self.database.end_reading()  # the writer waits for that
+        self.database.end_reading()  # so that later reads see it
         if self.storing is None and now >= self.store_at:
-            self.storing = self.thread.submit(self.tables.store, writes, self.chain.stored, now < self.guests_until)
+            self.storing = self.thread.submit(self._write, writes, self.unstored_number, now < self.guests_until)
         if self.storing is None or not (self.inline or self.storing.done()):
             return False
         storing, self.storing = self.storing, None
         try:
-            if storing.result():
-                self.delete_at = now
+            storing.result()
         except StoreError as error:
             self.checkpoints.note_failed_write(error)
             self.store_at = now + RETRY_S
@@ -165,6 +175,7 @@ class DiskState:
         self.unstored, self.checkpoints.waits_for_disk = None, False
         self.checkpoints.note_good_write()
         self.tables.note_stored()
+        self._start_tidying(now)  # the next checkpoint need not wait for that
         return True
 
     def close(self) -> None:

@@ -108,7 +108,7 @@ class StateKeeper:
         if has_more or checkpoints.is_busy:
             return now
         assert self.clocks is not None
-        wake_at = min(self.clocks.wake_at, inf if self.disk is None else self.disk.delete_at)
+        wake_at = min(self.clocks.wake_at, inf if self.disk is None else self.disk.wakes_at(now))
         return min(wake_at, now + WRITING_LOOK_S if checkpoints.is_writing else inf)
 
     def note_copy(self, uploading: tuple[str, ...], is_copied: bool) -> None:

@@ -69,12 +69,13 @@ class CachedRows(Rows):
         self.add_clean(key)
         return None
 
-    def encoded(self, key: object) -> bytes | None:
+    def encoded(self, key: Any) -> bytes | None:
         call = self.part.call
-        if call.active:
-            return self.ahead.get(key, key is call.key or key == call.key, self.by_key, self.page_rows)
+        is_key = key is call.key or key == call.key
+        if call.active and (is_key or not self.ids.is_ambiguous(key) or key[0] == call.key):
+            return self.ahead.get(key, is_key, self.by_key, self.page_rows)
         data = self.ahead.single(key, False)
-        # Without a call, nothing tells a key that is a pair from (key, record).
+        # Only a call tells a key that is a pair from (key, record).
         return self.ahead.single(key, True) if data is None and self.ids.is_ambiguous(key) else data
 
     def decode(self, data: bytes) -> Saved:

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from zlib import adler32, crc32
 
 import msgspec
+from mypy_extensions import i64
 
 from rainband.errors import ValueRefused
 from rainband.groupings.hashing import INT_MAX, canonical, spread_of_int, spread_of_str, stable_hash
@@ -79,7 +80,9 @@ def group_of(key: object, groups: int) -> int:
 def id_of(group: int, stored: object) -> int:
     """The id of the row with this `stored_key`. Two keys may have the same."""
     if isinstance(stored, int):
-        return group << GROUP_SHIFT | ((stored ^ (stored >> HASH_BITS) * 0x9E3779B1) & HASH_MASK)
+        number: i64 = stored
+        first: i64 = group
+        return first << GROUP_SHIFT | ((number ^ (number >> HASH_BITS) * 0x9E3779B1) & HASH_MASK)
     assert isinstance(stored, str)
     data = stored.encode()
     return group << GROUP_SHIFT | ((adler32(data) & 0x3FF) << 32) | crc32(data)
@@ -149,6 +152,14 @@ def encode_rows(rows: list[Saved]) -> list[bytes]:
         except (OverflowError, UnicodeError):  # a very large integer, or half of a surrogate pair
             pass
     return dumps_each(rows)
+
+
+def encode_pairs(keys: list[object], contents: list[object]) -> list[bytes] | None:
+    """`encode_rows` for keys and contents of the FLAT_TYPES. None if they need pickle after all."""
+    try:
+        return [encode_flat((key, contents[index])) for index, key in enumerate(keys)]
+    except (OverflowError, UnicodeError):
+        return None
 
 
 def decode_row(data: bytes, loads: Callable[[bytes], Any] = pickle.loads) -> Saved:

@@ -53,12 +53,11 @@ class RowFiles:
 
 
 class DiskChain(FileChain):
-    """`writes` are what the database gets if the last checkpoint is confirmed. It has checkpoint `stored`."""
+    """`writes` are what the database gets if the last checkpoint is confirmed."""
 
     def __init__(self, plain: FileChain, start: Checkpoint | None, tables: DiskTables) -> None:
         super().__init__(plain.prefix, plain.generation, start, plain.series_length)
         self.tables = tables
-        self.stored = self.number
         self.rows = RowFiles(self.number)
         self.writes: Writes = []
         self.changed_bytes = 0
@@ -108,7 +107,7 @@ class DiskChain(FileChain):
         try:
             yield from check_chain(self.files, read)
         except StoreError as error:
-            self.rows, self.copy_from = RowFiles(self.stored), Sweep()
+            self.rows, self.copy_from = RowFiles(self.tables.number), Sweep()
             raise StoreError(error.message, "Nothing is lost: the files are written again from the database") from None
 
     # Checkpoints
@@ -137,7 +136,7 @@ class DiskChain(FileChain):
     def _sweep(self, rows: RowFiles) -> Iterator[Step]:
         limit = SWEEP_ABOVE * self.tables.database.used_bytes() + SLICE_BYTES
         if rows.sweep is None and self.disk is not None and rows.size + FILE_BYTES * len(rows.pieces) > limit:
-            rows.sweep, rows.before_sweep = Sweep(), (len(rows.pieces), rows.size, self.stored)
+            rows.sweep, rows.before_sweep = Sweep(), (len(rows.pieces), rows.size, self.tables.number)
         if rows.sweep is not None:
             size = max(SLICE_BYTES, int(SWEEP_PACE * self.changed_bytes))
             rows.sweep = yield from self._slice(rows, f"{self.name}.slice", rows.sweep, size)

@@ -15,7 +15,6 @@ from rainband.state.disk.due_rows import Expiry, StoredTimerQueue
 from rainband.state.disk.stored import Block, RowIds, rows_in
 from rainband.state.files import TIMERS, SavedRows, encode_block
 from rainband.state.groups import flags_of, group_count, groups_by_task, packed
-from rainband.state.rows import rows_of
 from rainband.state.tables import FOREVER, SavedPart
 from rainband.state.timers import Timers
 from rainband.topology.plan import Plan
@@ -24,6 +23,7 @@ from rainband.worker.tasks.saving import rows_at_once
 from rainband.worker.tasks.stateful import StatefulTask
 
 RECORD_BYTES = 256 << 10
+TRANSACTION_ROWS = 1 << 15  # each may add a page to SQLite's log, and every read slows down as that log grows
 
 Writes = list[tuple[DatabaseTable, Block]]
 
@@ -50,6 +50,7 @@ class DiskTables:
     def __init__(self, database: StateDatabase, bolts: Mapping[int, StatefulTask], plan: Plan) -> None:
         self.database = database
         self.name = secrets.token_hex(8)
+        self.number = 0  # the checkpoint that the database has
         self.cached: dict[Place, DiskTable] = {}
         self.expiries: list[Expiry] = []
         for task, bolt in sorted(bolts.items()):
@@ -90,9 +91,9 @@ class DiskTables:
         """The tables have the rows of checkpoint `number`, and belong to this worker from now on."""
         expiring = [expiry.rows for expiry in self.expiries]
         with self.database.transaction():
-            for place, (rows, stored, _) in self.cached.items():
-                # The holdings of the checkpoint stay, since another start from it may follow.
-                stored.contents.holdings.append(self._holding(place, number))
+            self.number = number
+            self._hold(number, number)  # the holdings of the checkpoint stay, since another start from it may follow
+            for rows, stored, _ in self.cached.values():
                 rows.size = stored.size()
                 rows.has_all = rows.size == 0
                 if rows in expiring:
@@ -100,8 +101,9 @@ class DiskTables:
                 elif isinstance(rows.part, Timers):
                     rows.part.number = int(stored.contents.last_rank)
 
-    def _holding(self, place: Place, number: int) -> Holding:
-        return Holding(self.name, *place, packed(self.cached[place].stored.groups), number, number)
+    def _hold(self, number: int, up_to: int) -> None:
+        for place, (_, stored, _) in self.cached.items():
+            stored.contents.holdings.append(Holding(self.name, *place, packed(stored.groups), number, up_to))
 
     # To a checkpoint
 
@@ -118,8 +120,8 @@ class DiskTables:
         """The changes at the last cut, as in `Cut.changed_records`. `writes` gets the same for the database."""
         for place, (rows, stored, _) in self.cached.items():
             changes = Changes(rows)
-            while taken := rows_of(rows.take(rows_at_once(rows))):
-                changes.add(taken)
+            while (columns := rows.take(rows_at_once(rows)))[0]:
+                changes.add_columns(columns)
                 yield None
             for block in changes.blocks():
                 writes.append((stored, block))
@@ -130,17 +132,19 @@ class DiskTables:
     def store(self, writes: Writes, number: int, keeps_guests: bool) -> bool:
         """Write the confirmed checkpoint `number` to the database. May run on another thread. Raises StoreError.
 
-        Returns whether it has given up rows that were loaded ahead.
+        Returns whether it has given up rows that were loaded ahead. The caller restarts the log.
         """
-        with self.database.transaction():
-            for stored, block in writes:
-                stored.write(block)
-            has_guests = False
-            for contents in self.database.contents.tables.values():
-                guests = [holding for holding in contents.holdings if holding.loader]
-                contents.holdings, has_guests = guests if keeps_guests else [], has_guests or bool(guests)
-            for place, table in self.cached.items():
-                table.stored.contents.holdings.append(self._holding(place, number))
+        batches, has_guests = in_batches(writes), False
+        for batch in batches:
+            is_last = batch is batches[-1]
+            with self.database.transaction(restarts_log=not is_last):
+                for stored, block in batch:
+                    stored.write(block)
+                for contents in self.database.contents.tables.values():
+                    guests = [holding for holding in contents.holdings if holding.loader]
+                    contents.holdings, has_guests = guests if keeps_guests else [], has_guests or bool(guests)
+                self._hold(number if is_last else self.number, number)
+        self.number = number
         return has_guests and not keeps_guests
 
     def note_stored(self) -> None:
@@ -160,9 +164,26 @@ def homes_of(groups: int, count: int) -> list[int]:
 def in_records(block: Block) -> Iterator[Block]:
     """Split a block, so that a reader can skip most of the groups that it does not need."""
     rows = rows_in(block)
-    step = block.width * max(1, RECORD_BYTES * len(rows) // sum(map(len, rows)))
-    for start in range(0, len(block.values), step):
-        yield block._replace(values=block.values[start : start + step])
+    return split(block, max(1, RECORD_BYTES * len(rows) // sum(map(len, rows))))
+
+
+def in_batches(writes: Writes) -> list[Writes]:
+    """At least one batch, each of about TRANSACTION_ROWS rows."""
+    batches: list[Writes] = [[]]
+    rows = 0
+    for stored, block in writes:
+        for some in split(block, TRANSACTION_ROWS):
+            if rows >= TRANSACTION_ROWS:
+                batches.append([])
+                rows = 0
+            batches[-1].append((stored, some))
+            rows += len(some.values) // some.width
+    return batches
+
+
+def split(block: Block, rows: int) -> Iterator[Block]:
+    for start in range(0, len(block.values), rows * block.width):
+        yield block._replace(values=block.values[start : start + rows * block.width])
 
 
 def next_rows(bolt: StatefulTask, row: object, limit: int) -> list[object]:

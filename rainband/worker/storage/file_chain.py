@@ -40,6 +40,15 @@ class Extension(NamedTuple):
     small: list[SmallFile]
 
 
+def unmerged(sizes: list[int]) -> int:
+    """How many of the small files stay. One that is much larger than all after it is not written again for them."""
+    if sum(sizes) >= SMALL_BYTES:
+        return 0
+    if len(sizes) < SMALL_FILES:
+        return len(sizes)
+    return next((at for at in range(SMALL_FILES // 2) if sizes[at] <= sum(sizes[at + 1 :])), SMALL_FILES // 2)
+
+
 class FileChain:
     """`names` are the pieces of its files, oldest first. They begin with `prefix`. `size` is that of the last part."""
 
@@ -51,6 +60,7 @@ class FileChain:
         self.names: list[str] = []
         self.newest_pieces = 0
         self.small: list[SmallFile] = []
+        self.confirmed: list[str] = []
         self.last_series: list[str] = []  # becomes `spare` once a checkpoint of the new series is complete
         parts = start.parts if start is not None else ()
         self.spare = [name for part in parts for name in part.files]  # read if a newer file is damaged
@@ -76,7 +86,7 @@ class FileChain:
         """Begin the file of checkpoint `number`. Returns whether it must have all rows."""
         is_new_series = series(number, self.series_length) != series(self.number, self.series_length)
         if is_new_series:
-            self.last_series = self.files
+            self.last_series = [*self.confirmed, *self.files] if self.confirmed or self.names else []
         if self.starts_over(is_new_series):
             self.names = []
         self.number, self.size = number, 0
@@ -88,7 +98,7 @@ class FileChain:
 
     def steps(self, cut: Cut) -> Iterator[Step]:
         """Write the file of `cut`. After the last step it belongs to the chain."""
-        small = self.small if self.names else []
+        small = self.small if self.names and self.series_length > FILES_MAX else []  # or the series ends soon enough
         added = yield from self.extension(self.name, small, cut.changed_records(), cut.other_records())
         if self.names:
             self.bytes_since, self.small = self.bytes_since + added.size, added.small
@@ -101,8 +111,8 @@ class FileChain:
         self, name: str, small: list[SmallFile], changes: Records, others: Records = ()
     ) -> Generator[Step, None, Extension]:
         """Write a file with `changes`, and with `others`, which only the newest file needs."""
-        is_full = len(small) >= SMALL_FILES or sum([len(file.changes) for file in small]) >= SMALL_BYTES
-        merged, small = (small, []) if is_full else ([], small)
+        left = unmerged([len(file.changes) for file in small])
+        small, merged = small[:left], small[left:]
         earlier = [file.changes for file in merged if file.changes]
         start, kept, kept_bytes = self.size + sum(map(len, earlier)), [], 0
 
@@ -115,7 +125,8 @@ class FileChain:
                 yield record
 
         pieces = yield from self.in_pieces(name, chain(noted(), others))
-        small = [*small, SmallFile(len(pieces), b"".join(kept))] if kept_bytes < SMALL_BYTES else []
+        is_small = kept_bytes < SMALL_BYTES and self.size - start < SMALL_BYTES // 2
+        small = [*small, SmallFile(len(pieces), b"".join(kept))] if is_small else []
         return Extension(pieces, sum([file.pieces for file in merged]), self.size - start, small)
 
     def in_pieces(self, name: str, records: Records) -> Generator[Step, None, list[str]]:
@@ -154,4 +165,5 @@ class FileChain:
         """The last checkpoint is complete. Returns the files to keep."""
         if self.last_series:
             self.spare, self.last_series = self.last_series, []
-        return frozenset([*self.files, *self.spare])
+        self.confirmed = self.files
+        return frozenset([*self.confirmed, *self.spare])

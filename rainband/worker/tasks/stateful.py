@@ -144,8 +144,13 @@ class StatefulTask(TransactionTask):
 
     def next_keys(self, limit: int) -> list[object]:
         """The keys of the tuples that come next, for state on disk to read ahead."""
-        keys = [self.key_of(tup) for tup in self.batch[self.position : self.position + limit]]
-        return [key for key in keys if key is not NO_KEY and key is not BROADCAST]
+        keys: list[object] = []
+        for tup in self.batch[self.position : self.position + limit]:
+            if tup._source is self.last_source and self.key_position >= 0:
+                keys.append(plain_key(tup._values[self.key_position]))
+            elif (key := self.key_of(tup)) is not NO_KEY and key is not BROADCAST:
+                keys.append(key)
+        return keys
 
     def check_key(self, what: str) -> None:
         """Raises StateRefused if the call has no key, which a timer needs."""
