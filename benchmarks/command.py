@@ -36,6 +36,7 @@ COMPARISONS = {
     "kafka-job": "benchmarks.kafka_job.measure",
     "large-state": "benchmarks.large_state",
     "moving-state": "benchmarks.moving_state",
+    "intervals": "benchmarks.intervals",
     "streamparse": "benchmarks.streamparse_job.measure",
     "scaling": "benchmarks.scaling",
     "peers": "benchmarks.compare",
