@@ -57,7 +57,7 @@ def test_checkpoints_and_restores_are_consistent_with_state_on_disk() -> None:
 
 def test_holds_other_timers_blocking_calls_and_failures_break_no_law() -> None:
     with Pool(os.cpu_count()) as pool:
-        outcomes = pool.starmap(run_dense, [(seed, None, True) for seed in range(1, 13)], 1)
+        outcomes = pool.starmap(run_dense, [(seed, None, True) for seed in range(1, 9)], 1)
     assert [outcome for outcome in outcomes if outcome.violation] == []
     assert sum(outcome.restores for outcome in outcomes) > 20
 

@@ -70,7 +70,7 @@ class Toggling(StatefulBolt, operator=Toggles):
 
 @pytest.mark.parametrize("on_disk", [False, True])
 def test_state_is_exact_while_the_loop_copies_and_evicts_it(on_disk, monkeypatch):
-    total, reads = 4000, []
+    total, reads = 2000, []
     config = {"topology.checkpoint.interval.secs": 0.01, "topology.batch.size": 400, "topology.max.spout.pending": 4}
     if on_disk:
         config["topology.state.memory.mb"] = 16

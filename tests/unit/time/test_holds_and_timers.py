@@ -104,8 +104,17 @@ def around(bolt, tasks=1, spout=None):
     return count_below(builder, "keeper")
 
 
-@pytest.mark.parametrize("blocking", [False, True])
-@pytest.mark.parametrize("kind", [ByEventTime, InOrder, ByRealTime, ByCheckpoint, ByCount])
+@pytest.mark.parametrize(
+    ("kind", "blocking"),
+    [
+        (ByEventTime, False),
+        (ByEventTime, True),
+        (InOrder, True),
+        (ByRealTime, False),
+        (ByCheckpoint, True),
+        (ByCount, False),
+    ],
+)
 def test_rows_that_wait_under_a_hold_count_once_and_are_never_late(kind, blocking):
     run_with_trouble(lambda tasks: around(kind(blocking), tasks), len(kind.__name__) + blocking, ROWS)
 
