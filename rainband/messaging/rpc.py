@@ -15,6 +15,7 @@ import weakref
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from typing import Any
 
 import msgspec
 import zmq
@@ -241,7 +242,7 @@ class RpcClient:
         with self._lock:
             self._drain()
             if not self._pushes and timeout_s > 0:
-                watched = [*self._out.values(), *([bell.descriptor] if bell is not None else [])]
+                watched: list[Any] = [*self._out.values(), *([bell.descriptor] if bell is not None else [])]
                 zmq.zmq_poll([(item, zmq.POLLIN) for item in watched], poll_ms(timeout_s))
                 if bell is not None:
                     bell.clear()

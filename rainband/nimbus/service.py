@@ -57,13 +57,14 @@ from rainband.records.requests import (
     Submit,
     Upload,
 )
-from rainband.records.states import GetStates
+from rainband.records.states import GetStates, PassStates
 from rainband.topology.plan import Plan
 
 log = logging.getLogger("rainband.nimbus")
 
 STILL_S = 5.0
 SLOW_S = 1.0
+UNTICKED_S = 0.05
 
 
 def run(config: Config) -> None:
@@ -131,6 +132,7 @@ class NimbusService:
         self._bundles = BundleStore(opened.blobs, config["nimbus.upload.expiry.secs"], clock.now())
         self._peers: dict[str, bytes] = {}
         self._logs = LogRequests()
+        self._ticked_at = clock.now()
         self._askers: dict[str, tuple[bytes, int]] = {}  # the clients that wait for states, by token
         self._held = HeldSubmits(self._copy)
         self._stopping = threading.Event()
@@ -184,6 +186,11 @@ class NimbusService:
             else:
                 self._server.reply(peer, request_id, response)
         self._pass_states(now)
+        # Questions about state change nothing, and the next one should not wait for a round of upkeep.
+        only_states = requests and all(isinstance(request, GetStates | PassStates) for _, _, request in requests)
+        if only_states and now < self._ticked_at + UNTICKED_S:
+            return
+        self._ticked_at = now
         self._take_copies()
         self._tick(now)
 

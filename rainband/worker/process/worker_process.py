@@ -88,6 +88,7 @@ from rainband.worker.worker import Worker
 logger = logging.getLogger("rainband.worker")
 CHECK_S = 1.0  # how often to look at files and other things that seldom change
 SERVE_S = 0.01  # how often a busy loop reads what the supervisor has sent. An idle one is woken by it
+ASKED_S = 10.0  # for so long after a question about state, a busy loop reads in each pass, because applications wait
 GENERATION_S = 0.02
 ANSWER_S = 2.0
 CRASH_REPORT_S = 10.0
@@ -313,7 +314,7 @@ class WorkerProcess:
         """
         messages = []
         if now >= self.serve_at or self.network.watched_is_ready:
-            self.serve_at = now + SERVE_S
+            self.serve_at = now if now < self.worker.state_answers.asked_at + ASKED_S else now + SERVE_S
             messages = self.supervisor_link.receive()
         for message in messages:
             self._obey(message, now)

@@ -54,11 +54,12 @@ class StateAnswers:
 
     def __init__(self, worker: Worker) -> None:
         self.worker = worker
+        self.asked_at = float("-inf")
         self.indexes: dict[str, ScanIndexes] = {}
         self.showers: dict[tuple[str, object], StateShower] = {}
 
     def answer(self, question: AskStates, now: float) -> StatesFound:
-        worker, token = self.worker, question.token
+        worker, token, self.asked_at = self.worker, question.token, now
         tasks = worker.wiring.stateful
         wanted = {*question.tasks, *[task for _, task, _ in question.keys]}
         is_current = worker.assignment.topology_id == question.topology_id and wanted <= tasks.keys()
