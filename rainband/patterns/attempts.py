@@ -18,6 +18,7 @@ from rainband.patterns.match import Match
 from rainband.patterns.pattern import Pattern, PatternStep, required_parameters
 
 UNLIMITED: Final = 1 << 60
+NOTHING: Final[tuple[Any, ...]] = ()
 Taken = tuple[tuple[Tuple, ...], ...]
 
 
@@ -100,7 +101,7 @@ class Matcher:
                     return None
             for later in step.ahead:
                 if not (later.is_strict and has_gap) and self.fits(later.test, attempt):
-                    empty: Taken = ((),) * (later.place - step.place - 1)
+                    empty: Taken = tuple([NOTHING] * (later.place - step.place - 1))
                     return attempt[0], (*taken, *empty, (self.tup,)), False
                 may_go_on = may_go_on or not later.is_strict
             may_go_on = may_go_on or step.is_last
@@ -120,7 +121,7 @@ class Matcher:
 
     def fits(self, test: Test, attempt: Any) -> bool:
         if test.gets_match:
-            return bool(test.condition(self.element, self.match_of(attempt or (self.tup.time, (), False))))
+            return bool(test.condition(self.element, self.match_of(attempt or (self.tup.time, NOTHING, False))))
         if test.number != self.number:
             test.result = bool(test.condition(self.element))
             test.number = self.number
@@ -131,6 +132,6 @@ class Matcher:
         taken: Taken = attempt[1]
         elements: dict[str, list[Any]] = {}
         for step in self.steps:
-            tups = taken[step.place] if step.place < len(taken) else ()
+            tups = taken[step.place] if step.place < len(taken) else NOTHING
             elements[step.name] = list(tups) if self.element_of is None else list(map(self.element_of, tups))
         return Match(self.key_of(), attempt[0], taken[-1][-1].time if taken else attempt[0], elements)

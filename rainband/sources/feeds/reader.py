@@ -30,7 +30,7 @@ KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
 
 
 class CutOff(bytes):
-    """The beginning of a message whose connection has ended."""
+    """The beginning of a message whose connection has ended. Only a JSON object shows whether that is all of it."""
 
 
 class Stalled(ConnectionError):
@@ -55,11 +55,12 @@ class FeedSource(MessageSource):
 
     def decode(self, records: Sequence[Any]) -> list[Decoded]:
         rows = super().decode(list(map(bytes, records)))
-        keeps_blanks = isinstance(self.context.decoder.format, Lines | Raw)
+        format = self.context.decoder.format
+        keeps_blanks = isinstance(format, Lines | Raw)
         for index, record in enumerate(records):
             if type(record) is TooLong:
                 rows[index] = ValueError(f"it has more than {self.max_bytes:,} bytes. Raise max_bytes")
-            elif type(record) is CutOff:
+            elif type(record) is CutOff and not (isinstance(format, Json) and type(rows[index]) is tuple):
                 rows[index] = ValueError("the connection has ended before its line break, so it may be incomplete")
             elif not keeps_blanks and isinstance(rows[index], Exception) and not record.strip():
                 rows[index] = None  # feeds send these to show that they are alive

@@ -47,7 +47,7 @@ class SocketSpout(FeedSpout):
         timeout_s: float | None = None,
         max_bytes: int = MESSAGE_BYTES,
     ) -> None:
-        if not isinstance(host, str) or not host or "/" in host or host.count(":") == 1:
+        if type(host) is not str or not host or "/" in host or host.count(":") == 1:
             raise UsageError(f"SocketSpout: host is {host!r:.80}", 'Write SocketSpout("localhost", 9999)')
         source = SocketSource("SocketSpout", timeout_s, max_bytes)
         source.address = host.strip("[]"), checked_count("SocketSpout", "port", port, 65_535)

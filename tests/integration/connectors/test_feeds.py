@@ -94,6 +94,14 @@ def test_a_socket_reconnects_and_sets_bad_lines_aside(start, cluster):
     until(lambda: not outage(running))
 
 
+def test_a_whole_object_needs_no_line_break(start, cluster):
+    pieces = [b'{"id": 1, "text": "a"}'], [b'\n{"id": 2, "te'], [STAY]
+    server = start(lambda number, _: pieces[min(number, 3) - 1])
+    running = cluster.submit(keeping(SocketSpout("127.0.0.1", server.port, of=Note)))
+    assert "before its line break" in letters(running, 1)[0]
+    assert kept(running) == [(1, "a")]
+
+
 def test_a_stalled_feed_is_failing_until_it_sends_again(start, cluster):
     is_back = threading.Event()
     server = start(lambda *_: [b"back\n" * is_back.is_set(), STAY])
