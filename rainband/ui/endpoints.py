@@ -213,6 +213,7 @@ ENDPOINTS = (
         lambda view, asked: view.states.answer(asked.name, asked.given),
         WantedStates,
         Role.QUERY,
+        body_bytes_max=1 << 20,
     ),
     Endpoint(
         f"{NAMED}/dead-letters",

@@ -60,7 +60,7 @@ class StateRoute:
         with self._connection() as control:
             reader = StateReader(control, self._clock.now, sleep, name, wanted.component, SHOWING, wanted.timeout_s)
             if wanted.keys is not None:
-                found: dict[str, Any] = {"states": reader.of_keys(as_key(wanted.keys), is_strict=True)}
+                found: dict[str, Any] = {"states": reader.of_keys(_keys_of(wanted.keys), is_strict=True)}
             else:
                 page = reader.page(self._page_at(wanted.cursor, wanted.limit))
                 found = {"states": [state for _, state in page.pairs], "keys": [key for key, _ in page.pairs]}
@@ -101,3 +101,10 @@ class StateRoute:
             yield own
         finally:
             self._idle.append(own)
+
+
+def _keys_of(keys: list[list[Any]]) -> list[tuple[Any, ...]]:
+    try:
+        return list(map(as_key, keys))
+    except RecursionError:
+        raise UsageError("a key is nested too deeply") from None

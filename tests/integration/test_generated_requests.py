@@ -35,7 +35,7 @@ REQUESTS = schemathesis.Config.from_dict(
             },
             # No schema can say which components and conditions there are.
             {
-                "include-path-regex": "/(tap|dead-letters|dead-letters/replay)$",
+                "include-path-regex": "/(tap|state|dead-letters|dead-letters/replay)$",
                 "checks": {"positive_data_acceptance": {"expected-statuses": ["2xx", "400"]}},
             },
         ],
