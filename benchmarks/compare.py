@@ -14,7 +14,7 @@ from benchmarks.results import Result
 
 SECONDS = 4.0
 STORM_PENDING = 4000  # `python -m benchmarks.peers.storm --search` finds the best limit for a machine
-JOBS = {"acked": ("word-count", True), "unacked": ("word-count", False), "chain": ("chain", True)}
+JOBS = {"acked": ("word-count", True), "unacked": ("word-count", False)}
 
 Entries = Iterator[tuple[str, str, Result]]
 

@@ -22,6 +22,14 @@ RESULTS = DOCS / "benchmarks" / "results.json"
 RUN = {
     "scaling": "scaling",
     "peers": "peers",
+    "disk": "large-state --keys 2000000",
+    "moving": "moving-state",
+    "intervals": "intervals",
+    "nimbus": "nimbus --seconds 4",
+    "patterns": "patterns",
+    "query": "state-query",
+    "editor": "editor",
+    "flink": "sql-changes-flink",
     "kafka": "kafka-job",
 }
 
