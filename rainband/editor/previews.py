@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
@@ -232,7 +233,7 @@ class Trial:
     def _check_filled(self, statement: Statement, step: Step) -> None:
         if missing := next((token for token in statement.tokens if token.text == MISSING), None):
             line, column = self.flow.place(missing.start)
-            what = f"line {line}, column {column}: an input or a column of this step is not chosen yet"
+            what = f"line {line}, column {column}: an input, a column or a value of this step is not chosen yet"
             raise Unfinished(what, "Choose it in the step's form")
         form = connector_forms().get((step.connector, "sink" if step.is_sink else "source"))
         for field in form.fields if form and step.name.lower() not in self.pasted else ():
@@ -318,6 +319,12 @@ class Trial:
             said, message = (int(found[1]), int(found[2])), message[found.end() :]
             is_own = place <= said <= self.flow.place(statement.end)
             place = said if is_own or (said != (1, 1) and self._step_at(*said) in (others or ())) else place
+        called = [
+            one for one in self.script.functions if re.match(rf'Macro "?{re.escape(one.name)}"?\(\) does not', message)
+        ]
+        for function in called[-1:]:
+            message = f"the arguments do not fit the function {function.name}{inspect.signature(function.call)}"
+            fix = "Choose one column for each of its parameters, or change the function"
         return StepError(message, *place, IN_FORMS.get(fix, fix))
 
 

@@ -43,9 +43,9 @@ from rainband.ui.questions import Nothing
 BODY_BYTES_MAX = 8 << 20
 MENU = ("filter", "compute", "split", "window", "total", "top", "join", "lookup", "merge", "python", "sql")
 NEW_FUNCTION = """\
-def {name}(text: str) -> str:
+def {name}(value: {kind}) -> {kind}:
     # Annotations give the types.
-    return text.upper()
+    return {result}
 """
 
 
@@ -110,15 +110,18 @@ class Editor:
             text, chosen = edit.apply(Flow(text))
         flow = Flow(text)
         if isinstance(edit, Add) and edit.kind == "python":
-            self._add_function(edit.module, flow.steps[chosen].form[1]["_function"])
+            values = flow.steps[chosen].form[1]
+            is_number = any(one.family == "number" and one.path in values["arguments"] for one in edit.columns)
+            self._add_function(edit.module, values["_function"], is_number)
         return DrawnFlow(
             text, tuple(map(partial(_drawn, flow), flow.steps.values())), chosen, component_name(order.name)
         )
 
-    def _add_function(self, module: str, name: str) -> None:
+    def _add_function(self, module: str, name: str, is_number: bool) -> None:
         file = self.folder.open(module, is_module=True)
         if not re.search(rf"^def {name}\b", file.text, re.MULTILINE):
-            text = file.text + "\n\n" * bool(file.text) + NEW_FUNCTION.format(name=name)
+            kind, result = ("float", "2 * value") if is_number else ("str", "value.upper()")
+            text = file.text + "\n\n" * bool(file.text) + NEW_FUNCTION.format(name=name, kind=kind, result=result)
             self.folder.save(module, text, file.version, overwrite=False, is_module=True)
 
 
@@ -148,7 +151,7 @@ def _drawn(flow: Flow, step: Step) -> DrawnStep:
     kind, values = step.form
     options = {name: value[0].value for name, value in step.options.items() if len(value) == 1}
     if step.is_view:
-        summary = KINDS[kind].summary(values)
+        summary = KINDS[kind].summary(values).replace('"', "")
     else:
         places = [options.get(name) for name in ("path", getattr(CONNECTORS.get(step.connector), "named", ""), "url")]
         summary = without_passwords(next(filter(None, places), "")).rstrip("/").rpartition("/")[2]

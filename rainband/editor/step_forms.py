@@ -5,6 +5,7 @@ A query fits a form only if writing the values that were read says the same. So 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -22,6 +23,7 @@ from rainband.editor.lexing import (
     tokens_of,
 )
 from rainband.editor.spelling import (
+    MISSING,
     NUMBER,
     column_of,
     duration_in,
@@ -66,11 +68,11 @@ FOUND = "found"  # the alias that tells a look-up from a join
 
 INPUT = Field("input", "Input", "input")
 RESULTS = Field(
-    "results", "Results", "rows", placeholder="Add a result", is_required=True,
+    "results", "Results", "rows", placeholder="Add a result",
     fields=(
         Field("function", "Function", "choice", choices=tuple(AGGREGATES)),
         Field("column", "Column", "column", when={"function": tuple(AGGREGATES)[1:]}),
-        Field("name", "Name of the result", placeholder="name"),
+        Field("name", "Name of the result", placeholder="name (optional)"),
     ),
 )  # fmt: skip
 TAKE = Field("take", "Columns to add", "columns", "If you choose none, all are added.", of="other")
@@ -121,13 +123,14 @@ def _write_condition(row: Values, is_alone: bool) -> str:
         sql = fragment(value, "the condition")
         is_compound = any(token.word in ("and", "or") for _, token in outermost(tokens_of(sql)))
         return f"({sql})" if is_compound and not is_alone else sql
-    if not row.get("column") or (not value and test not in (EMPTY, NOT_EMPTY) and not row.get("_is_blank")):
+    if not (row.get("column") or value):
         return ""
     family = row.get("family", "") if test != "starts with" else "text"
     is_bare = (
         family in ("", "number") if NUMBER.fullmatch(value) else value in ("true", "false") and family in ("", "flag")
     )
-    return _chosen(TESTS, test).format(column=column_of(row["column"]), value=value if is_bare else text_of(value))
+    sql = value if is_bare else text_of(value) if value or row.get("_is_blank") else MISSING
+    return _chosen(TESTS, test).format(column=column_of(row.get("column", "")), value=sql)
 
 
 def _read_condition(tokens: Tokens) -> Values:
@@ -136,7 +139,7 @@ def _read_condition(tokens: Tokens) -> Values:
             value = found.get("value", ())
             is_text = len(value) == 1 and value[0].kind == "string"
             row = {"column": path_in(found["column"]), "test": test, "family": "text" * is_text}
-            row["value"] = value[0].value if is_text else source_of(value)
+            row["value"] = value[0].value if is_text else source_of(value).replace(MISSING, "")
             row |= {"_is_blank": "yes"} if is_text and not row["value"] else {}
             if say_the_same(tokens, tokens_of(_write_condition(row, True))):
                 return row
@@ -172,8 +175,9 @@ def _about_filter(values: Values) -> str:
 
 
 def _write_compute(values: Values) -> str:
-    rows = [row for row in values["columns"] if tokens_of(row.get("expression", ""))]
-    added = [_named(fragment(row["expression"], "the expression"), row.get("name", "")) for row in rows]
+    rows = [(row.get("expression", ""), row.get("name", "")) for row in values["columns"]]
+    rows = [(sql if tokens_of(sql) else MISSING, name) for sql, name in rows if name or tokens_of(sql)]
+    added = [_named(fragment(sql, "the expression"), name) for sql, name in rows]
     return _select([*(map(column_of, values["keep"]) if values["keep"] else ["*"]), *added], name_of(values["input"]))
 
 
@@ -187,6 +191,7 @@ def _read_compute(tokens: Tokens) -> Values | None:
         while items and is_path(items[0]):
             keep.append(path_in(items.pop(0)))
     rows = [{"name": name, "expression": source_of(value)} for value, name in map(_with_name, items)]
+    rows = [{**row, "expression": ""} if row["expression"] == MISSING else row for row in rows]
     return {"input": name_in(found["input"]), "keep": keep, "columns": rows}
 
 
@@ -258,15 +263,19 @@ def _about_join(values: Values) -> str:
     return f"{values['other']} by {', '.join([row['left'] for row in values['keys']])}" if values["other"] else ""
 
 
+def _automatic_name(row: Values) -> str:
+    """Such as sum_amount. It follows the function and the column, unless the user has named the result."""
+    function = row.get("function", COUNT)
+    return "n" if function == COUNT else "_".join(re.findall(r"\w+", f"{function} {row.get('column', '')}".lower()))
+
+
+def _write_result(row: Values) -> str:
+    call = _chosen(AGGREGATES, row.get("function", COUNT)).format(column=column_of(row.get("column", "")))
+    return _named(call, row.get("name") or ("" if row.get("_is_unnamed") else _automatic_name(row)))
+
+
 def _write_groups(values: Values, source: str, keys: Sequence[str]) -> str:
-    rows = [row for row in values["results"] if row.get("column") or row.get("function", COUNT) == COUNT]
-    results = [
-        _named(
-            _chosen(AGGREGATES, row.get("function", COUNT)).format(column=column_of(row.get("column", ""))),
-            row.get("name", ""),
-        )
-        for row in rows
-    ]
+    results = list(map(_write_result, values["results"]))
     columns = list(map(column_of, keys))
     group = f"GROUP BY {', '.join(columns) if values.get('_is_listed') else 'ALL'}"
     return _select([*columns, *results] or ["count(*)"], source, group * bool(columns))
@@ -279,7 +288,9 @@ def _read_groups(items: Tokens, group: Tokens) -> Values:
         keys += [path_in(item)] if is_path(item) else []
         for function, pattern in AGGREGATES.items():
             if (found := match(value, pattern.replace("{column}", "{column:path}"))) is not None:
-                results.append({"function": function, "column": path_in(found.get("column", ())), "name": name})
+                row = {"function": function, "column": path_in(found.get("column", ()))}
+                row["name"] = "" if name == _automatic_name(row) else name
+                results.append(row if name else {**row, "_is_unnamed": "yes"})
     return {"by": keys, "results": results, "_is_listed": bool(group) and group[0].word != "all"}
 
 
@@ -304,7 +315,7 @@ def _read_window(tokens: Tokens) -> Values | None:
 
 
 def _start_groups() -> Values:
-    return {"by": [], "results": [{"function": COUNT, "column": "", "name": "n"}]}
+    return {"by": [], "results": [{"function": COUNT, "column": "", "name": ""}]}
 
 
 def _read_total(tokens: Tokens) -> Values | None:
@@ -314,7 +325,7 @@ def _read_total(tokens: Tokens) -> Values | None:
 
 
 def _about_groups(values: Values, *per: str) -> str:
-    results = [(row["column"] and f"{row['function']} {row['column']}") or "count" for row in values["results"]]
+    results = [f"{row['function']} {row['column']}".replace(COUNT, "count").strip() for row in values["results"]]
     keys = [*[key for key in values["by"] if not per or key not in BOUNDS], *per]
     return ", ".join(results) + f" per {', '.join(keys)}" * bool(keys)
 
@@ -371,6 +382,11 @@ def _read_python(tokens: Tokens) -> Values | None:
             columns = list(map(path_in, split(found.get("arguments", ()))))
             return {**values, "_function": name_in(found["function"]), "arguments": columns}
     return None
+
+
+def _start_python(columns: Sequence[Column]) -> Values:
+    column = _first(columns, "text") or _first(columns, "number")
+    return {"arguments": [column] if column else [], "name": "result"}
 
 
 # fmt: off
@@ -461,7 +477,7 @@ KINDS = {kind.form.kind: kind for kind in (
             Field("name", "Name of the new column"),
         )),
         "python", _write_python, _read_python,
-        lambda columns: {"arguments": list(filter(None, [_first(columns, "text")])), "name": "result"},
+        _start_python,
         lambda values: f"{values['_function']}({', '.join(values['arguments'])})",
     ),
     Kind(

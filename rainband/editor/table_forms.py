@@ -65,7 +65,7 @@ def read_table(definition: Tokens, side: str) -> Values | None:
 
 def write_table(values: Values, side: str) -> str:
     """What follows the name of the table. Raises UsageError."""
-    key, parts = list(map(column_of, values["key"])), []
+    key, parts = list(map(_whole_column, values["key"])), []
     for row in values["columns"]:
         if row.get("name"):
             parts.append(f"{name_of(row['name'])} {fragment(row.get('type', ''), 'the type') or 'TEXT'}")
@@ -74,11 +74,16 @@ def write_table(values: Values, side: str) -> str:
     if key:
         parts.append(f"PRIMARY KEY ({', '.join(key)})")
     if values["time"]:
-        time = column_of(values["time"])
+        time = _whole_column(values["time"])
         delay = values["delay"] and f" - {interval_of(values['delay'], 'the wait for late rows')}"
         parts.append(f"WATERMARK FOR {time} AS {time}{delay}")
     schema = "(\n  " + ",\n  ".join(parts) + "\n) " if parts else ""
     return f"{schema}WITH ({', '.join(_options(values, side))})"
+
+
+def _whole_column(path: str) -> str:
+    """A key or a watermark cannot be a nested field, so a dot is part of the name."""
+    return column_of(path) if len(tokens_of(path)) == 1 else name_of(path)
 
 
 def _options(values: Values, side: str) -> list[str]:
@@ -108,7 +113,7 @@ def _constant(name: str, value: str, kind: str) -> str:
     pairs = [line.partition("=") for line in value.splitlines() if line.strip()] if kind in ("pairs", "list") else []
     if without_passwords(value) != value or any(equals and CREDENTIAL.search(key) for key, equals, _ in pairs):
         fix = "Put the whole value into a secret, and enter the name of that under secret"
-        raise UsageError(f"{name} contains a password, which must not go into the file", fix)
+        raise UsageError(f"the option {name} contains a password, which must not go into the file", fix)
     if kind == "number":
         return number_of(value, name)
     if kind == "flag":

@@ -73,13 +73,16 @@ def until_stored(database, expected):
 
 def deploy(user, button, *says):
     user.click("Deploy")
-    for text in ("The cluster would accept this flow", *says):
+    user.browser.until_text("The cluster would accept this flow")
+    user.click(selector="summary")
+    for text in says:
         user.browser.until_text(text)
     user.click(button)
     user.browser.until_true("!document.querySelector('dialog')")
 
 
-def test_trending_tags_are_built_without_sql_deployed_and_changed(user, served):
+def test_trending_tags_are_built_without_sql_deployed_and_changed(user, served, monkeypatch):
+    monkeypatch.setattr("kit.browser.PATIENCE_S", 4 * PATIENCE_S)  # a deploy starts four processes in turn
     folder, browser = Path(served.flows), user.browser
     first = [post(7 * n, ("en", "en", "de")[n % 3], *("rain", "tea", MARKUP)[: n % 4]) for n in range(25)]  # up to 2:48
     english = [one for one in first if one["author"]["language"] == "en"]
@@ -91,7 +94,6 @@ def test_trending_tags_are_built_without_sql_deployed_and_changed(user, served):
     user.click("posts.jsonl")
     user.click(selector="[name='option.follow']")
     user.select("time", "posted")
-    user.enter("step", "posts")
     assert [row["posted"] for row in user.rows()] == [one["posted"] for one in first]
 
     user.click("+ Step or sink")

@@ -157,6 +157,10 @@ class Browser:
     def _note(self, event: str, told: dict[str, Any]) -> None:
         if event == "Network.requestWillBeSent":
             self.requests.append(told["request"]["url"])
+        elif event == "Page.javascriptDialogOpening":  # such as the question before leaving, which would block the tab
+            self.console.append(f"a dialog: {told['type']}")
+            answer = {"id": 0, "sessionId": self._session, "method": "Page.handleJavaScriptDialog"}
+            os.write(self._out, json.dumps({**answer, "params": {"accept": True}}).encode() + b"\0")
         elif event == "Runtime.exceptionThrown":
             details = told["exceptionDetails"]
             self.console.append(details.get("exception", {}).get("description") or details["text"])

@@ -12,6 +12,9 @@ export const applies = (field, values) =>
 /** The control of a field. `set(value, isTyping)` takes a new value. `around` has `columns(field)`, `inputs` and `suggestions(field)`. */
 export const control = (field, value, set, around) => CONTROLS[field.kind](field, value, set, around);
 
+/** A column as its user spells it, without the quotes of SQL. */
+const unquoted = (path) => path.replace(/"((?:[^"]|"")*)"/g, (_, name) => name.replaceAll('""', '"'));
+
 const named = (field) => ({ name: field.name, "aria-label": field.label });
 const typed = (field, value, set) => ({
   ...named(field), ...PLAIN, value: value ?? "", placeholder: field.placeholder, required: field.is_required,
@@ -34,11 +37,11 @@ function select(field, value, set, choices, labelOf = (one) => one) {
 }
 
 /** They keep the order in which they were chosen. */
-function chips(field, chosen, set, choices) {
+function chips(field, chosen, set, choices, labelOf = (one) => one) {
   const all = [...new Set([...choices, ...chosen])];
   const turn = (one) => set(chosen.includes(one) ? chosen.filter((other) => other !== one) : [...chosen, one]);
   return h("div", { class: "chips", role: "group", ...named(field) }, !all.length && h("small", null, "No columns are known yet."),
-    all.map((one) => h("label", { key: one }, h("input", { type: "checkbox", checked: chosen.includes(one), onchange: () => turn(one) }), one)));
+    all.map((one) => h("label", { key: one }, h("input", { type: "checkbox", checked: chosen.includes(one), onchange: () => turn(one) }), labelOf(one))));
 }
 
 const CONTROLS = {
@@ -56,10 +59,10 @@ const CONTROLS = {
   column(field, value, set, around) {
     const all = around.columns(field);
     const fitting = all.filter((column) => !field.family || column.family === field.family);
-    return [select(field, value ?? "", set, ["", ...fitting.map((column) => column.path)]),
+    return [select(field, value ?? "", set, ["", ...fitting.map((column) => column.path)], unquoted),
       all.length > 0 && !fitting.length && h("small", null, "No column is a timestamp. Give one that type in the source, or compute one there.")];
   },
-  columns: (field, value, set, around) => chips(field, value, set, [...field.choices, ...around.columns(field).map((column) => column.path)]),
+  columns: (field, value, set, around) => chips(field, value, set, [...field.choices, ...around.columns(field).map((column) => column.path)], unquoted),
   duration(field, value, set) {
     const [amount, written = "second"] = (value || "").split(" ");
     const unit = written.replace(/s$/, "");

@@ -20,9 +20,9 @@ export class Deploy {
     this.watch(false);
   }
 
-  /** The statistics of the running flow. */
+  /** The statistics of the running flow. While workers start, they would only say that it is degraded. */
   get now() {
-    return this.stream?.problem ? null : this.stream?.now;
+    return this.stream?.problem || this.isDeploying ? null : this.stream?.now;
   }
 
   get path() {
@@ -46,7 +46,7 @@ export class Deploy {
 
   status() {
     const { now } = this;
-    if (!now) return h("span", { class: "status" }, "not running");
+    if (!now) return h("span", { class: "status" }, this.isDeploying ? "deploying" : "not running");
     return [verdict(now.health), now.status !== "ACTIVE" && status(now.status), h("a", { href: linkOf(now.name) }, "Watch or stop it")];
   }
 
@@ -88,7 +88,10 @@ export class Deploy {
       if (isDryRun) asked.replaces = (await ask("/api/topologies")).topologies.some((one) => one.name === draft.topology);
       const order = { name: draft.name, text: draft.text, version: draft.file.version, overwrite: asked.overwrite, replace: asked.replaces, drop_state: asked.dropped };
       if (isDryRun) asked.found = await call("deploy", { ...order, dry_run: true });
-      else await this.submit(order);
+      else {
+        this.isDeploying = true;
+        await this.submit(order).finally(() => { this.isDeploying = false; });
+      }
     } catch (error) {
       asked.failed = error;
     }
@@ -126,23 +129,26 @@ export class Deploy {
     if (!asked) return null;
     const { found, busy, failed, dropped, replaces } = asked;
     const again = (change) => () => { Object.assign(asked, change); this.request(true); };
-    const order = ["refused", "dropped", "continues", "starts over", "keeps nothing"];
+    const order = ["refused", "dropped", "starts over", "keeps nothing", "continues"];
     const outcomes = (found?.components ?? []).filter((one) => one.result !== "keeps nothing" || one.why).sort((a, b) => order.indexOf(a.result) - order.indexOf(b.result));
     const outcome = ({ component, result, why, fix }) => h("li", { class: ["refused", "dropped"].includes(result) && "bad" },
       h("strong", null, component || page.name), ` ${result}`, why.startsWith("with ") ? ` ${why}` : why && h("small", null, sentence(why), fix && ` ${sentence(fix)}`),
       result === "refused" && component && h("button", { type: "button", class: "danger", disabled: !!busy, onclick: again({ dropped: [...dropped, component] }) }, "Drop its state"));
+    const isNotable = ({ result }) => result === "refused" || (replaces && result !== "continues");
     const keeping = outcomes.filter((one) => one.component && ["continues", "refused"].includes(one.result)).map((one) => one.component);
     const afresh = again({ isAfresh: !asked.isAfresh, dropped: asked.isAfresh ? [] : [...new Set([...dropped, ...keeping])] });
     const title = replaces ? `Replace the running ${page.name}` : `Deploy ${page.name}`;
     const isUnused = failed?.message.includes("nothing to run");
     return h("dialog", { key: "deploy", class: "wide", "aria-label": title, ref: (dialog) => dialog.showModal(), onclose: () => { if (this.asked === asked) this.asked = null; page.draw(); } },
       h("h2", null, title), busy && h("p", { role: "status" }, busy),
-      found && !failed && [!busy && h("p", null, found.refused ? "The cluster would refuse this version, because state would be lost." : `The cluster would accept this flow. Deploy saves ${page.name}.sql, and ${replaces ? "replaces the running version" : "starts it"}.`),
-        h("ul", { class: "outcomes" }, outcomes.map(outcome)),
+      found && !failed && [!busy && h("p", null, found.refused ? "The cluster would refuse this version, because state would be lost." : `The cluster would accept this flow. Deploy saves ${page.name}.sql, and ${replaces ? "replaces the running version" : "starts it from the beginning of its sources"}.`),
+        h("ul", { class: "outcomes" }, outcomes.filter(isNotable).map(outcome)),
+        !outcomes.every(isNotable) && h("details", { key: "details" }, h("summary", null, replaces ? "What continues with its state" : "The components that it runs as"),
+          h("ul", { class: "outcomes" }, outcomes.filter((one) => !isNotable(one)).map(outcome))),
         replaces && h("label", { key: "afresh" }, h("input", { type: "checkbox", checked: !!asked.isAfresh, disabled: !!busy, onchange: afresh }),
           "Start from the beginning: drop all state, read the sources again, and write their results again.")],
       failed && problem(isUnused ? { message: "this flow writes its rows nowhere", fix: "Add a sink after its last step." } : failed),
-      h("p", { key: "command", class: "facts" }, "In a terminal, in the folder of the flows: ", h("code", null, `rainband submit ${page.name}.sql${replaces ? " --replace" : ""}${dropped.map((name) => ` --drop-state ${name}`).join("")}`)),
+      h("p", { key: "command", class: "facts" }, "In a terminal, in the folder of the flows: ", h("code", null, `rainband submit ${/^[\w.-]+$/.test(page.name) ? `${page.name}.sql` : `'${page.name}.sql'`}${replaces ? " --replace" : ""}${dropped.map((name) => ` --drop-state ${name}`).join("")}`)),
       h("footer", { key: "footer" }, h("button", { key: "cancel", type: "button", onclick: (event) => event.target.closest("dialog").close() }, "Cancel"),
         failed?.code === "file_changed" && h("button", { type: "button", class: "danger", onclick: again({ overwrite: true }) }, "Overwrite the file"),
         h("button", { key: "sure", type: "button", class: "sure", disabled: !!busy || !!failed || !found || found.refused, onclick: () => this.request(false) }, replaces ? "Replace" : "Deploy")));

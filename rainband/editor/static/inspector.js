@@ -33,12 +33,23 @@ export class Inspector {
       await draft.edit({ do: "fill", step: name, values: { ...entered } }, `${name} ${field}`);
       this.failed = null;
       if (entered === this.entered && (draft.step(name).kind !== kind || "query" in entered || "definition" in entered)) this.reset();
+      if (kind === "source" && field === "option.path") await this.nameAfterFile(name, entered[field]);
       if (kind === "source" && connector !== "file" && field !== "columns") await this.listColumns(name);
     } catch (error) {
       if (entered === this.entered) this.failed = error;
       else this.page.failed = error;
     }
     this.page.draw();
+  }
+
+  /** A file source that has no name of its own yet gets that of its file. */
+  async nameAfterFile(step, path) {
+    const { page } = this;
+    const name = /([a-z]\w*)\.[\w.]+$/i.exec(path.split("/").at(-1).replaceAll("-", "_"))?.[1].toLowerCase();
+    const isTaken = page.draft.steps.some((other) => other.name.toLowerCase() === name);
+    if (!/^source(_\d+)?$/.test(step) || !name || isTaken || page.deploy.stream || page.chosen !== step) return;
+    const field = document.activeElement?.name;
+    await page.edit({ do: "rename", step, name }, field && `.inspector [name="${CSS.escape(field)}"]`);
   }
 
   /** Writes guessed columns into the text. Only those of a file can be guessed again when the flow starts. */

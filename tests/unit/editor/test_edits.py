@@ -165,6 +165,16 @@ def test_a_formula_cannot_run_on_into_the_rest(formula):
         edited(SOURCE, Add("compute", after="t"), Fill("computed", {"columns": [{"name": "x", "expression": formula}]}))
 
 
+def test_a_half_filled_form_stays_in_the_text_and_a_result_is_named_after_its_column():
+    text = edited(SOURCE, Add("total", after="t"), Fill("totals", {"results": [{"function": "sum"}]}))
+    (result,) = Flow(text).steps["totals"].form[1]["results"]
+    assert ('sum("?")' in text, result) == (True, {"function": "sum", "column": "", "name": ""})
+    assert "sum(n) AS sum_n" in edited(text, Fill("totals", {"results": [{**result, "column": "n"}]}))
+    condition = {"column": "n", "test": "is above", "value": "", "family": ""}
+    text = edited(SOURCE, Add("filter", after="t"), Fill("filtered", {"conditions": [condition]}))
+    assert Flow(text).steps["filtered"].form[1]["conditions"] == [condition]
+
+
 def test_what_fits_no_form_is_free_sql():
     for query in [
         "SELECT * FROM t WHERE n > 1 LIMIT 3",

@@ -121,6 +121,13 @@ def test_a_queue_asks_for_rows_and_a_step_for_what_is_not_chosen():
     assert sorted([row[1] for row in preview(text, samples={"t": ROWS})["merged"].rows]) == [1, 2, 4, 9]
 
 
+def test_wrong_arguments_of_a_function_are_explained_with_its_signature(folder, monkeypatch):
+    (folder / "previewed_steps.py").write_text("def twice(n: int) -> int:\n    return 2 * n\n")
+    monkeypatch.syspath_prepend(folder)
+    step = preview("CREATE FUNCTION twice AS 'previewed_steps.twice' LANGUAGE PYTHON; SELECT twice()")["result"]
+    assert step.error.message == "the arguments do not fit the function twice(n: int) -> int"
+
+
 def test_a_source_with_a_key_shows_its_current_rows():
     table = QUEUE.format(", PRIMARY KEY (k)").replace("url", "delete_if = {'n': 2}, url")
     assert [row[:2] for row in preview(table, samples={"t": ROWS})["t"].rows] == [["a", 4]]
