@@ -35,7 +35,7 @@ def test_queries_over_finite_files(tmp_path, query):
     script = tables(tmp_path, Random(2), batch_rows=25) + query
     rows, expected = run(script).rows, in_duckdb(tmp_path, query)
     assert rows == expected if "ORDER BY" in query else bag(rows) == bag(expected)
-    if not re.search("range|median|LIMIT|DISTINCT ON|ASOF|FULL", query):  # which also run on endless streams
+    if not re.search("range|median|avg|LIMIT|DISTINCT ON|ASOF|FULL", query):  # which also run on endless streams
         with pytest.raises(QueryRefused, match=r"^line [45], column \d+: "):
             Query(script.replace("batch_rows", "follow = true, batch_rows"))
 
