@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from copy import copy
 from functools import cached_property
 from operator import itemgetter
 from typing import Any
@@ -106,7 +107,8 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
 
     def _open(self, context: TopologyContext) -> None:
         self._context = context
-        self._table = self.table if isinstance(self.table, ServerTable) else FunctionTable(self.table)
+        # A table that is a class attribute would otherwise share its connection among the tasks of a worker.
+        self._table = copy(self.table) if isinstance(self.table, ServerTable) else FunctionTable(self.table)
         self._table.prepare(context)
 
     def cleanup(self) -> None:

@@ -29,7 +29,7 @@ class RedisTable(ServerTable):
         of: type[Any] | None = None,
         tls: Mapping[str, str] | None = None,
     ) -> None:
-        if not (isinstance(name, str) and name) or name.endswith((":", "*")):
+        if type(name) is not str or not name or name.endswith((":", "*")):
             raise UsageError(f"RedisTable: name is {name!r:.80}", 'For the hash customers:17, write "customers"')
         super().__init__(name, of)
         self.address = Address("RedisTable", REDIS, url, secret, tls)

@@ -33,7 +33,7 @@ class SqlTable(ServerTable):
     ) -> None:
         if bool(url) == bool(secret):
             raise UsageError("SqlTable needs either url= or secret=", 'Write url="postgresql://user@host/shop"')
-        if not (isinstance(name, str) and name) or name.lower().startswith("select "):
+        if type(name) is not str or not name or name.lower().startswith("select "):
             raise UsageError(f"SqlTable: name is {name!r:.80}", "Write the name of a table or a view")
         super().__init__(name, of)
         self.key = checked_names("SqlTable", "key", key)

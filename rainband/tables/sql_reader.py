@@ -107,7 +107,7 @@ class KeyReader:
         self.keys = [KeyColumn(key, kinds[key], self.engine.name) for key in keys]
         self.key_in = itemgetter(*map(selected.index, keys))
         stored = sql.table(name, schema=schema or None)
-        rows = sql.select(*map(sql.column, selected)).select_from(stored).where(*self._conditions())
+        rows: Any = sql.select(*map(sql.column, selected)).select_from(stored).where(*self._conditions())
         self.dialect = dialect_of(self.engine, sql.select(sql.text("*")).select_from(stored), exact=False)
         self.dialect.begin(connection)
         self.statement = self.dialect.select(connection, rows.subquery("found"))
