@@ -21,6 +21,8 @@ from rainband.tables.cache import CACHE_ROWS, check_limits
 
 CONNECTORS = ("postgres", "sqlite", "sql", "redis")
 PLAIN_CLAUSES = {"expressions", "from_", "where"}
+# Other types come second, because a database may store them in another form than the query has declared.
+KEY_TYPES = (re.compile(r"\w*INT|U?INTEGER|VARCHAR|UUID"), re.compile(r"(?!JSON)[\w ]+|DECIMAL[\d(, )]+"))
 RANDOM_CALL = re.compile(rf"\b({'|'.join(RANDOM_FUNCTIONS)})\(\)", re.IGNORECASE)
 HOW_TO_JOIN = "Write stream JOIN table ON stream.k = table.k, or leave cache_s out, so that it is read whole"
 
@@ -45,16 +47,7 @@ def read_whole(node: Node, table: Table) -> QueryRefused:
 
 def looked_up(rows: Relation, item: Item, conditions: list[Node], table: Table, name: str) -> tuple[Static, str]:
     """The lookup `name` for a join of these rows, and a subquery for the item. Raises QueryRefused."""
-    origins = dict(zip(item.names.values(), _origins(item.node, table).values(), strict=False))
-    keys: dict[str, Node] = {}
-    for test in [part for part in conditions if isinstance(part, exp.EQ)]:
-        for own, other in ((test.left, test.right), (test.right, test.left)):
-            if isinstance(own, exp.Column) and origins.get(own.name) and columns_in(other) <= rows.columns.keys():
-                keys.setdefault(origins[own.name], other)
-    if table.key and keys.keys() >= set(table.key):
-        keys = {key: keys[key] for key in table.key}
-    elif table.connector == "redis" or not any(map(columns_in, keys.values())):
-        raise read_whole(item.node, table)
+    keys = _keys(rows, item, conditions, table)
     values = ", ".join(
         [f"TRY_CAST({text(value)} AS {table.columns[key]}) AS {quote(key)}" for key, value in keys.items()]
     )
@@ -70,6 +63,23 @@ def looked_up(rows: Relation, item: Item, conditions: list[Node], table: Table, 
         exp.Subquery(this=verbatim(f"SELECT {typed(table.columns)} FROM {name}"), alias=stored.args["alias"])
     )
     return Static(name, "", (), lookup=Lookup(table, tuple(keys), questions)), f"({text(node)})"
+
+
+def _keys(rows: Relation, item: Item, conditions: list[Node], table: Table) -> dict[str, Node]:
+    """The columns to ask by, each with its value. The join compares again, so some of the equal ones will do."""
+    origins = dict(zip(item.names.values(), _origins(item.node, table).values(), strict=False))
+    keys: dict[str, Node] = {}
+    for test in [part for part in conditions if isinstance(part, exp.EQ)]:
+        for own, other in ((test.left, test.right), (test.right, test.left)):
+            if isinstance(own, exp.Column) and origins.get(own.name) and columns_in(other) <= rows.columns.keys():
+                keys.setdefault(origins[own.name], other)
+    if table.key and keys.keys() >= set(table.key):
+        return {key: keys[key] for key in table.key}
+    for kinds in KEY_TYPES if table.connector != "redis" else ():
+        chosen = {key: value for key, value in keys.items() if kinds.fullmatch(table.columns[key])}
+        if any(map(columns_in, chosen.values())):
+            return chosen
+    raise read_whole(item.node, table)
 
 
 def _origins(node: Node, table: Table) -> Mapping[str, str]:

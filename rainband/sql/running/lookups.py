@@ -45,7 +45,7 @@ class LookupTable:
         steps = [step for sql, step in self.questions.items() if any(sql in statement for statement in joining)]
         if not steps:
             return {}
-        asking, bad = [], {}
+        asking, bad = [], dict[int, str]()
         for step in steps:
             (keys,), failed = step.compute(rows, as_table)
             asking.append(keys.drop_null())
