@@ -226,7 +226,7 @@ $(INSTALLED): .venv/made $(SOURCES)
 
 .venv/beam/made: .venv/tools tests/beam/requirements.txt tests/beam/constraints.txt
 	$(BIN)/python -m venv --clear --without-pip .venv/beam
-	$(BIN)/python -m pip --python .venv/beam/bin/python install --quiet --no-compile --no-deps -r tests/beam/constraints.txt
+	$(BIN)/uv pip install --quiet --python .venv/beam/bin/python --no-deps -r tests/beam/constraints.txt
 	for site in .venv/beam/lib/python*/site-packages; do echo "$(CURDIR)/.venv/$${site#.venv/beam/}" > $$site/outer.pth; done
 	@touch $@
 

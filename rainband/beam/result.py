@@ -48,6 +48,8 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         """
         try:
             self._follow(duration / 1000 if duration else math.inf)
+            while not duration and self._state == PipelineState.RUNNING:  # a worker died before it gave the metrics
+                self._follow(math.inf)
         except KeyboardInterrupt:
             if self._failures is not None:
                 self._end(PipelineState.CANCELLED)
