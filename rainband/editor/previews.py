@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from hashlib import sha256
+from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar, cast
 
 import msgspec
 from sqlglot import exp
@@ -18,138 +17,30 @@ from rainband.editor.connector_forms import connector_forms
 from rainband.editor.flow import NEWLINE, Flow, Statement, Step, upstream
 from rainband.editor.lexing import source_of
 from rainband.editor.records import PreviewOrder, StepError, StepPreview
-from rainband.editor.sampled import Result, StepPlanner, run
+from rainband.editor.sample_script import Memory, SampleScript, key_of
+from rainband.editor.sampled import Result, run
 from rainband.editor.samples import (
     NeedsRows,
     Pasted,
     Sample,
-    columns_of_rows,
-    columns_of_source,
-    pasted_sample,
-    read_sample,
 )
 from rainband.editor.showing import shown
 from rainband.editor.spelling import MISSING
 from rainband.errors import RainbandError, UsageError, describe_error
 from rainband.sql.connectors import CONNECTORS
-from rainband.sql.plan import Table
-from rainband.sql.planning.keyed import as_source
-from rainband.sql.planning.lookups import as_looked_up
-from rainband.sql.planning.relations import Relation
-from rainband.sql.planning.script import Script, located
-from rainband.sql.planning.size import SizeLimit
 from rainband.sql.planning.windows import ADD_WATERMARK
-from rainband.sql.syntax import Node, parse, unique
+from rainband.sql.syntax import Node, parse
 from rainband.topology.secrets import Secrets
 
 PLACE = re.compile(r"line (\d+), column (\d+): ")
 IN_FORMS = {ADD_WATERMARK: "Choose the event time in the form of its source, which gives it a WATERMARK"}
 
-T = TypeVar("T")
 Progress = tuple[str, StepPreview | None]
 """A step, first without its preview when it begins. The name "" stands for a statement that is no step."""
 
 
 class Unfinished(UsageError):
     """A form lacks something, as that of a new step usually does."""
-
-
-class Memory:
-    """What the last preview has read or computed, by what it depends on."""
-
-    def __init__(self) -> None:
-        self.before: dict[str, Any] = {}
-        self.now: dict[str, Any] = {}
-
-    def turn(self, keeps: bool) -> None:
-        self.before, self.now = self.now if keeps else {}, {}
-
-    def recall(self, key: str, make: Callable[[], T]) -> T:
-        """That a server cannot be read is remembered too, because it may take seconds to find out."""
-        if key not in self.now:
-            try:
-                self.now[key] = self.before[key] if key in self.before else make()
-            except NeedsRows as error:
-                self.now[key] = error
-        if isinstance(self.now[key], NeedsRows):
-            raise self.now[key]
-        return cast(T, self.now[key])
-
-
-def _key(*parts: object) -> str:
-    return sha256(repr(parts).encode()).hexdigest()
-
-
-class SampleScript(Script):
-    """A script whose sources are their samples. These end, unless it `is_endless` like the flow after a deploy."""
-
-    def __init__(self, trial: Trial, is_endless: bool = False) -> None:
-        super().__init__((), (), trial.by_majority)
-        self.trial = trial
-        self.is_endless = is_endless
-        self.expansion.limit = SizeLimit(trial.flow.text)
-        self.written = {step.name.lower() for step in trial.flow.steps.values() if step.is_sink}
-
-    def execute(self, node: Node) -> None:
-        self.expansion.weight = 0
-        with located(node):
-            self._statement(node)
-
-    def rows_of(self, query: Node) -> Relation:
-        self.expansion.weight = 0
-        with located(query):
-            return self._plan(self._expanded(query), as_totals=False)
-
-    def _plan(self, query: Node, as_totals: bool) -> Relation:
-        self.binder.checked(query)
-        return StepPlanner(self.binder, self.expansion.tables, self.statics, as_totals).plan_statement(query)
-
-    def _guess(self, table: Table) -> None:
-        def guessed() -> Table:
-            blank = replace(table, columns={})
-            if pasted is None and table.connector == "file":
-                Script._guess(self, blank)
-                return blank
-            found = columns_of_source(blank, self.trial.secrets) if pasted is None else columns_of_rows(blank, pasted)
-            for field, kind in found.items():
-                blank.columns[name := unique(field, blank.columns)] = kind
-                blank.renamed += ((name, field),) * (name != field)
-            return blank
-
-        pasted = self.trial.pasted.get(table.name.lower())
-        known = self.trial.memory.recall(
-            _key(table.name, table.connector, table.options, pasted, self.by_majority), guessed
-        )
-        table.columns.update(known.columns)
-        table.renamed, table.is_guessed = known.renamed, known.is_guessed
-        self.trial.guessed.add(table.name.lower())
-
-    def _opened(self, table: Table) -> Table:
-        if table.sample is not None:
-            return table
-        if not table.columns:
-            self._guess(table)
-        pasted = self.trial.pasted.get(table.name.lower())
-        key = _key(table, pasted, self.trial.functions if table.computed else "")
-        opened, sample = self.trial.memory.recall(key, lambda: self._sampled(replace(table), pasted))
-        self.trial.samples[table.name.lower()] = sample
-        self.trial.has_endless |= not opened.ends or "cache_s" in opened.options
-        if self.is_endless:
-            return opened
-        options = {name: value for name, value in opened.options.items() if name != "cache_s"}
-        return replace(opened, options=options, ends=True, spout=None, sample=sample.rows)
-
-    def _sampled(self, table: Table, pasted: Pasted | None) -> tuple[Table, Sample]:
-        if pasted is None:
-            table = super()._opened(table)
-            return table, read_sample(table, self.functions, self.trial.secrets)
-        options = table.options
-        table = as_looked_up(table) if "cache_s" in options else table
-        table.ends = table.is_database or {"file": not options.get("follow"), "sql": not options.get("growing")}.get(
-            table.connector, False
-        )
-        table = as_source(table, table.ends, is_written=table.name.lower() in self.written)
-        return table, pasted_sample(table, pasted, self.functions)
 
 
 class Trial:
@@ -175,13 +66,8 @@ class Trial:
         for statement in self.flow.statements:
             step = statement.step
             if step is None:
-                yield (
-                    next(
-                        (one.name for one in self.flow.steps.values() if statement in self.flow.called_by(one.first)),
-                        "",
-                    ),
-                    None,
-                )
+                callers = [one.name for one in self.flow.steps.values() if statement in self.flow.called_by(one.first)]
+                yield "".join(callers[:1]), None  # an import may never return
                 try:
                     self.script.execute(self._parsed(statement))
                 except Exception as error:
@@ -204,14 +90,14 @@ class Trial:
             if function in self.failed:
                 return StepPreview(error=self.failed[function])
         inputs = [self.keys[source] for _, source in statement.reads]
-        self.keys[step] = _key(
+        self.keys[step] = key_of(
             self.keys.get(step), source_of(statement.tokens), inputs, self.functions, self.by_majority,
             self.pasted.get(step.name.lower()), step.is_sink,
         )  # fmt: skip
         try:
             self._check_filled(statement, step)
             self._run(statement, step)
-            key = _key(self.keys[step], self.order.rows_max, self.order.as_text)
+            key = key_of(self.keys[step], self.order.rows_max, self.order.as_text)
             found = self.memory.recall(key, lambda: shown(self.results.get(step, []), self.order))
         except Exception as error:
             needs_rows = isinstance(error, NeedsRows) or isinstance(error.__context__, NeedsRows)
@@ -280,7 +166,7 @@ class Trial:
             if is_end and step.inputs and not self._is_stuck(step):
                 yield step.name, None
                 try:
-                    self.memory.recall(_key("endless", self.keys[step]), lambda step=step: self._plan_endless(step))  # type: ignore[misc]
+                    self.memory.recall(key_of("endless", self.keys[step]), partial(self._plan_endless, step))
                 except Exception as error:
                     problem = self._error(error, step.statements[-1], upstream([step]))
                     blamed = self._step_at(problem.line, problem.column) or step
@@ -365,5 +251,5 @@ class Previewer:
                 yield from [(name, preview) for name, preview in progress if name]
 
 
-def _errors(previews: Any) -> int:
+def _errors(previews: Iterable[StepPreview]) -> int:
     return sum([bool(preview.error or preview.waits_for) for preview in previews])
