@@ -90,9 +90,8 @@ class KeyReader:
                 self._connect()
             return self._found(keys)
         except (sql.exc.DBAPIError, UsageError) as error:
-            why = str(getattr(error, "orig", error)).strip().partition("\n")[0]
             where = self.engine.url.set(query={})
-            raise TableUnavailable(f"the table {self.table.name} at {where} cannot be read: {why}") from None
+            raise TableUnavailable(f"the table {self.table.name} at {where} cannot be read: {_reason(error)}") from None
 
     def _connect(self) -> None:
         table, connection = self.table, self.resources.enter_context(self.engine.connect())
@@ -134,24 +133,18 @@ class KeyReader:
         return [first, whole][: len(columns)]
 
     def _found(self, keys: Sequence[Any]) -> Found:
-        names, key_in = self.names, self.key_in
         if len(self.keys) == 1 and self.keys[0].takes_as_they_are(keys):
             wanted = set(keys)
-            rows = self._all_rows(list(keys))
-            return [(key, dict(zip(names, row, strict=False))) for row in rows if (key := key_in(row)) in wanted]
+            return [pair for pair in self._all_rows(list(keys)) if pair[0] in wanted]
         asked: dict[Any, list[Any]] = {}  # 17 and "17" are two keys with one row
         for key in keys:
             asked.setdefault(self._value(key), []).append(key)
         self._warn([key for key in asked.pop(None, ()) if not (isinstance(key, tuple) and None in key)])
-        return [
-            (key, dict(zip(names, row, strict=False)))
-            for row in self._all_rows(list(asked))
-            for key in asked.get(self._value(key_in(row)), ())
-        ]
+        return [(key, row) for value, row in self._all_rows(list(asked)) for key in asked.get(self._value(value), ())]
 
-    def _all_rows(self, values: list[Any]) -> list[Any]:
+    def _all_rows(self, values: list[Any]) -> Found:
         size = VALUES_MAX // len(self.keys)
-        return [row for start in range(0, len(values), size) for row in self._rows(values[start : start + size])]
+        return [pair for start in range(0, len(values), size) for pair in self._rows(values[start : start + size])]
 
     def _value(self, key: Any) -> Any:
         if len(self.keys) == 1:
@@ -161,31 +154,43 @@ class KeyReader:
         parts = tuple(map(KeyColumn.value, self.keys, key))
         return None if None in parts else parts
 
-    def _rows(self, values: list[Any]) -> list[Any]:
-        """A value that the database refuses, such as an unknown label of an enum, is found by halving."""
+    def _rows(self, values: list[Any]) -> Found:
+        """The rows, by the keys that they have. A value for which the database fails is found by halving."""
+        rows, names, key_in = self._run(self.statement, values), self.names, self.key_in
+        if not isinstance(rows, Exception):
+            return [(key_in(row), dict(zip(names, row, strict=False))) for row in rows]
+        if len(values) > 1:
+            return self._rows(values[: len(values) // 2]) + self._rows(values[len(values) // 2 :])
+        if isinstance(self._run(self.statement.limit(0), values), Exception):  # such as an unknown label of an enum
+            self._warn(values)
+            return []
+        return [(values[0], ValueError(f"the row {values[0]!r:.80} of {self.table.name}: {_reason(rows)}"))]
+
+    def _run(self, statement: Any, values: list[Any]) -> list[Any] | Exception:
+        """The rows, or the error if a value is at fault. Raises all other errors."""
         columns = [values] if len(self.keys) == 1 else map(list, zip(*values, strict=True))
         parameters: dict[str, Any] = {"keys": values, **{f"keys{at}": column for at, column in enumerate(columns)}}
         if self._has_integer_array:
             parameters["keys0"] = f"{{{str(values)[1:-1]}}}"
         try:
             self.dialect.begin(self.connection)
-            rows: list[Any] = self.dialect.values(self.connection.execute(self.statement, parameters).fetchall())
-            return rows
+            return self.dialect.values(self.connection.execute(statement, parameters).fetchall())
         except (sql.exc.StatementError, UnicodeError) as error:
             if isinstance(error, sql.exc.DBAPIError) and not isinstance(error, sql.exc.DataError):
                 raise
-            if len(values) == 1:
-                self._warn(values)
-                return []
+            return error
         finally:
             self.connection.rollback()
-        return self._rows(values[: len(values) // 2]) + self._rows(values[len(values) // 2 :])
 
     def _warn(self, keys: list[Any]) -> None:
         if keys and not self.has_warned:
             self.has_warned = True
             where = f"{', '.join(self.table.key)} of {self.table.name}"
             self.table.context.report_notice(f"the key {keys[0]!r:.80} does not fit {where}, so it finds no row")
+
+
+def _reason(error: Exception) -> str:
+    return str(getattr(error, "orig", error)).strip().partition("\n")[0]
 
 
 def _columns_of(connection: Any, schema: str | None, name: str) -> dict[str, Any]:

@@ -78,6 +78,12 @@ def test_keys_of_postgres(database):
         assert rights([wrong, right], SqlTable("kinds", key=key, url=database.url, of=Plan)) == [None, Plan(7)], key
 
 
+def test_a_row_that_a_view_cannot_compute_is_a_dead_letter(database, caplog):
+    execute(database, "CREATE VIEW shares AS SELECT id, 6 / id AS level FROM generate_series(0, 3) id")
+    assert rights([2, 0, 9], SqlTable("shares", key="id", url=database.url, of=Plan)) == [Plan(3), None]
+    assert "the row 0 of shares: division by zero" in caplog.text
+
+
 def test_keys_of_mariadb(mariadb):
     execute(
         mariadb,
