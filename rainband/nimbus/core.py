@@ -517,6 +517,8 @@ class NimbusCore:
                 self._savepoints.hear(worker, now)
                 known.reported_positions.update(worker.positions)
                 reported.add(slot)
+                if worker.failure:
+                    self._hear_failure(known.entry, worker)
                 if entry.plan.has_state:
                     self._hear_state(known, slot, worker, wall)
         self.news.rows_lost(entry, statistics.take_lost())
@@ -528,15 +530,17 @@ class NimbusCore:
             known.heard_since[beat.supervisor] = now
         self.worker_questions.hear(entry.topology_id, beat.answers.get(entry.topology_id, ()))
 
+    def _hear_failure(self, entry: TopologyEntry, worker: WorkerHeartbeat) -> None:
+        """A worker has halted. One of an earlier generation may not have heard yet that the topology continues."""
+        assert entry.assignment is not None
+        if worker.generation == entry.assignment.generation and not entry.row.failure:
+            self._topologies.try_write(entry, assignments.with_failure(entry, worker.failure, self.epoch))
+
     def _hear_state(self, topology: KnownTopology, slot: Slot, worker: WorkerHeartbeat, wall: float) -> None:
         """Process a worker's part of a checkpoint, or its request for a new generation."""
         # Look the entry up again, because an earlier worker of this heartbeat may have started a new generation.
         entry, known, topology_id = topology.entry, topology.checkpoints, topology.entry.topology_id
         assert entry.assignment is not None
-        if worker.failure and worker.generation == entry.assignment.generation and not entry.row.failure:
-            self._topologies.try_write(entry, assignments.with_failure(entry, worker.failure, self.epoch))
-            entry = topology.entry
-            assert entry.assignment is not None
         part = worker.part if self._savepoints.may_follow(entry) else None
         if worker.ended_generation == entry.assignment.generation:
             last = known.before_damage() if worker.is_damaged else None

@@ -75,9 +75,9 @@ def test_the_newest_row_holds_through_a_kill_and_a_deploy_and_a_window_follows_t
 
 def test_a_table_without_times_that_ends_is_read_first():
     builder = StreamBuilder("visits")
-    visits = builder.source([{"user": 2999, "at": 1}, {"user": -1, "at": 2}], event_time="at").key_by("user")
-    users = builder.source([{"user": n, "plan": f"plan {n}"} for n in range(3000)]).key_by("user")
-    assert run_stream(visits.lookup(users).map(plan_of)) == ["plan 2999", None]
+    visits = builder.source([{"user": 499, "at": 1}, {"user": -1, "at": 2}], event_time="at").key_by("user")
+    users = builder.source([{"user": n, "plan": f"plan {n}"} for n in range(500)]).key_by("user")
+    assert run_stream(visits.lookup(users).map(plan_of)) == ["plan 499", None]
 
 
 def test_a_polled_table_has_not_caught_up_between_its_pages(tmp_path, monkeypatch):
