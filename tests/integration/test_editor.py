@@ -175,6 +175,16 @@ def test_a_starting_flow_is_changed_with_the_keyboard_and_by_dragging(user, serv
     assert file.read_text() == before
 
 
+def test_without_the_token_the_page_asks_for_it(user, served):
+    user.browser.run("sessionStorage.clear()")
+    user.browser.open(f"{served.address}/#/flows")
+    user.browser.until_text("Flows need a token with the role deploy")
+    user.enter("token", served.token)
+    user.click("Use it")
+    user.browser.until_text("Begin with an empty canvas")
+    assert served.token not in user.browser.run("location.href")
+
+
 def test_a_mistake_in_the_text_marks_its_step_line_and_column_on_any_screen(user, served):
     browser = user.browser
     create(user, served, "typed")

@@ -11,6 +11,8 @@ import { Rows } from "./rows.js";
 import { Text } from "./text.js";
 import { problem } from "./words.js";
 
+const TYPED_INTO = "textarea, input:not([type=checkbox])";
+
 export class EditorPage {
   constructor({ name }, draw) {
     Object.assign(this, { name, title: name, draw, shown: "Canvas", chosen: "", adding: null });
@@ -111,7 +113,7 @@ export class EditorPage {
   }
 
   save(overwrite) {
-    document.activeElement?.dispatchEvent(new Event("change")); // what is being typed into a field
+    document.querySelector(`.inspector :is(${TYPED_INTO}):focus`)?.dispatchEvent(new Event("change"));
     this.flush();
     this.attempt(() => this.draft.save(overwrite));
   }
@@ -119,7 +121,7 @@ export class EditorPage {
   press = (event) => {
     const key = event.key?.toLowerCase();
     if (!(event.ctrlKey || event.metaKey) || !this.draft.file || document.querySelector("dialog[open]")) return;
-    const isTyping = event.target.matches?.("textarea, input:not([type=checkbox])");
+    const isTyping = event.target.matches?.(TYPED_INTO);
     if (key === "s") this.save();
     else if (key === "z" && !event.shiftKey && !isTyping) this.travel("past", "future");
     else if ((key === "y" || key === "z") && !isTyping) this.travel("future", "past");

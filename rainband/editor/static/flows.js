@@ -20,6 +20,7 @@ export class FlowsPage {
   constructor(_, draw) {
     Object.assign(this, { title: "Flows", draw, running: [] });
     this.close = poll("/api/topologies", 3, ({ topologies }) => { this.running = topologies; draw(); }, () => {});
+    this.attempt(async () => { this.listed = await call("list"); });
   }
 
   async attempt(action) {
@@ -44,8 +45,7 @@ export class FlowsPage {
 
   view() {
     const { folder, flows = [], starters = [] } = this.listed ?? {};
-    const list = () => this.attempt(async () => { this.listed = await call("list"); });
-    return h("article", { key: "flows", class: "flows", ref: list }, h("h1", { tabindex: -1 }, "Flows"), this.failed && refusal(this.failed), this.listed && [
+    return h("article", { class: "flows" }, h("h1", { tabindex: -1 }, "Flows"), this.failed && refusal(this.failed), this.listed && [
       h("p", { class: "facts" }, "A flow reads rows, changes them step by step, and writes them somewhere. Each flow is a .sql file in ", h("code", null, folder), "."),
       flows.length > 0 && h("ul", { class: "cards" }, flows.map((name) => {
         const running = this.running.find((one) => one.name === name);

@@ -52,9 +52,12 @@ function turn() {
 
 function open() {
   const [kind, ...rest] = location.hash.replace(/^#\/?/, "").split("/").map(decodeURIComponent);
-  if (takeToken()) return location.replace(`#/${Object.keys(PAGES)[0] ?? ""}`);
+  if (takeToken()) {
+    if (page) page.isOutdated = true; // it may have been refused
+    return location.replace(`#/${Object.keys(PAGES)[0] ?? ""}`);
+  }
   const wanted = { type: PAGES[kind]?.typeOf(rest[0]) || (rest[0] && OF_TOPOLOGY[kind]) || (kind === "cluster" ? ClusterPage : TopologiesPage), name: rest[0], part: rest[1] };
-  if (page instanceof wanted.type && page.name === wanted.name) {
+  if (page instanceof wanted.type && page.name === wanted.name && !page.isOutdated) {
     page.part = wanted.part;
   } else {
     if (page) {
