@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, Final
 from mypy_extensions import i64
 
 from rainband.errors import WireError
+from rainband.groupings.choosers import Shuffle
 from rainband.messaging.frames import ACKS, CREDIT
 from rainband.worker.flow.outbox import HOLD_ROWS, HOLD_SHARE
-from rainband.worker.tasks.run_ready import has_long_queue, run_ready
+from rainband.worker.tasks.run_ready import has_long_queue, is_behind, run_ready
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.trees.pending_limit import PendingLimit
 
@@ -29,9 +30,27 @@ READ_TUPLES: Final = 512  # a pass reads no further frame after so many tuples
 SLOW_PASS_S: Final = 0.1  # after such a pass it reads all frames, so that no ack waits long behind tuples
 SKIPPED_MAX: Final = 32  # passes in a row without a turn of the spouts, within SKIPPED_S
 SKIPPED_S: Final = 0.01
+SPILL_S: Final = 0.025  # how long a spout waits for room here, before its shuffle takes tasks in other workers
 ROOM_LIMIT_MIN: Final = 512  # a spout with a smaller pending limit uses any room at once
 ROOM_S: Final = 0.05
 NEVER: Final = float("inf")
+
+
+def would_spill(spout: SpoutTask) -> bool:
+    """Whether a shuffle of the spout keeps most rows in this worker, but a task here has no room for another turn.
+
+    The rows would go to other workers and fill the inboxes there, whose spouts would then send their rows here.
+    """
+    for out in spout.emitter.outputs.values():
+        for route in out.routes:
+            chooser = route.chooser
+            if isinstance(chooser, Shuffle):
+                preference = chooser.preference
+                if preference is not None and preference.left > 0 and preference.leaving < 0.5:
+                    for target in route.targets:
+                        if is_behind(target.runner):
+                            return True
+    return False
 
 
 class WorkerLoop:
@@ -160,7 +179,11 @@ class WorkerLoop:
         for task, spout in self.tracker.spouts.items():
             calls = spout.calls
             run_queue.current_task[0] = task
-            if spout.run(calls_max, now):
+            if spout.idle_until <= now < spout.turn_end + SPILL_S and self.flusher.outboxes and would_spill(spout):
+                spout.begin_turn(now)
+                spout.begin_blocked(now)
+                wake_at = min(wake_at, spout.turn_end + SPILL_S)
+            elif spout.run(calls_max, now):
                 more = True
             elif spout.active and not spout.finished:
                 limit: PendingLimit = self.worker.wiring.local_spouts[task].limit

@@ -28,11 +28,12 @@ def run_ready(run_queue: RunQueue, at: float) -> float:
 
 
 def has_long_queue(runners: dict[int, TaskRunner]) -> bool:
-    """Whether a task that waits for no batch has half of the tuples that its inbox has room for."""
-    for runner in runners.values():
-        if isinstance(runner, BoltTask) and runner.batch_wanted == 1 and 2 * runner.input() > runner.inbox_room:
-            return True
-    return False
+    return any(is_behind(runner) for runner in runners.values())
+
+
+def is_behind(runner: TaskRunner | None) -> bool:
+    """Whether the task waits for no batch, and has over half of the tuples that its inbox has room for."""
+    return isinstance(runner, BoltTask) and runner.batch_wanted == 1 and 2 * runner.input() > runner.inbox_room
 
 
 def run_each(run_queue: RunQueue, runners: list[TaskRunner], at: float, due_at: float) -> tuple[float, float]:

@@ -9,11 +9,12 @@ from kit.bench import Bench
 from kit.messages import tuple_message
 from rainband import Bolt, Spout, TopologyBuilder
 from rainband.errors import WireError
+from rainband.groupings.choosers import Preference
 from rainband.messaging.frames import BATCH, DATA, LOAD, parse, records
 from rainband.worker.flow.outbox import HOLD_PASSES, HOLD_S, Outbox
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.wire import IdBuffer, all_roots, tuples_in
-from rainband.worker.loop import READ_TUPLES
+from rainband.worker.loop import READ_TUPLES, SPILL_S
 
 MIXED = ["a", {"b": [1, 2.0, None]}, date(2026, 1, 2), 7, "c" * 5000, (1, 2), True, 1 << 70, "\ud83d", b"d"]
 
@@ -92,6 +93,28 @@ def test_a_spout_at_its_limit_waits_for_more_room_but_not_for_long():
     assert spout.calls == calls
     sender.step(bench.clock.now() + 0.1)
     assert spout.calls >= calls + 10
+
+
+def test_a_spout_waits_for_room_in_its_worker_before_its_rows_go_elsewhere():
+    builder = TopologyBuilder("crossing")
+    builder.set_spout("values", Values(list(range(10_000))))
+    builder.set_bolt("keep", Keep(), parallelism=2).shuffle_grouping("values")
+    topology = builder.create_topology()
+    _, far = topology.plan.tasks["keep"]
+    bench = Bench(topology, 2, place=[int(executor.first == far) for executor in topology.plan.executors()])
+    worker = bench.alive[bench.slots[0]]
+    spout = allow_pending(worker, 4096)
+    chooser = spout.emitter.default.single.chooser
+    chooser.preference = Preference(2)
+    chooser.preference.renew([1.0, 0.0], [0], 10_000)
+    worker.wiring.gates["keep"].blocked += 1
+    for _ in range(50):
+        worker.step(bench.clock.now())
+    calls = spout.calls
+    assert (calls > 256, worker.outbound.sent) == (True, 0)
+    bench.clock.advance(SPILL_S)
+    worker.step(bench.clock.now())
+    assert spout.calls > calls
 
 
 def test_with_more_peers_a_frame_waits_for_more_passes_but_not_for_long():
