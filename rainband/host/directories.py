@@ -10,6 +10,7 @@
         savepoint-<port>/                 files of a savepoint, until that worker has restored its state
         sent/                             links to the checkpoint files that went into savepoints
         rows-<port>.sqlite                the state of that worker, if it does not keep all of it in memory
+        rows-<port>.bad-row               a row could not be loaded, so the next worker must decode all of them
         positions.sqlite                  how far the spouts on this host have read
         progress-<port>                   what that worker's loop is doing, in shared memory
         ended                             Nimbus has said that the topology no longer exists anywhere
