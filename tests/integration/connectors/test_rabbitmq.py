@@ -72,8 +72,11 @@ def test_a_preview_asks_for_pasted_rows_and_leaves_the_queues_alone(server):
     Queue(server, "given").send(notes(0, 1))
     written, where = Queue(server, "written"), f"WITH (connector = 'rabbitmq', url = '{server.url}')"
     text = f"CREATE TABLE given {where}; CREATE TABLE written {where}; INSERT INTO written SELECT * FROM given"
-    assert dict(Previewer(Secrets()).steps(PreviewOrder(text)))["given"].needs_rows
-    assert dict(Previewer(Secrets()).steps(PreviewOrder(text, {"given": [{"id": 7}]})))["written"].rows == [[7]]
+    unpasted, pasted = [
+        {name: step for name, step in Previewer(Secrets()).steps(PreviewOrder(text, samples)) if step}
+        for samples in ({}, {"given": [{"id": 7}]})
+    ]
+    assert (unpasted["given"].needs_rows, pasted["written"].rows) == (True, [[7]])
     with channel_of(server) as channel:
         method, _, body = channel.basic_get("given")
     assert (method.redelivered, json.loads(body)["id"], written.rows()) == (False, 0, [])
