@@ -94,6 +94,8 @@ def test_trending_tags_are_built_without_sql_deployed_and_changed(user, served, 
     user.click("posts.jsonl")
     user.click(selector="[name='option.follow']")
     user.select("time", "posted")
+    user.click(selector="summary")
+    user.enter("option.idle_s", "3600")  # or the silence during a slow deploy would close the last window
     assert [row["posted"] for row in user.rows()] == [one["posted"] for one in first]
 
     user.click("+ Step or sink")
@@ -131,9 +133,8 @@ def test_trending_tags_are_built_without_sql_deployed_and_changed(user, served, 
     deploy(user, "Replace", "posts continues", "trending-group continues")
     later = [post(170, "de", "rain"), post(171, "en", "rain"), post(300, "de", "tea")]
     append(folder / "posts.jsonl", later)
-    until_stored(
-        folder / "trending-tags.db", counts([*english, later[0]])
-    )  # the open window has the rows of both versions
+    # The window that was open has the rows of both versions.
+    until_stored(folder / "trending-tags.db", counts([*english, later[0]]))
     assert browser.run("document.querySelectorAll('img[src=x]').length") == 0
 
     saved = (folder / "trending-tags.sql").read_text()
