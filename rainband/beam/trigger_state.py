@@ -77,7 +77,8 @@ class TriggerState(trigger.UnmergedState):  # type: ignore[misc]
             self.elements(number).clear()
             cell.unfired.discard(number)
             cell.holds.pop(number, None)
-        for table in (cell.tags, cell.timers):
+        tables: list[dict[Any, Any]] = [cell.tags, cell.timers]
+        for table in tables:
             for name in [name for name in table if name[0] in numbers]:
                 del table[name]
 
@@ -96,7 +97,7 @@ class TriggerState(trigger.UnmergedState):  # type: ignore[misc]
     # What the driver calls
 
     def number(self, window: Any) -> int:
-        return window if self.window is None else 0  # type: ignore[no-any-return]
+        return window if self.window is None else 0
 
     def get_window(self, window_id: int) -> Any:
         return self.window
