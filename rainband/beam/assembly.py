@@ -49,7 +49,7 @@ SETTINGS = {
 
 
 class StageBolt(StatefulBolt, operator=lambda bolt: OPERATORS[bolt.stage.kind](bolt)):
-    """A stage without state. As on Beam's other runners, a bundle is tried four times."""
+    """A stage without state. On a cluster, a bundle is tried four times."""
 
     blocking = True
     max_retries = 3
