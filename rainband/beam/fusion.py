@@ -53,10 +53,10 @@ class Fused:
     connectors: dict[str, Any] = field(default_factory=dict)
 
 
-def leaves_of(pipeline: Any) -> list[Any]:
+def leaves_of(pipeline: Any, keeps_reshuffle: bool) -> list[Any]:
     """The primitive transforms, producers first, with combiners and splittable DoFns expanded into their phases."""
     components = pipeline.components
-    known = translations.KNOWN_COMPOSITES | {SINK, RESHUFFLE}
+    known = translations.KNOWN_COMPOSITES | {SINK} | ({RESHUFFLE} if keeps_reshuffle else set())
     context = translations.TransformContext(components, frozenset({GROUP, FLATTEN}))
     stages = translations.leaf_transform_stages(pipeline.root_transform_ids, components, None, known)
     for phase in (translations.pack_combiners, translations.lift_combiners, translations.expand_sdf):
@@ -67,8 +67,8 @@ def leaves_of(pipeline: Any) -> list[Any]:
 class Fusion:
     """`workers` decides only how work is dealt out. On a cluster, keys always have all lanes, so that they can move."""
 
-    def __init__(self, pipeline: Any, workers: int, is_local: bool) -> None:
-        self.leaves = leaves_of(pipeline)
+    def __init__(self, pipeline: Any, workers: int, is_local: bool, keeps_reshuffle: bool) -> None:
+        self.leaves = leaves_of(pipeline, keeps_reshuffle)
         self.components = pipeline.components
         self.context = PipelineContext(self.components)
         self.is_local = is_local

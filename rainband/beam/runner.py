@@ -58,7 +58,9 @@ class RainbandRunner(PipelineRunner):  # type: ignore[misc]
         nimbus, texts = own.rainband_nimbus, own.rainband_config or []
         check_options(options)
         settings, config = launching.settings_of([texts] if isinstance(texts, str) else texts, own.rainband_workers)
-        fused = Fusion(pipeline, settings["topology.workers"], not nimbus).run()
+        # Before Beam 2.64, a Reshuffle pickled its elements, which its expansion still does on request.
+        keeps_reshuffle = not options.is_compat_version_prior_to("2.64.0")
+        fused = Fusion(pipeline, settings["topology.workers"], not nimbus, keeps_reshuffle).run()
         if not fused.stages:
             return RainbandResult(None, ExitStack(), None, False)
         if nimbus and (file := options.view_as(SetupOptions).requirements_file):
