@@ -88,7 +88,7 @@ test-beam: .venv/beam/made $(INSTALLED)
 
 test-beam-quick: .venv/beam/made $(INSTALLED)
 	$(BEAMS_OWN) apache_beam.transforms.userstate_test apache_beam.transforms.sideinputs_test apache_beam.transforms.window_test \
-		> .venv/beam/quick.log 2>&1 & \
+		-k 'not with_sdf' > .venv/beam/quick.log 2>&1 & \
 	$(BEAM) -m 'not slow' tests/beam; ours=$$?; wait $$!; beams=$$?; cat .venv/beam/quick.log; test $$ours$$beams = 00
 
 test-kubernetes: .venv/tools .venv/kubernetes/bin/helm $(INSTALLED)

@@ -33,7 +33,7 @@ CAPABILITIES = {
     },
     "When": {
         "Triggers": r"trigger_test",
-        "Allowed lateness": r"late(?!st)",
+        "Allowed lateness": r"(?<![a-z])late(?!st)",
         "Timers": r"timer",
         "TestStream": r"\.teststreamtest",
         "ReverseTestStream": r"reverseteststream",
