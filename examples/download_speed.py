@@ -2,7 +2,8 @@
 
     rainband local examples/download_speed.py
 
-The plans are in a table, which the example makes as customers.db. Ann upgrades in minute 5.
+The plans are in a table, which the example makes as customers.db. Ann upgrades in minute 5. A download gets the
+plan that the table has when it is asked, so on a slow machine some of her earlier downloads count too.
 """
 
 import sqlite3
@@ -21,10 +22,11 @@ def downloads() -> Iterator[dict[str, Any]]:
         database.execute("CREATE TABLE IF NOT EXISTS customers (name TEXT PRIMARY KEY, plan TEXT)")
         for minute in range(10):
             plan = "premium" if minute >= 5 else "basic"
-            database.execute("REPLACE INTO customers VALUES ('ann', ?), ('ben', 'premium')", [plan])
+            database.execute("REPLACE INTO customers VALUES ('ann', ?), ('ben', 'premium'), ('cy', 'basic')", [plan])
             for name, cell, mbit in [("ann", "harbour", 90), ("ben", "harbour", 30), ("ben", "park", 10 + minute)]:
                 yield {"customer": name, "cell": cell, "mbit": mbit, "at": 60 * minute}
-            time.sleep(0.05)
+            yield {"customer": "cy", "cell": "park", "mbit": 2, "at": 60 * minute}
+            time.sleep(0.1)
 
 
 builder = StreamBuilder("download-speed")

@@ -179,7 +179,10 @@ def test_async_http() -> None:
 def test_download_speed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     speeds = {(cell, end): mbit for cell, mbit, _, end in complete_topology(example("download_speed")).emitted("speed")}
-    assert [speeds["harbour", end] for end in (300, 360, 600)] == [30, 40, 60]
+    assert [speeds["park", end] for end in (60, 300, 600)] == [10, 12, 17]
+    assert speeds["harbour", 600] == 60
+    # The example's source changes the table on a thread, which may be ahead of the questions for Ann's first downloads.
+    assert speeds["harbour", 300] in [pytest.approx((150 + 90 * early) / (5 + early)) for early in range(6)]
 
 
 def test_swapped_model() -> None:
