@@ -9,6 +9,7 @@ import pytest
 from rainband.acker.pending import PendingTrees
 from rainband.state.tables import Call
 from rainband.state.timers import Timers
+from rainband.state.waits import Waits
 from rainband.topology.tuples import Source, Tuple
 from rainband.worker.flow.emitters import BoltEmitter, SpoutEmitter
 from rainband.worker.flow.outputs import OutputStream
@@ -111,9 +112,9 @@ def test_a_turn_of_fast_calls_has_as_many_as_it_may() -> None:
 def test_a_turn_fires_many_timers_although_no_tuple_has_come() -> None:
     calls = Calls(1e-6)
     call = Call("bolt")
-    timers = Timers(call)
+    timers, waits = Timers(call), Waits(call)
     setup = TaskSetup("bolt", 1, {}, BackPressureGate(), RunQueue(1, Random(0)), calls.clock)
-    task = StatefulTask(TransactionEmitter(setup, call), calls.call, {}, RetryQueue(0), {}, timers, frozenset())
+    task = StatefulTask(TransactionEmitter(setup, call), calls.call, {}, RetryQueue(0), {}, timers, frozenset(), waits)
     task.due_trees = DueTrees(PendingTrees(0, 1, 0))
     task.on_timer = calls.call
     for key in range(1000):
