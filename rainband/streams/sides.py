@@ -15,7 +15,7 @@ from rainband.streams.frames import Batches
 from rainband.streams.functions import function_of, is_async, needs_loop, signature_of
 from rainband.streams.links import Apply, Chain
 from rainband.streams.program import Node
-from rainband.streams.steps import Head, Shape, Step
+from rainband.streams.steps import Head, Options, Shape, Step
 
 if TYPE_CHECKING:
     from rainband.streams.stream import Stream
@@ -41,6 +41,10 @@ class Latest(Generic[S]):
             raise InvalidTopology(f"Latest() was given load={load!r:.80}", "Pass a function that is not async")
         self.stream = stream
         self.load = None if load is None else function_of(load, "Latest")
+
+
+class SideOptions(Options, total=False):
+    side: Latest[Any]
 
 
 def step_with_side(

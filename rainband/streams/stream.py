@@ -14,7 +14,7 @@ from rainband.streams.enriching import enriching
 from rainband.streams.frames import Batches, table_kind
 from rainband.streams.functions import argument_type, function_of, needs_loop, result_class
 from rainband.streams.keyed import KeyedStream
-from rainband.streams.sides import Latest, step_with_side
+from rainband.streams.sides import Latest, SideOptions, step_with_side
 from rainband.streams.steps import Address, BatchOptions, Calls, Head, Options, Placement, Read, Shape, Step, Write
 from rainband.tables.cache import CACHE_ROWS, CACHE_S
 
@@ -67,7 +67,7 @@ class Stream(Generic[T]):
     ) -> Stream[U]: ...
     @overload
     def map(self, f: Callable[[T, S], U], /, *, side: Latest[S], **options: Unpack[Options]) -> Stream[U]: ...
-    def map(self, f: Callable[..., Any], /, **options: Any) -> Stream[Any]:
+    def map(self, f: Callable[..., Any], /, **options: Unpack[SideOptions]) -> Stream[Any]:
         """What `f` returns for each element."""
         return self._then("map", f, self._shape_of(result_class(f)), options)
 
@@ -86,7 +86,7 @@ class Stream(Generic[T]):
         side: Latest[S],
         **options: Unpack[Options],
     ) -> Stream[U]: ...
-    def flat_map(self, f: Callable[..., Any], /, **options: Any) -> Stream[Any]:
+    def flat_map(self, f: Callable[..., Any], /, **options: Unpack[SideOptions]) -> Stream[Any]:
         """All that `f` returns or yields for each element."""
         return self._then("flat_map", f, self._shape_of(result_class(f, has_many=True)), options)
 
@@ -98,7 +98,7 @@ class Stream(Generic[T]):
     def filter(self, f: Callable[[T], object], /, **options: Unpack[Options]) -> Stream[T]: ...
     @overload
     def filter(self, f: Callable[[T, S], object], /, *, side: Latest[S], **options: Unpack[Options]) -> Stream[T]: ...
-    def filter(self, f: Callable[..., object], /, **options: Any) -> Stream[Any]:
+    def filter(self, f: Callable[..., object], /, **options: Unpack[SideOptions]) -> Stream[Any]:
         """The elements for which `f` is true."""
         return self._then("filter", f, self.shape, options)
 
