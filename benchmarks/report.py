@@ -25,12 +25,9 @@ RUN = {
     "disk": "large-state --keys 2000000",
     "moving": "moving-state",
     "intervals": "intervals",
-    "nimbus": "nimbus --seconds 4",
     "patterns": "patterns",
     "query": "state-query",
     "editor": "editor",
-    "flink": "sql-changes-flink",
-    "kafka": "kafka-job",
 }
 
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor
 from functools import partial
+from multiprocessing import get_context
 from statistics import median
 
 from benchmarks.harness import Cluster, Wish
@@ -48,7 +49,7 @@ def rate(job: Job, workers: int) -> float:
 
 
 def side_by_side(job: Job) -> float:
-    with ThreadPoolExecutor() as pool:
+    with ProcessPoolExecutor(2, get_context("fork")) as pool:
         return sum(pool.map(rate, [job, job], [1, 1]))
 
 

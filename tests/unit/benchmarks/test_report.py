@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from xml.etree import ElementTree
 
 import pytest
 
 from benchmarks.charts import Bar, bar_chart, short
-from benchmarks.pages import page
+from benchmarks.pages import TEMPLATE, page
+from benchmarks.report import DOCS, RESULTS
 from benchmarks.results import KEYS, histogram, percentiles, result
 from benchmarks.throughput import words_of
 
@@ -25,6 +27,10 @@ def test_a_figure_is_the_median_of_its_rounds(figure, text) -> None:
 def test_a_figure_that_was_not_measured_is_refused() -> None:
     with pytest.raises(KeyError):
         page("{ours.latency}", MEASURED)
+
+
+def test_the_page_shows_the_stored_results() -> None:
+    assert page(TEMPLATE.read_text(), json.loads(RESULTS.read_text())) == (DOCS / "benchmarks.md").read_text()
 
 
 def test_charts_are_well_formed() -> None:
