@@ -1,5 +1,6 @@
 // The steps of a flow as boxes, in the layout of the page's own graph.
 
+import { button } from "./controls.js";
 import { h } from "./dom.js";
 import { count, number, rate } from "./format.js";
 import { layOut } from "./layout.js";
@@ -52,7 +53,6 @@ export class Canvas {
 
   tools() {
     const { page } = this;
-    const button = (text, onclick, more) => h("button", { type: "button", onclick, ...more }, text);
     const zoom = (to) => { this.zoom = to ?? this.zoom; this.followed = ""; page.draw(); };
     return h("div", { class: "tools" }, button("+ Source", () => page.offer()),
       button("+ Step or sink", () => page.offer(page.chosen), { disabled: !page.step || page.step.kind === "sink" }),

@@ -5,6 +5,8 @@ import { h } from "./dom.js";
 const UNITS = ["second", "minute", "hour", "day"];
 const PLAIN = { autocomplete: "off", spellcheck: "false" };
 
+export const button = (text, onclick, more) => h("button", { type: "button", onclick, ...more }, text);
+
 /** Whether the other `values` call for this field. A condition without values asks for any that is not empty. */
 export const applies = (field, values) =>
   Object.entries(field.when).every(([name, wanted]) => (wanted.length ? wanted.includes(values[name]) : values[name]));

@@ -1,10 +1,11 @@
 // One flow: its canvas or its text, the form of the chosen step, and that step's rows.
 
 import { Canvas } from "./canvas.js";
+import { button } from "./controls.js";
 import { Deploy } from "./deploy.js";
 import { h } from "./dom.js";
 import { Draft } from "./draft.js";
-import { call, refusal } from "./flows.js";
+import { call, Page, refusal } from "./flows.js";
 import { Inspector } from "./inspector.js";
 import { menu } from "./menu.js";
 import { Rows } from "./rows.js";
@@ -13,8 +14,9 @@ import { problem } from "./words.js";
 
 const TYPED_INTO = "textarea, input:not([type=checkbox])";
 
-export class EditorPage {
+export class EditorPage extends Page {
   constructor({ name }, draw) {
+    super();
     Object.assign(this, { name, title: name, draw, shown: "Canvas", chosen: "", adding: null });
     this.draft = Draft.of(name, draw);
     this.canvas = new Canvas(this);
@@ -42,16 +44,6 @@ export class EditorPage {
 
   formOf({ kind, connector }) {
     return this.listed.forms.find((form) => form.kind === kind && form.connector === connector);
-  }
-
-  async attempt(action) {
-    try {
-      await action();
-      this.failed = null;
-    } catch (error) {
-      this.failed = error;
-    }
-    this.draw();
   }
 
   /** Typing becomes an edit after a pause, or before anything else happens. */
@@ -139,7 +131,6 @@ export class EditorPage {
 
   head() {
     const { draft } = this;
-    const button = (text, onclick, more) => h("button", { type: "button", onclick, ...more }, text);
     return h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), this.deploy.status(),
       h("span", { class: "facts", role: "status" }, draft.isChanged ? "not saved" : draft.file.version ? `saved as ${this.name}.sql` : ""),
       h("div", { class: "spans", role: "group", "aria-label": "Shown as" }, ["Canvas", "SQL", "Both"].map((name) =>

@@ -16,13 +16,8 @@ export function refusal(error) {
     h("label", null, "Token ", h("input", { name: "token", type: "password", autocomplete: "off", required: true })), h("button", null, "Use it"))];
 }
 
-export class FlowsPage {
-  constructor(_, draw) {
-    Object.assign(this, { title: "Flows", draw, running: [] });
-    this.close = poll("/api/topologies", 3, ({ topologies }) => { this.running = topologies; draw(); }, () => {});
-    this.attempt(async () => { this.listed = await call("list"); });
-  }
-
+/** A page of the editor. It keeps the error of its last action in `failed`. */
+export class Page {
   async attempt(action) {
     try {
       await action();
@@ -31,6 +26,15 @@ export class FlowsPage {
       this.failed = error;
     }
     this.draw();
+  }
+}
+
+export class FlowsPage extends Page {
+  constructor(_, draw) {
+    super();
+    Object.assign(this, { title: "Flows", draw, running: [] });
+    this.close = poll("/api/topologies", 3, ({ topologies }) => { this.running = topologies; draw(); }, () => {});
+    this.attempt(async () => { this.listed = await call("list"); });
   }
 
   create(event) {
