@@ -12,7 +12,7 @@ import msgspec
 from rainband.editor.connector_forms import OPTION, connector_forms
 from rainband.editor.fields import Column, Values
 from rainband.editor.flow import Flow, Statement, Step, references, upstream
-from rainband.editor.lexing import Token, Tokens, fragment, outermost, patched
+from rainband.editor.lexing import NEWLINE, Token, Tokens, fragment, outermost, patched
 from rainband.editor.spelling import MISSING, name_of, text_of
 from rainband.editor.step_forms import KINDS
 from rainband.editor.table_forms import BLANK, write_table
@@ -44,7 +44,7 @@ class Type(Edit, frozen=True):
 
     def apply(self, flow: Flow) -> tuple[str, str]:
         old, new = LINES.findall(flow.text), LINES.findall(self.text)
-        plain = [re.sub(r"\r\n|\r", "\n", line) for line in old]
+        plain = [NEWLINE.sub("\n", line) for line in old]
         lines: list[str] = []
         for action, start, end, new_start, new_end in SequenceMatcher(None, plain, new).get_opcodes():
             lines += old[start:end] if action == "equal" else [_ended(line, flow) for line in new[new_start:new_end]]
@@ -242,7 +242,7 @@ def _free_name(flow: Flow, wanted: str) -> str:
 
 
 def _ended(text: str, flow: Flow) -> str:
-    return re.sub(r"\r\n|\r|\n", flow.newline, text)
+    return NEWLINE.sub(flow.newline, text)
 
 
 def _spliced(flow: Flow, splices: Iterable[Splice]) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
@@ -12,7 +11,7 @@ from sqlglot import exp
 
 from rainband.editor.connector_forms import connector_forms
 from rainband.editor.fields import Values
-from rainband.editor.lexing import Token, Tokens, match, outermost, source_of, tokens_of
+from rainband.editor.lexing import NEWLINE, Token, Tokens, match, outermost, source_of, tokens_of
 from rainband.editor.spelling import name_in
 from rainband.editor.step_forms import read_view
 from rainband.editor.table_forms import options_in, read_table
@@ -22,7 +21,6 @@ from rainband.sql.syntax import QueryRefused, function_name, parse
 
 MODIFIERS = ("or", "replace", "temp", "temporary", "materialized")
 QUERIES = ("select", "with", "from", "values", "(", "pivot", "unpivot", "describe")
-NEWLINE = re.compile(r"\r\n|\r|\n")
 
 
 @dataclass(eq=False)

@@ -22,6 +22,7 @@ TOKEN = re.compile(
     |(?P<sign>->>?|(?:(?!/\*)[<>=!|&~^@*/:%])+|.)""",
     re.VERBOSE | re.DOTALL,
 )
+NEWLINE = re.compile(r"\r\n|\r|\n")
 COMMENT_BRACKET = re.compile(r"/\*|\*/")
 DEPTH = {"(": 1, "[": 1, "{": 1, ")": -1, "]": -1, "}": -1}
 CLAUSES = frozenset("from where group having qualify order limit union except intersect join select".split())
@@ -178,7 +179,7 @@ def fragment(text: str, what: str) -> str:
 
 def patched(old: Tokens, wanted: str, newline: str) -> str:
     """Text that says what `wanted` does. Its unchanged tokens keep their bytes, and all comments among `old` stay."""
-    new = tokens_of(re.sub(r"\r\n|\r|\n", newline, wanted))
+    new = tokens_of(NEWLINE.sub(newline, wanted))
     known = {_flat(comment) for token in old[1:] for comment in comments_in(token.gap)}
     parts: list[str] = []
     orphans = ""  # gaps with comments, whose tokens are gone

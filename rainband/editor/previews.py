@@ -14,8 +14,8 @@ import msgspec
 from sqlglot import exp
 
 from rainband.editor.connector_forms import connector_forms
-from rainband.editor.flow import NEWLINE, Flow, Statement, Step, upstream
-from rainband.editor.lexing import source_of
+from rainband.editor.flow import Flow, Statement, Step, upstream
+from rainband.editor.lexing import NEWLINE, source_of
 from rainband.editor.records import PreviewOrder, StepError, StepPreview
 from rainband.editor.sample_script import Memory, SampleScript, key_of
 from rainband.editor.sampled import Result, run
