@@ -11,7 +11,7 @@ from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence
 from statistics import median_low
 
-from rainband.groupings.choosers import LocalOrShuffle, Preference, Shuffle
+from rainband.groupings.choosers import Preference, Shuffle
 from rainband.worker.flow.targets import Edge, Target
 
 HERE = ""  # in place of this worker's address
@@ -57,8 +57,7 @@ class ShuffledStream:
 
     def choosers(self) -> list[Shuffle]:
         edges: list[Edge] = [edge for edge in self.targets[0].edges if (edge.source, edge.stream) == self.stream]
-        found = [chooser for edge in edges for chooser in edge.choosers if isinstance(chooser, Shuffle)]
-        return [chooser for chooser in found if not isinstance(chooser, LocalOrShuffle)]
+        return [chooser for edge in edges for chooser in edge.choosers if isinstance(chooser, Shuffle)]
 
     def measure(self, now: float, shares: list[float]) -> float:
         """End the window if it is over. Returns the rate that the `peers` must hear, or 0 if there is no news.
