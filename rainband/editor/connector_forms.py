@@ -24,12 +24,12 @@ TITLES = {
 }  # fmt: skip
 # These belong to SQL, and not to a class. Each has its kind, the side that uses it, and its help.
 OF_SQL: dict[str, tuple[FieldKind, str, str]] = {
-    "cache_s": ("number", "source", "Ask the database for single keys, and keep each answer for so many seconds."),
-    "cache_rows": ("number", "source", "With `cache_s`, at most so many answers are kept."),
-    "batch_s": ("number", "source", "Rows are collected for up to so many seconds."),
-    "batch_rows": ("number", "source", "At most so many rows are collected."),
-    "idle_s": ("number", "source", "After so many seconds without rows, event time goes on without this source."),
-    "ttl_s": ("number", "source", "Each row is deleted so many seconds after its event time."),
+    "cache_s": ("number", "source", "Ask the database for single keys, and keep each answer for this many seconds."),
+    "cache_rows": ("number", "source", "With `cache_s`, at most this many answers are kept."),
+    "batch_s": ("number", "source", "Rows are collected for up to this many seconds."),
+    "batch_rows": ("number", "source", "At most this many rows are collected."),
+    "idle_s": ("number", "source", "After this many seconds without rows, event time goes on without this source."),
+    "ttl_s": ("number", "source", "Each row is deleted this many seconds after its event time."),
     "delete_if": ("pairs", "source", "A row that has these values deletes the row with its key."),
     "op_field": ("text", "sink", "Write a log of changes, with `insert` or `delete` in a field of this name."),
     "parallelism": ("number", "", "The number of its tasks."),

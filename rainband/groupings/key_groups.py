@@ -64,7 +64,10 @@ def dealt(tasks: int) -> list[int]:
 
 @cache
 def _bucket_hashes() -> list[int]:
-    """Those of the keys under which SQL stores its buckets: the first integer in each block of 64 groups."""
+    """The hashes of the keys of SQL's buckets and Beam's lanes: the first integer in each block of 64 groups.
+
+    `bucket_key` in `sql` and `lane_keys` in `beam` repeat this rule, because those packages use only public names.
+    """
     first: dict[int, int] = {}
     hashes = map(stable_hash, count())
     while len(first) < BUCKETS:

@@ -227,7 +227,7 @@ def _cure(
         return "Give it more tasks: each has its own thread." if known.divides else UNDIVIDED
     idle = [load.loop - load.cpu - load.starved for load in loads]
     if idle and sum(idle) / len(idle) >= WAITS:
-        if statistics.components[tasks[0].component].state is not None:  # a bolt with state cannot leave its loop
+        if statistics.components[tasks[0].component].state is not None:  # it makes one call at a time
             return "Its calls wait rather than compute: do the waiting in an async or blocking bolt before or after it."
         more = " and give it more tasks" if known.divides else ""
         return f"Its calls wait rather than compute: make them async, or set blocking = True{more}."

@@ -65,7 +65,7 @@ class SseSource(WebSource):
     """Its position is the id of the last event. `retry_s` and `not_before` are the server's wishes for reconnecting."""
 
     METADATA: ClassVar[Metadata] = {"event": attrgetter("type"), "event_id": attrgetter("id")}
-    delivery_guarantee = "each event counts exactly once, if it has an id and the server continues behind Last-Event-ID"
+    delivery_guarantee = "each event counts exactly once, if it has an id and the server resumes after Last-Event-ID"
     types: list[str]
     retry_s = RETRY_S
     not_before = -inf

@@ -57,7 +57,7 @@ def with_column(table: Arrow, name: str, values: Any) -> Arrow:
 
 @cache
 def bucket_key(bucket: int) -> int:
-    """Few keys would spread unevenly. The key groups of these are dealt evenly to any number of tasks."""
+    """The key of a bucket. A few arbitrary keys would spread unevenly, but a fields grouping spreads these evenly."""
     return next(key for key in count() if stable_hash(key) // 64 % BUCKETS_MAX == bucket)
 
 
