@@ -26,7 +26,9 @@ LEVEL = os.environ.get("RAINBAND_OPT") or "1"
 PARTS = 12
 # The deallocator of any other class begins by untracking its object.
 UNTRACKED_TRASHCAN = re.compile(r"(\{\n) +CPy_TRASHCAN_BEGIN.*\n((?:.*\n)+?) +CPy_TRASHCAN_END.*\n")
-TWINS = "rainband/messaging/packing.h"
+# The parser of a call to a function that has keyword-only parameters, if all of those have defaults.
+FULL_PARSER = re.compile(r'(parser = \{"O*\|O*\$O+:.*\n(?: +PyObject .*\n)+ +if \(!CPyArg_ParseStackAndKeywords)\(')
+TWINS = ["rainband/messaging/packing.h", "rainband/topology/prefetching.h"]
 # mypy sees the user's packages even in an isolated build. Checking pandas and the like would take a minute.
 # Without preserve_asts mypy skips the bodies of functions, which mypyc needs only in the hot files.
 MYPY = """[mypy]
@@ -106,9 +108,10 @@ class ParallelBuild(build_ext):
 
 
 def use_c_twins() -> None:
-    """Let mypyc call the functions of packing.h in place of those of packing.py, as it calls its own for `len`."""
+    """Let mypyc call the functions in TWINS in place of their Python twins, as it calls its own for `len`."""
     from mypyc.ir.ops import ERR_MAGIC, ERR_MAGIC_OVERLAPPING, ERR_NEVER
     from mypyc.ir.rtypes import int64_rprimitive as number
+    from mypyc.ir.rtypes import none_rprimitive as nothing
     from mypyc.ir.rtypes import object_rprimitive as value
     from mypyc.primitives.registry import function_op
 
@@ -119,17 +122,21 @@ def use_c_twins() -> None:
         ("number_at", (value, number, number), number, ERR_NEVER),
     ):
         function_op(f"rainband.messaging.packing.{name}", list(takes), returns, f"packing_{name}", raises)
+    function_op("rainband.topology.prefetching.prefetch", [value, number], nothing, "prefetching_prefetch", ERR_NEVER)
 
 
-def free_acyclic_objects_at_once(sources: list[str]) -> None:
+def without_trashcan(code: str) -> str:
     """Take CPython's trashcan out of the classes that are marked as acyclic, where mypyc also puts it.
 
     When objects are freed 50 levels deep, it links them by their header for the garbage collector. These objects have
     none, so it would overwrite their neighbours. Their lists and tuples still use it, which limits the recursion.
     """
-    for source in map(Path, sources):
-        if source.name.startswith("__native"):
-            source.write_text(UNTRACKED_TRASHCAN.sub(r"\1\2", source.read_text(encoding="utf-8")), encoding="utf-8")
+    return UNTRACKED_TRASHCAN.sub(r"\1\2", code)
+
+
+def with_simple_parser(code: str) -> str:
+    """Let `emit(values)` take mypyc's shortcut for calls without keywords. Other calls still reach the full parser."""
+    return FULL_PARSER.sub(r"\1Simple(", code)
 
 
 def extensions() -> list[Any]:
@@ -164,9 +171,11 @@ def extensions() -> list[Any]:
         # Calls between our C files and into Python then need no detour through the dynamic linker's table.
         extension.extra_compile_args = [*extension.extra_compile_args, "-fvisibility=hidden", "-fno-plt", "-w"]
         if not extension.name.startswith("rainband."):  # the large one, which the others only load
-            extension.extra_compile_args += ["-include", TWINS]
-            free_acyclic_objects_at_once(extension.sources)
-            extension.depends = [*extension.depends, TWINS]
+            extension.extra_compile_args += [word for header in TWINS for word in ("-include", header)]
+            extension.depends = [*extension.depends, *TWINS]
+            for source in map(Path, extension.sources):
+                if source.name.startswith("__native"):
+                    source.write_text(with_simple_parser(without_trashcan(source.read_text("utf-8"))), "utf-8")
     progress(f"compiling with -O{LEVEL}")
     return built
 

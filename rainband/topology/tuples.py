@@ -69,7 +69,7 @@ class Tuple:
     Raises UnknownField (a KeyError) for an unknown field, and IndexError for a position that does not exist.
     """
 
-    __slots__ = ("_anchor", "_source", "_values")
+    __slots__ = ("_anchor", "_source", "_values")  # prefetching.h relies on their order in `__init__`
 
     def __init__(self, values: tuple[Any, ...], source: Source, anchor: object = None) -> None:
         self._values = values

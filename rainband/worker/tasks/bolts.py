@@ -16,6 +16,7 @@ from rainband.acker.tree import Tree, anchor_of_all
 from rainband.errors import EmitRefused, FailTuple, Refused, describe_error
 from rainband.metrics.histogram import CallTimes, Histogram
 from rainband.metrics.keys import SAMPLE_S, HotKeys
+from rainband.topology.prefetching import prefetch
 from rainband.topology.streams import DEAD_LETTERS, LATE
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import BoltEmitter, Emitter, ManualEmitter
@@ -464,6 +465,7 @@ class PlainBoltTask(BoltTask):
         emitter.active = True
         # Any call may shut the gate, because its emits may fill a target.
         while position < end and gate.blocked == 0:
+            prefetch(batch, position)
             tup = batch[position]
             batch[position] = TAKEN
             position += 1
@@ -598,6 +600,7 @@ class ManualBoltTask(BoltTask):
         emitter = self.emitter
         emitter.active = True
         while position < end and self.gate.blocked == 0 and not self.has_enough:
+            prefetch(batch, position)
             tup = batch[position]
             position += 1
             self.position = position

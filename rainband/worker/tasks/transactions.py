@@ -19,6 +19,7 @@ from mypy_extensions import i64, mypyc_attr
 from rainband.acker.tree import Tree, anchor_of_all
 from rainband.state.rows import ABSENT
 from rainband.state.tables import Call
+from rainband.topology.prefetching import prefetch
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import BoltEmitter
 from rainband.worker.flow.outputs import OutputStream
@@ -237,6 +238,7 @@ class TransactionTask(RetryingTask):
                 if self.batch is not batch:  # it raised, and its tuples were put back
                     break
                 continue
+            prefetch(batch, self.position)
             tup = batch[self.position]
             batch[self.position] = TAKEN
             self.position += 1
