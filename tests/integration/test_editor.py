@@ -176,6 +176,23 @@ def test_a_starting_flow_is_changed_with_the_keyboard_and_by_dragging(user, serv
     assert file.read_text() == before
 
 
+def test_pasted_integers_keep_all_their_digits(user, served):
+    create(user, served, "pasted")
+    user.click("Both")
+    user.browser.run("document.querySelector('.sql textarea').focus()")
+    user.browser.type(
+        "CREATE TABLE ids (id BIGINT) WITH (connector = 'socket', host = 'localhost', port = 9, format = 'json');\n"
+    )
+    user.settle()
+    user.choose_step("ids")
+    user.browser.until_text("Use these rows")
+    user.browser.run("document.querySelector('.paste textarea').focus()")
+    user.browser.type(f'{{"id": {2**53 + 1}}}\n{{"id": -7}}')
+    user.click("Use these rows")
+    assert user.rows() == [{"id": str(2**53 + 1)}, {"id": "-7"}]
+    user.click("Save")
+
+
 def test_without_the_token_the_page_asks_for_it(user, served):
     user.browser.run("sessionStorage.clear()")
     user.browser.open(f"{served.address}/#/flows")

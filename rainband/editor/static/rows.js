@@ -69,11 +69,18 @@ export class Rows {
   }
 }
 
+/** An integer that a JavaScript number would round keeps its digits. */
+function exactly(key, value, context) {
+  if (!Number.isInteger(value) || Number.isSafeInteger(value)) return value;
+  if (!JSON.rawJSON) throw new Error(`this browser would round ${key}. Write it in quotes`);
+  return JSON.rawJSON(context.source);
+}
+
 function rowsIn(text) {
   try {
-    return [JSON.parse(text)].flat();
+    return [JSON.parse(text, exactly)].flat();
   } catch {
-    return text.split("\n").filter((line) => line.trim()).map((line) => JSON.parse(line));
+    return text.split("\n").filter((line) => line.trim()).map((line) => JSON.parse(line, exactly));
   }
 }
 
