@@ -38,7 +38,7 @@ class Numbers(beam.DoFn, beam.RestrictionProvider):
 class Running(beam.DoFn):
     COUNT = userstate.ReadModifyWriteStateSpec("count", beam.coders.VarIntCoder())
 
-    def process(self, pair: Any, count: Any = beam.DoFn.StateParam(COUNT)) -> None:
+    def process(self, pair: Any, count: Any = beam.DoFn.StateParam(COUNT)) -> Any:  # Beam refuses None
         count.write((count.read() or 0) + 1)
         COUNTED.inc(100 * (count.read() % 100 == 0))
 
