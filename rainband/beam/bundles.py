@@ -29,12 +29,17 @@ class Bundles:
     """
 
     def __init__(self, stage: Stage, emit: Callable[..., object], state: object) -> None:
-        self.stage, self.emit, self.state = stage, emit, state
+        self.stage, self.send, self.state = stage, emit, state
+        self.has_emitted = False  # in the current bundle
         self.descriptor = fn_api.ProcessBundleDescriptor.FromString(stage.descriptor)
         self.factory = BeamTransformFactory(frozenset(), self.descriptor, None, None, None, state, None)
         self.processor: Any = None
         self.ops: dict[str, Any] = {}
         self.execution: Any = None
+
+    def emit(self, values: list[Any], **options: Any) -> None:
+        self.has_emitted = True
+        self.send(values, **options)
 
     def coder_of(self, collection: str) -> Any:
         """The coder of whole elements, with their windows."""
@@ -52,7 +57,7 @@ class Bundles:
             self.ops = self.processor.ops
             for edge in self.stage.edges:
                 self.ops[edge.output].emit = self.emit
-        self.execution = ExecutionContext()
+        self.execution, self.has_emitted = ExecutionContext(), False
         statesampler.set_current_tracker(self.processor.state_sampler)  # through it, metrics find their step
         try:
             for op in reversed(self.ops.values()):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 import tempfile
@@ -29,6 +30,7 @@ from rainband.config.sources import read_settings
 from rainband.messaging.keys import cluster_keys
 from rainband.packaging.located import is_installed
 from rainband.packaging.requirements import as_uploaded, read_requirements
+from rainband.worker.worker import GC_THRESHOLDS
 
 BUDGET = "topology.state.memory.mb"
 
@@ -64,6 +66,9 @@ def start_here(resources: ExitStack, topology: Topology, settings: Mapping[str, 
     needs_disk = settings.get(BUDGET) is not None and not is_virtual
     state = resources.enter_context(tempfile.TemporaryDirectory(prefix="rainband-beam-")) if needs_disk else None
     slots = settings["topology.workers"]
+    if (thresholds := gc.get_threshold()) != GC_THRESHOLDS:  # as in a worker, which saves a tenth of a GroupByKey
+        resources.callback(gc.set_threshold, *thresholds)
+        gc.set_threshold(*GC_THRESHOLDS)
     cluster = LocalCluster(virtual_clock=is_virtual, check_values=False, state=state, supervisors=1, slots=slots)
     return resources.enter_context(cluster).submit(topology)
 

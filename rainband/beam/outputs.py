@@ -24,6 +24,7 @@ from rainband.beam.stages import Edge, Route
 
 OUTPUT = "rainband:output:v1"
 ROW_BYTES = 8  # added to the size of each row, so that a chunk of empty values also ends
+RESTRICTIONS_MAX = 32  # in a tuple
 DATES_S = 2e11  # Beam's first and last timestamps are beyond all dates
 
 
@@ -99,11 +100,15 @@ class Restrictions(Output):
         self.groups[size if math.isfinite(size) else 0.0].append(row_of(self.whole, element))
 
     def flush(self) -> None:
+        by_lane = defaultdict(list)
         for size in sorted(self.groups, reverse=True):
             for row in self.groups[size]:
                 lane = self.loads.index(min(self.loads))
                 self.loads[lane] = (self.loads[lane][0] + size, self.loads[lane][1] + 1)
-                self.send(lane, b"", [(b"", b"", [row])])
+                by_lane[lane].append(row)
+        for lane, rows in by_lane.items():
+            for start in range(0, len(rows), RESTRICTIONS_MAX):
+                self.send(lane, b"", [(b"", b"", rows[start : start + RESTRICTIONS_MAX])])
 
 
 class ByKey(Output):
@@ -133,17 +138,27 @@ class Values(ByKey):
         super().__init__(factory, edge)
         self.encode_value = self.coder.value_coder().get_impl().encode
         self.is_global = isinstance(self.coder.window_coder, GlobalWindowCoder)
+        self.by_plain_key: dict[str | int, list[bytes]] = {}  # the same lists as in `groups`, found without a coder
 
     def process(self, element: Any) -> None:
         try:
             key, value = element.value
         except (TypeError, ValueError):
             raise not_a_pair(self.edge, element) from None
-        key, row = self.encode_key(key), self.encode_value(value)
+        row = self.encode_value(value)
         if self.is_global:
-            self.groups[key].append(row)
-            self.size += len(key) + len(row) + ROW_BYTES
+            is_plain = type(key) is str or type(key) is int  # 1, 1.0 and True are equal, but not for Beam
+            rows = self.by_plain_key.get(key) if is_plain else None
+            if rows is None:
+                encoded = self.encode_key(key)
+                rows = self.groups[encoded]
+                self.size += len(encoded)
+                if is_plain:
+                    self.by_plain_key[key] = rows
+            rows.append(row)
+            self.size += len(row) + ROW_BYTES
         else:
+            key = self.encode_key(key)
             for window in element.windows:
                 self.groups[key, window].append(row)
                 self.size += len(key) + len(row) + ROW_BYTES
@@ -153,6 +168,7 @@ class Values(ByKey):
     def flush(self) -> None:
         encode = self.coder.window_coder.get_impl().encode
         if self.is_global:
+            self.by_plain_key.clear()
             window = encode(GlobalWindow())
             self.send_by_key([(key, window, rows) for key, rows in self.groups.items()], window)
             return

@@ -92,6 +92,13 @@ def test_a_large_input_is_grouped_part_by_part(flags, monkeypatch):
     assert sorted(found) == sorted(Counter(n % 7001 * (n % 2) for n in numbers).items())
 
 
+def test_keys_that_only_python_calls_equal_stay_apart():
+    with pipeline() as p:
+        pairs = p | beam.Create([0]) | beam.FlatMap(lambda _: [(key, 0) for key in (1, True, 1.0, "1", b"1", 1, "1")])
+        found = collect(pairs | beam.GroupByKey() | beam.MapTuple(lambda key, values: (repr(key), len(values))))
+    assert dict(found) == {"1": 2, "True": 1, "1.0": 1, "'1'": 2, "b'1'": 1}
+
+
 def test_a_small_output_becomes_one_file(tmp_path):
     with pipeline() as p:
         p | beam.Create(["a", "b", "c"]) | beam.io.WriteToText(str(tmp_path / "out"))

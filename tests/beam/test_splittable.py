@@ -3,6 +3,7 @@
 import threading
 
 import apache_beam as beam
+import pytest
 from apache_beam.io.restriction_trackers import OffsetRange, OffsetRestrictionTracker
 from apache_beam.io.watermark_estimators import ManualWatermarkEstimator
 from apache_beam.runners.runner import PipelineState
@@ -46,6 +47,22 @@ class Numbers(beam.DoFn):
             number += 1
 
 
+class Bounded(beam.DoFn):
+    """It defers the rest of an odd range once, and notes its bundles."""
+
+    def start_bundle(self):
+        note("bundle")
+
+    def process(self, stop, tracker=beam.DoFn.RestrictionParam(UpTo())):
+        number = tracker.current_restriction().start
+        while tracker.try_claim(number):
+            yield stop, number
+            number += 1
+            if stop % 100 == 1 and number == 50:
+                tracker.defer_remainder()
+                return
+
+
 def run_until(p, is_reached):
     result = p.run()
     while not is_reached():
@@ -67,6 +84,17 @@ def test_a_restriction_that_takes_longer_than_a_slice_to_open_is_read():
     with pipeline() as p:
         found = collect(p | beam.Create([3]) | beam.ParDo(Numbers(opening_s=0.4)))
     assert found == [0, 1, 2]
+
+
+@pytest.mark.parametrize(("slice_s", "bundles"), [(60, range(1, 10)), (0.0002, range(10, 20_000))])
+def test_bounded_restrictions_share_bundles_until_a_slice_ends(slice_s, bundles, monkeypatch):
+    monkeypatch.setattr("rainband.beam.splittable.BATCH_SLICE_S", slice_s)
+    EVENTS.clear()
+    stops = range(100, 200)
+    with pipeline() as p:
+        found = collect(p | beam.Create(stops) | beam.ParDo(Bounded()))
+    assert sorted(found) == [(stop, number) for stop in stops for number in range(stop)]
+    assert len(EVENTS) in bundles
 
 
 def test_windows_close_after_an_endless_periodic_impulse():
