@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import time
 from collections import deque
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
@@ -142,7 +143,7 @@ class FeedReader(Reader):
         # While the topology is paused or busy, nobody listens, so that time says nothing about the server.
         self.silent_s, self.looked_at = self.silent_s + min(1.0, max(0.0, now - self.looked_at)), now
         try:
-            if self.receive():
+            if self._receive_content():
                 self.silent_s = 0.0
             elif source.timeout_s is not None and self.silent_s >= source.timeout_s:
                 raise Stalled(f"it has sent nothing for {source.timeout_s:g} s")
@@ -158,6 +159,15 @@ class FeedReader(Reader):
         self.outage_reason = str(source.failure or "")
         if self.is_skipping():
             self.outage_reason = f"{source.name}: a message has more than {source.max_bytes:,} bytes, and no end yet"
+
+    def _receive_content(self) -> bool:
+        """Receive while bytes come that make no record, because a spout that gets none rests before its next read."""
+        until, has_sent = time.monotonic() + WAIT_S, False
+        while self.receive():
+            has_sent = True
+            if any(content is not None for content, _ in self.arrived) or time.monotonic() >= until:
+                break
+        return has_sent
 
     def _block(self, taken: list[tuple[Any, Any]]) -> Block | tuple[()]:
         if not taken:

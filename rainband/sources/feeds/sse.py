@@ -101,6 +101,8 @@ class SseReader(FeedReader):
             if data.startswith(b":") and not self.parser.is_in_event:  # a comment, by which a quiet feed shows life
                 source.failure = None
             for event in self.parser.feed(data):
+                if self.arrived and self.arrived[-1][0] is None:  # it only had a position, which this one replaces
+                    self.arrived.pop()
                 self.arrived.append((event.data if not source.types or event.type in source.types else None, event))
             source.retry_s = source.retry_s if self.parser.retry_s is None else self.parser.retry_s
         return bool(data)
