@@ -68,13 +68,18 @@ class TableDecoder:
             self.left_out = self.left_out or new_field(block, self.guessed)
 
     def of_rows(self, rows: Sequence[Any], form: JsonForm | None = None) -> tuple[Arrow, dict[int, Exception]]:
-        """The good rows and the errors by index, of what a source has decoded: rows, errors, and None to skip."""
+        """The good rows and the errors by index, of what was decoded: rows or lists of them, errors, or None."""
         errors = {index: row for index, row in enumerate(rows) if isinstance(row, Exception)}
-        good = [index for index, row in enumerate(rows) if isinstance(row, tuple)]
-        values = [[rows[index][place] for place in self.places] for index in good]
+        good = [
+            (index, row)
+            for index, own in enumerate(rows)
+            for row in (own if isinstance(own, list) else (own,))
+            if isinstance(row, tuple)
+        ]
+        values = [[row[place] for place in self.places] for _, row in good]
         table, problems = self.maker.table(values, form or self.json_form)
-        errors.update({good[index]: ValueError(problem) for index, problem in problems.items()})
-        return self._completed(table, [index for index in good if index not in errors], errors)
+        errors.update({good[at][0]: ValueError(problem) for at, problem in problems.items()})
+        return self._completed(table, [index for at, (index, _) in enumerate(good) if at not in problems], errors)
 
     def _completed(
         self, table: Arrow, indexes: Sequence[int], errors: dict[int, Exception]

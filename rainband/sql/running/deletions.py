@@ -39,7 +39,7 @@ class Changes:
         self.decoder = Decoder(Fields(of=model_of(table.stored, ("JSON", "VARCHAR"))), Json())
 
     def rows(self, block: Block) -> list[Any]:
-        """For each record its row, its error, or None."""
+        """For each record its row, a list of rows, its error, or None."""
         decoded = [None] * len(block) if self.is_debezium else block.decode()
         if not (self.is_debezium or self.table.connector == "kafka"):
             return [(*row, 1) if isinstance(row, tuple) else row for row in decoded]
@@ -98,11 +98,19 @@ class Changes:
         named = dict(zip(self.table.stored, row, strict=True))
         if UNAVAILABLE in row:
             raise ValueError("Debezium has left a large value out; in PostgreSQL, set REPLICA IDENTITY FULL")
-        return (*map(named.get, self.fields), 1)
+        new = (*map(named.get, self.fields), 1)
+        if op == "u" and isinstance(event.get("before"), dict):
+            # Debezium itself splits an update only if it changes the database's key, which may not be the declared one.
+            old, key = self._key_of(self._converted(event["before"], own)), self._key_of(values)
+            if old != key and None not in old.values():
+                return [self._deletion(old), new]
+        return new
+
+    def _key_of(self, values: Mapping[str, Any]) -> dict[str, Any]:
+        return {name: values.get(spelling(name, values) or name) for name in self.table.key}
 
     def _deletion(self, values: Mapping[str, Any]) -> tuple[Any, ...]:
-        key = {name: values.get(spelling(name, values) or name) for name in self.table.key}
-        return (*map(key.get, self.fields), -1)
+        return (*map(self._key_of(values).get, self.fields), -1)
 
     def _converted(self, values: dict[str, Any], schema: Mapping[str, Any]) -> dict[str, Any]:
         """Debezium writes times as numbers and decimals as bytes. Without a schema, only days are beyond doubt."""

@@ -15,7 +15,7 @@ import pyarrow.compute as pc
 
 from rainband import Config, RainbandError, TopologyContext
 from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
-from rainband.sql.connectors import own_option
+from rainband.sql.connectors import is_debezium, own_option
 from rainband.sql.database import Function
 from rainband.sql.plan import END, LARGEST_VALUE, SECOND, TIME, WATERMARK, Table
 from rainband.sql.running.decoding import TableDecoder, size_of
@@ -180,7 +180,7 @@ class TableSource(Source):
     def decode_together(self) -> None:
         """Decoding costs milliseconds however few rows there are. So partitions share it, unless they have bad rows."""
         readers = [reader for reader in self.readers if reader.is_small_and_due() and reader.due_at > self.decoded_at]
-        if len(readers) > 1:
+        if len(readers) > 1 and not is_debezium(self.table):  # whose records have no row, or two
             self.decoded_at = self.context.now()
             table, _ = self.decoder.decode([block for reader in readers for block in reader.blocks])
             if len(table) == sum([reader.rows for reader in readers]):

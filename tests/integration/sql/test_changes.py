@@ -206,6 +206,17 @@ def test_finite_input_gives_only_the_final_result(tmp_path):
     assert ["no change event" in letter.error for letter in result.dead] == [True]
 
 
+def from_debezium(folder, events, columns, query):
+    return run(table(folder, "a", events, columns=columns, delay_s=None, format="debezium") + query)
+
+
+def test_an_update_of_debezium_may_change_the_key(tmp_path):
+    changes = [(None, "a"), (None, "b"), ("a", "c"), ("b", "b")]
+    events = [{"op": "u", "before": {"id": 1, "mail": old}, "after": {"id": 1, "mail": new}} for old, new in changes]
+    result = from_debezium(tmp_path, events, "mail TEXT PRIMARY KEY", "FROM a")
+    assert (sorted(result.rows), result.dead) == ([("b",), ("c",)], [])
+
+
 WAITING = [
     """SELECT id, lag(v, 2) OVER w, sum(v) OVER w, avg(v) FILTER (v > 0) OVER w, min(v) OVER w, row_number() OVER w,
     first_value(id) OVER w, sum(v) OVER (w ROWS 2 PRECEDING) FROM a WINDOW w AS (PARTITION BY k ORDER BY t, id)""",
