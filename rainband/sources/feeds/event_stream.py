@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from typing import NamedTuple
 
 from rainband.sources.feeds.lines import SHOWN, LineCutter, TooLong
 
 RETRY_MAX_S = 3600.0
+FIELD_NAME = re.compile(rb"[\w-]*")
 
 
 class Event(NamedTuple):
@@ -21,12 +23,16 @@ class EventParser:
     """For one connection. An event that the connection leaves incomplete never comes out, and neither does its id.
 
     `retry_s` is how long the server wants a client to wait before it connects again, if it has said so.
+    `strays` counts the lines since the last data that look like no field at all, and `stray` begins the first of them.
     """
 
     def __init__(self, last_id: str, bytes_max: int) -> None:
         self.lines = LineCutter(bytes_max + len("data: "))
         self.bytes_max = bytes_max
         self.retry_s: float | None = None
+        self.has_events = False
+        self.strays = 0
+        self.stray = b""
         self._id = self._given_id = last_id
         self._type = ""
         self._data = bytearray()
@@ -50,6 +56,7 @@ class EventParser:
                 events.append(Event(content, self._id, self._type or "message"))
                 self._given_id, self._type, self._too_long = self._id, "", None
                 self._data.clear()
+                self.has_events = True
             else:
                 self._type = ""
         return events
@@ -59,6 +66,7 @@ class EventParser:
         name, _, value = line.partition(b":")
         value = value.removeprefix(b" ")
         if name == b"data" and self._too_long is None:
+            self.strays = 0
             self._data += value + b"\n"
             if type(line) is TooLong or len(self._data) > self.bytes_max + 1:
                 self._too_long = TooLong(self._data[:SHOWN])
@@ -69,3 +77,6 @@ class EventParser:
             self._id = value.decode(errors="replace")
         elif name == b"retry" and value.isdigit():
             self.retry_s = min(float(value) / 1000, RETRY_MAX_S)
+        elif not FIELD_NAME.fullmatch(name):
+            self.stray = self.stray if self.strays else line[:40]
+            self.strays += 1

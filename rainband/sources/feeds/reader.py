@@ -101,7 +101,7 @@ class FeedReader(Reader):
         self.resources = ExitStack()
         self.arrived: deque[tuple[bytes | None, Any]] = deque()
         self.error: Exception | None = None  # raised when all that came before it has been read
-        self.silent_s = 0.0
+        self.silent_s = self.unfinished_s = 0.0
         self.looked_at = inf
         self.count = 0
 
@@ -115,6 +115,18 @@ class FeedReader(Reader):
     def is_skipping(self) -> bool:
         """Whether it passes over a message that is too long."""
         return False
+
+    def is_in_message(self) -> bool:
+        """Whether it has the beginning of a message."""
+        return False
+
+    def fault(self) -> str:
+        """Why the bytes that the server sends make no messages, or ''."""
+        if self.is_skipping():
+            return f"a message has more than {self.source.max_bytes:,} bytes, and no end yet"
+        if self.unfinished_s >= STALL_S:
+            return f"a message has had no end for {STALL_S:g} s. A line ends with a break, an event with an empty line"
+        return ""
 
     def take_rest(self) -> None:
         """The connection has failed. Add what it has left incomplete to `arrived`, if that is of any use."""
@@ -141,7 +153,8 @@ class FeedReader(Reader):
     def _look(self) -> None:
         source, now = self.source, self.source.context.now()
         # While the topology is paused or busy, nobody listens, so that time says nothing about the server.
-        self.silent_s, self.looked_at = self.silent_s + min(1.0, max(0.0, now - self.looked_at)), now
+        passed_s, self.looked_at = min(1.0, max(0.0, now - self.looked_at)), now
+        self.silent_s += passed_s
         try:
             if self._receive_content():
                 self.silent_s = 0.0
@@ -156,9 +169,8 @@ class FeedReader(Reader):
         else:
             if self.arrived or (self.silent_s >= PROVEN_S and not isinstance(source.failure, Stalled)):
                 source.failure = None
-        self.outage_reason = str(source.failure or "")
-        if self.is_skipping():
-            self.outage_reason = f"{source.name}: a message has more than {source.max_bytes:,} bytes, and no end yet"
+        self.unfinished_s = self.unfinished_s + passed_s if self.is_in_message() and not self.arrived else 0.0
+        self.outage_reason = f"{source.name}: {fault}" if (fault := self.fault()) else str(source.failure or "")
 
     def _receive_content(self) -> bool:
         """Receive while bytes come that make no record, because a spout that gets none rests before its next read."""

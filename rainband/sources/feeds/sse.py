@@ -25,6 +25,8 @@ MEDIA_TYPE = "text/event-stream"
 RETRY_S = 0.5
 QUIET_MAX_S = 45.0  # then it connects anew, because a proxy may have lost the connection behind it
 PIECES_AHEAD = 4
+STRAYS_MAX = 10
+UNFINISHED = "its answer ends inside its first event. Each event must end with an empty line"
 
 
 class SseSpout(FeedSpout):
@@ -96,6 +98,8 @@ class SseReader(FeedReader):
         if data == b"":
             if not self.body.has_data:
                 raise ConnectionError("it has ended its answer without sending anything")
+            if not self.parser.has_events and (self.parser.strays or self.parser.is_in_event):
+                raise ConnectionError(self._garbage() if self.parser.strays else UNFINISHED)
             self.close()
         elif data is not None:
             if data.startswith(b":") and not self.parser.is_in_event:  # a comment, by which a quiet feed shows life
@@ -108,13 +112,22 @@ class SseReader(FeedReader):
         return bool(data)
 
     def check_silence(self) -> None:
-        if self.body is not None and self.parser.is_in_event and self.silent_s >= STALL_S:
+        if self.is_in_message() and self.silent_s >= STALL_S:
             raise Stalled(f"it has sent a part of an event, and then nothing for {STALL_S:g} s")
         if self.body is not None and self.source.timeout_s is None and self.silent_s >= QUIET_MAX_S:
             self.close()
 
     def is_skipping(self) -> bool:
         return self.parser.is_skipping
+
+    def is_in_message(self) -> bool:
+        return self.body is not None and self.parser.is_in_event
+
+    def fault(self) -> str:
+        return self._garbage() if self.parser.strays >= STRAYS_MAX else super().fault()
+
+    def _garbage(self) -> str:
+        return f"it sends lines that are not server-sent events, such as {self.parser.stray!r}. Check the URL"
 
     def took(self, message: Event) -> None:
         if message.id or self.position is not None:

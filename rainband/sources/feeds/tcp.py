@@ -92,12 +92,15 @@ class SocketReader(FeedReader):
         return True
 
     def check_silence(self) -> None:
-        if self.lines.rest.strip() and self.silent_s >= STALL_S:
+        if self.is_in_message() and self.silent_s >= STALL_S:
             raise Stalled(f"it has sent a part of a line, and then nothing for {STALL_S:g} s")
 
     def is_skipping(self) -> bool:
         return self.lines.is_skipping
 
+    def is_in_message(self) -> bool:
+        return bool(self.lines.rest) and not self.lines.rest.isspace()
+
     def take_rest(self) -> None:
-        if self.lines.rest.strip():
+        if self.is_in_message():
             self.arrived.append((CutOff(self.lines.rest), None))

@@ -102,6 +102,31 @@ def test_one_read_gets_past_unwanted_events_and_the_pieces_of_a_long_one(monkeyp
     assert (events.read(10).raw(0), events.position) == (b"abc", "last")
 
 
+@pytest.mark.parametrize(
+    ("piece", "fault"),
+    [
+        (b'{"id": 1}\n', """not server-sent events, such as b'{"id": 1}'"""),
+        (b"data: without an empty line\n", "has had no end for 30 s"),
+        (b"x", "has had no end for 30 s"),
+        (b": alive\nping\nx-note: unknown\n\n", ""),
+    ],
+)
+def test_bytes_that_make_no_event_are_an_outage_until_one_comes(piece, fault):
+    events = reading(*[piece, None] * 35, b"\n\ndata: a\n\n")
+    assert not any(events.read(10) for _ in range(35))
+    assert fault in events.outage_reason if fault else not events.outage_reason
+    assert events.read(10)
+    assert not events.outage_reason
+
+
+@pytest.mark.parametrize(("piece", "fault"), [(b"data: a\n", "inside its first event"), (b"<html>\n", "such as")])
+def test_an_answer_that_ends_with_only_broken_events_is_a_failure(piece, fault):
+    events = reading(piece, b"")
+    events.read(10)
+    with pytest.raises(ConnectionError, match=fault):
+        events.read(10)
+
+
 @pytest.mark.parametrize("spout", [SocketSpout("localhost", 9999), WebSocketSpout("ws://localhost")])
 def test_submit_says_which_feeds_cannot_read_again(spout):
     builder = TopologyBuilder("feed")
