@@ -135,6 +135,8 @@ def is_debezium(table: Table) -> bool:
 def json_form(table: Table) -> JsonForm:
     """How its source gives the values of JSON columns. A file without a known format is taken for JSON."""
     connector, format_class = CONNECTORS[table.connector], _format_class(table)
+    if is_debezium(table):
+        return "either"
     if connector.is_database or connector.has_schema or (table.connector == "redis" and "format" not in table.options):
         return "either"
     return "values" if format_class in (formats.Json, None) else "either" if format_class is formats.Avro else "text"

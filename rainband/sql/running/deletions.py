@@ -114,7 +114,8 @@ class Changes:
 
     def _converted(self, values: dict[str, Any], schema: Mapping[str, Any]) -> dict[str, Any]:
         """Debezium writes times as numbers and decimals as bytes. Without a schema, only days are beyond doubt."""
-        kinds: dict[str, Any] = {name: {"name": "Date"} for name, kind in self.table.stored.items() if kind == "DATE"}
+        days = [spelling(name, values) for name, kind in self.table.stored.items() if kind == "DATE"]
+        kinds: dict[str, Any] = {name: {"name": "Date"} for name in days if name}
         for name, kind in (kinds | {each.get("field"): each for each in schema.get("fields", ())}).items():
             value, logical = values.get(name), str(kind.get("name")).rpartition(".")[2]
             if type(value) is int and logical in NUMBERED:

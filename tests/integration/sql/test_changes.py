@@ -217,6 +217,12 @@ def test_an_update_of_debezium_may_change_the_key(tmp_path):
     assert (sorted(result.rows), result.dead) == ([("b",), ("c",)], [])
 
 
+def test_debezium_writes_json_as_text_and_may_write_names_in_capitals(tmp_path):
+    events = [{"op": "c", "after": {"ID": 1, "DAY": 2, "DOC": '{"n": 3}'}}]
+    result = from_debezium(tmp_path, events, "id INT PRIMARY KEY, day DATE, doc JSON", "SELECT day(day), doc.n FROM a")
+    assert result.rows == [(3, "3")]
+
+
 WAITING = [
     """SELECT id, lag(v, 2) OVER w, sum(v) OVER w, avg(v) FILTER (v > 0) OVER w, min(v) OVER w, row_number() OVER w,
     first_value(id) OVER w, sum(v) OVER (w ROWS 2 PRECEDING) FROM a WINDOW w AS (PARTITION BY k ORDER BY t, id)""",
