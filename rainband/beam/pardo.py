@@ -124,8 +124,9 @@ class ParDo(StageOperator):
         return min([super().watermark(), *holds])
 
     def wake(self, name: Name) -> None:
-        if name[0] == "horizon":  # a call in real time has the time of the lowest hold
-            self.horizon = micros_of(self.scope.time) - self.lateness
+        if name[0] == "horizon":
+            # A call in real time has the time of the lowest hold, but before the first watermark that of any tuple.
+            self.horizon = micros_of(min(self.scope.time, self.scope.clock)) - self.lateness
         elif name[0] == "drain":
             self.drain(name[1])
         elif missing := self.sides.missing(name[1]):

@@ -5,6 +5,7 @@ import pytest
 from apache_beam.pvalue import AsDict, AsList, AsSingleton
 from apache_beam.testing.test_stream import TestStream as Stream
 from apache_beam.transforms import trigger
+from apache_beam.transforms.periodicsequence import PeriodicImpulse
 from apache_beam.transforms.window import FixedWindows, GlobalWindows
 from beam.pipelines import at, collect, late_count, pipeline
 
@@ -52,3 +53,11 @@ def test_side_windows_are_removed_when_nothing_on_time_can_read_them():
         found = collect(both["main"] | beam.WindowInto(FixedWindows(10)) | beam.Map(lambda *pair: pair, side))
     assert found == [*(("on time", start) for start in (0, 10, 20, 30)), ("a little late", 30)]
     assert late_count(p.result) == 1
+
+
+def test_side_windows_stay_while_the_main_input_has_no_watermark(tmp_path):
+    with pipeline() as p:  # in this sink, the side input with the temporary folders is far ahead
+        lines = p | PeriodicImpulse(1000, 1100, 1) | beam.Map(int)
+        lines | beam.io.WriteToText(f"{tmp_path}/out", triggering_frequency=30, num_shards=2)
+    written = [int(line) for file in tmp_path.glob("out*") for line in file.read_text().split()]
+    assert sorted(written) == list(range(1000, 1100))
