@@ -221,9 +221,12 @@ class NimbusCore:
         for entry in self._entries.values():
             statistics = self._topologies.by_id[entry.topology_id].statistics
             launch_s = self.config["nimbus.task.launch.secs"]
-            for slot in statistics.overdue(entry.slots, now, launch_s):
-                enough = len(self._capacity.usable(entry) - {slot}) >= len(entry.slots)
+            overdue = statistics.overdue(entry.slots, now, launch_s)
+            usable = self._capacity.usable(entry) if overdue else set()  # once, because it looks at the whole cluster
+            for slot in overdue:
+                enough = len(usable) - (slot in usable) >= len(entry.slots)
                 if enough and not self._topologies.is_pinned(entry) and self._registry.liveness.alive(slot.supervisor):
+                    usable.discard(slot)
                     self._registry.avoid(slot, now)
                     self.news.late(entry, slot, launch_s)
 

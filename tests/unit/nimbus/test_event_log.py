@@ -81,3 +81,13 @@ def test_a_worker_that_does_not_come_up_is_told() -> None:
         "wc-1-1700000000: no worker has started on a:6700 within 9 s",
         "wc-1-1700000000 has new placements: leaves a:6700, gets b:6700",
     ]
+
+
+def test_no_more_slots_are_left_than_can_be_replaced() -> None:
+    nimbus = NimbusCore(MemoryStore(), MemoryBlobs(), {"nimbus.task.launch.secs": 9}, 0.0, require_bundle=False)
+    for second in range(15):
+        nimbus.handle(heartbeat("a", ports=range(6700, 6705)), float(second), WALL)
+        if second == 0:
+            nimbus.handle(Submit("wc", word_count("wc", 3).encode()), 0.0, WALL)
+        nimbus.tick(float(second))
+    assert sum("no worker has started" in line for line in nimbus.news.take()) == 2
