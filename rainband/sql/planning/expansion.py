@@ -55,6 +55,9 @@ class Expansion:
         if function_name(node) in FORMS:
             fix = f"Write FROM {WINDOW_FORMS}, and GROUP BY window_start"
             raise QueryRefused(at(node, f"{node.name.upper()} belongs into FROM"), fix)
+        if isinstance(node, exp.LimitOptions) and node.args.get("with_ties"):  # which sqlglot would leave out
+            fix = "Write QUALIFY rank() OVER (ORDER BY ...) <= n"
+            raise QueryRefused(at(node.parent, "WITH TIES is not supported"), fix)
         if isinstance(node, exp.Select):
             self._grow(weight_of_aliases(node), node)
         if isinstance(node, exp.Select) and node.args.get("qualify"):
@@ -90,8 +93,10 @@ class Expansion:
 
     def _source(self, node: exp.Table, views: Views) -> Node | None:
         """What stands for a table in FROM. None for a table function of DuckDB."""
-        if node.args.get("version") and not getattr(self.find(node.name, node), "is_looked_up", False):
-            raise QueryRefused(at(node, "FOR SYSTEM_TIME is not supported"), self._as_asof(node))
+        if node.args.get("version"):
+            versioned = views.get(node.name.lower()) or self.find(node.name, node)
+            if not (isinstance(versioned, Table) and versioned.is_looked_up):
+                raise QueryRefused(at(node, "FOR SYSTEM_TIME is not supported"), self._as_asof(node, versioned))
         if function_name(node.this) in FILE_READERS:
             fix = "Write FROM 'path', or CREATE TABLE with connector = 'file' for options"
             raise QueryRefused(at(node, f"{function_name(node.this)} is not supported"), fix)
@@ -107,14 +112,17 @@ class Expansion:
         source.meta.update(node.this.meta)
         return source
 
-    def _as_asof(self, node: exp.Table) -> str:
+    def _as_asof(self, node: exp.Table, source: Table | Node) -> str:
         """The join that does what Flink's temporal join does."""
         join, moment = node.parent, node.args["version"].expression
-        table = self.find(node.name, node) if isinstance(join, exp.Join) and moment else None
-        if not isinstance(join, exp.Join) or not isinstance(table, Table) or table.is_database:
+        read = [] if isinstance(source, Table) else [self.tables.get(one.name) for one in source.find_all(exp.Table)]
+        table = source if isinstance(source, Table) else next(filter(None, read), None)
+        if not isinstance(join, exp.Join) or not moment or table is None or table.is_database:
             return "Add cache_s = 60 to the table for a lookup join, or leave this out to read the table once"
         time = f"{node.alias_or_name}.{table.times[0] if table.times else 'time'}"
-        on = " AND ".join([*map(text, filter(None, [join.args.get("on")])), f"{text(moment)} >= {time}"])
+        left = f"{moment.text('table')}.".lstrip(".")
+        keys = [f"{left}{text(key)} = {node.alias_or_name}.{text(key)}" for key in join.args.get("using") or ()]
+        on = " AND ".join([*keys, *map(text, filter(None, [join.args.get("on")])), f"{text(moment)} >= {time}"])
         return f"Write {' '.join(filter(None, ['ASOF', join.side, 'JOIN', node.name, node.alias]))} ON {on}"
 
     def _named(self, name: str, node: Node, views: Views) -> Node:

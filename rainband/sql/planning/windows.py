@@ -11,7 +11,7 @@ import duckdb
 from sqlglot import exp
 
 from rainband.sql.database import micros
-from rainband.sql.plan import GROUP, LAST, SECOND, TIME, WATERMARK, Holding, Side
+from rainband.sql.plan import GROUP, LAST, SECOND, TIME, WATERMARK, Holding, Revising, Side
 from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.relations import Relation, Schedule, released, staged
 from rainband.sql.planning.times import NO_WATERMARK, Time, after_waiting, floored
@@ -103,6 +103,8 @@ class Window:
         known = [name for name, time in rows.times.items() if not time.is_optional]
         problem = f"{label(self.time)} has no watermark, so a window over this endless stream would never close"
         fix = f"Use {' or '.join(known)}" if known else ADD_WATERMARK
+        if not known and any(isinstance(branch.feed, Revising) for branch in rows.branches):
+            fix = "A join keeps the watermark only with a time bound or ASOF. Or GROUP BY time_bucket(size, time)"
         if isinstance(local := unwrapped(self.time), exp.AtTimeZone) and rows.time_of(local.this):
             form = f"TUMBLE(table, {label(local.this)}, INTERVAL 1 DAY, {text(local.args['zone'])})"
             fix = f"For windows of local time, name the zone last: {form}"
