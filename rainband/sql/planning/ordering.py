@@ -82,7 +82,8 @@ def check_unordered(query: Node, rows: Relation) -> None:
     for clause, words in (("order", "ORDER BY"), ("limit", "LIMIT"), ("offset", "OFFSET")):
         if query.args.get(clause) and not rows.ends:
             problem = f"{words} needs all rows, but this stream is endless"
-            raise QueryRefused(at(query.args[clause], problem), f"For the top n, write ORDER BY ... LIMIT n. {TOP_N}")
+            fix = f"Leave it out, or for the top n write ORDER BY ... LIMIT n, with a plain number as n. {TOP_N}"
+            raise QueryRefused(at(query.args[clause], problem), fix)
 
 
 def in_order(rows: Relation, order: list[Node], query: Node) -> Relation:
@@ -109,7 +110,8 @@ def in_order(rows: Relation, order: list[Node], query: Node) -> Relation:
 def _counts(limit: Node | None, offset: Node | None) -> tuple[int, int] | None:
     """The numbers in LIMIT or FETCH and in OFFSET, if they are plain."""
     options = limit and limit.args.get("limit_options")
-    if limit is None or (options and (options.args.get("percent") or options.args.get("with_ties"))):
+    if limit is None or (options and options.args.get("percent")):
         return None
-    count, skipped = limit.expression or limit.args.get("count"), offset.expression if offset else exp.convert(0)
-    return (int(count.to_py()), int(skipped.to_py())) if count and count.is_int and skipped.is_int else None
+    count = limit.expression or limit.args.get("count") or exp.convert(1)  # FETCH FIRST ROW ONLY
+    skipped = offset.expression if offset else exp.convert(0)
+    return (int(count.to_py()), int(skipped.to_py())) if count.is_int and skipped.is_int else None

@@ -14,6 +14,8 @@ from rainband.sql.planning.relations import Relation
 from rainband.sql.syntax import NeedsAllRows, Node, at, column, columns_in, function_name, parse
 
 USE_JOIN = "Write it as a JOIN, SEMI JOIN or ANTI JOIN"
+OPPOSITES: dict[type, type] = {exp.EQ: exp.NEQ, exp.LT: exp.GTE, exp.GT: exp.LTE}
+OPPOSITES |= {other: one for one, other in OPPOSITES.items()}
 
 
 class Subqueries:
@@ -33,9 +35,11 @@ class Subqueries:
         if isinstance(test, exp.Exists):
             test.replace(self._value(_select("count(*) > 0").from_(rows)))
         elif isinstance(test, exp.In) and outer.arg_key == "query" and not isinstance(test.this, exp.Tuple):
-            test.replace(self._is_in(test.this, rows))
-        elif isinstance(test, exp.Any) and isinstance(equal := test.parent, exp.EQ):
-            equal.replace(self._is_in(equal.this, rows))
+            test.replace(self._any(test.this, exp.EQ, rows))
+        elif isinstance(test, exp.Any | exp.All) and (whole := test.parent) and type(whole) in OPPOSITES:
+            is_all = isinstance(test, exp.All)  # which holds unless the opposite holds for any row
+            found = self._any(whole.this, OPPOSITES[type(whole)] if is_all else type(whole), rows)
+            whole.replace(exp.paren(exp.not_(found)) if is_all else found)
         elif has_one_row_at_most(query) and not isinstance(test, exp.Any | exp.All | exp.Array | exp.In):
             outer.replace(self._value(query.copy()))
         else:
@@ -46,12 +50,18 @@ class Subqueries:
         self.values[name := f"__subquery{len(self.values)}"] = query
         return column(name)
 
-    def _is_in(self, value: Node, rows: Node) -> Node:
-        """As in SQL, a value that is not found gives NULL if it, or one of the rows, is NULL."""
-        self.sets[name := f"__set{len(self.sets)}"] = exp.select("__value").distinct().from_(rows)
+    def _any(self, value: Node, compare: type, rows: Node) -> Node:
+        """Whether the comparison holds for any row. If not, it is NULL if the value, or one of the rows, is NULL."""
+        if compare is exp.EQ:
+            self.sets[name := f"__set{len(self.sets)}"] = exp.select("__value").distinct().from_(rows)
+            others = [column(name)]
+        else:
+            ends = ["min"] * (compare not in (exp.LT, exp.LTE)) + ["max"] * (compare not in (exp.GT, exp.GTE))
+            others = [self._value(_select(f"{end}(__value)").from_(rows.copy())) for end in ends]
         has_null = self._value(_select("bool_or(__value IS NULL)").from_(rows.copy()))  # NULL without rows
         is_unknown = exp.or_(has_null, exp.paren(value).is_(exp.null()))
-        found = exp.case().when(exp.EQ(this=exp.paren(value), expression=column(name)), exp.true())
+        holds = exp.or_(*[compare(this=exp.paren(value), expression=other) for other in others])
+        found = exp.case().when(holds, exp.true())
         return found.when(has_null.is_(exp.null()), exp.false()).when(is_unknown, exp.null()).else_(exp.false())
 
     def joined_to(self, rows: Relation, clauses: Clauses, nodes: Sequence[Node]) -> Relation:

@@ -24,3 +24,4 @@ SELECT (SELECT id FROM a ORDER BY id LIMIT 1), EXISTS (FROM b WHERE v = 7);
 SELECT a.id, b.id, n FROM a, b, s, (SELECT count(*) AS n FROM b) WHERE a.id = s.id AND b.v = s.v;
 SELECT a.id, b.id FROM a, b WHERE (a.k = b.k AND a.v = 1) OR (a.k = b.k AND b.v > 2);
 SELECT DISTINCT ON (k) * FROM s ORDER BY k, v DESC NULLS FIRST, tags, id;
+SELECT id, v >= ALL (SELECT v FROM b WHERE id < 3) FROM a ORDER BY id FETCH FIRST ROW ONLY;
