@@ -48,6 +48,7 @@ from rainband.sql.syntax import (
 )
 
 QUERIES = (exp.Select, exp.SetOperation)
+PROJECTION = {"expressions", "from_"}
 BY_BATCH = ("INNER", "LEFT", "SEMI", "ANTI", "ASOF", "ASOF LEFT")  # joins that need all rows of their right side only
 
 
@@ -238,12 +239,31 @@ class Planner:
         return rows
 
     def _joined(self, left: Relation, item: Item, needed: set[str]) -> Relation:
-        table = self.tables.get(item.node.name) if isinstance(item.node, exp.Table) else None
-        if item.kind.startswith("ASOF") and table and table.replaces and (table.times or not table.ends):
-            return joined_as_of(left, versions(self.binder, table).renamed(item.names.values()), item, needed)
+        if item.kind.startswith("ASOF") and (right := self._versions(item.node)):
+            return joined_as_of(left, right.renamed(item.names.values()), item, needed)
         right = self._final(item.node).renamed(item.names.values())
         is_temporal = item.kind.startswith("ASOF") and not (left.ends and right.ends)
         return (joined_as_of if is_temporal else joined)(left, right, item, needed)
+
+    def _versions(self, node: Node) -> Relation | None:
+        """Those of a table with a key, also through views that only compute columns. None for anything else."""
+        if any(map(node.args.get, ("joins", "pivots", "sample"))):
+            return None
+        if isinstance(node, exp.Table):
+            table = self.tables.get(node.name)
+            is_versioned = table and table.replaces and (table.times or not table.ends)
+            return versions(self.binder, table) if table and is_versioned else None
+        select = node.this if isinstance(node, exp.Subquery) and not self._ends(node) else None
+        if not isinstance(select, exp.Select) or any(select.args[key] for key in select.args.keys() - PROJECTION):
+            return None
+        if any(isinstance(part, QUERIES) or _matches_columns(part) for part in _own_parts(select)):
+            return None
+        clauses = Clauses(select, self.binder)
+        if clauses.groups is not None or any(map(_repeats_or_ranks, clauses.values)):
+            return None
+        (source,), values = clauses.items, {f"__{place}": value for place, value in enumerate(clauses.values)}
+        rows = self._versions(source.node)
+        return rows and rows.renamed(source.names.values()).select(values)
 
     def _with_static(self, rows: Relation, item: Item, conditions: list[Node]) -> Relation:
         if table := self._looked_up(item.node):

@@ -259,6 +259,16 @@ def test_an_asof_join_reads_a_table_with_a_key_as_its_versions(tmp_path):
     assert (result.rows, result.dead) == ([(None,), (1,), (3,), (None,)], [])
 
 
+def test_an_asof_join_reads_the_versions_through_a_view(tmp_path, cluster):
+    rows = [{"id": 1, "v": 1, "t": moment(0)}, {"id": 1, "v": 2, "t": moment(10)}, {"id": 2, "t": moment(20)}]
+    script = keyed(tmp_path, [*rows, {"id": 1, **DELETE_IF}, {"id": 2, "t": moment(30)}], delay_s=0)
+    script += table(tmp_path, "s", [{"id": 1, "t": moment(second)} for second in (5, 15, 25)])
+    query = "WITH r AS (SELECT t, id, v * 10 AS w FROM a) SELECT w FROM s ASOF JOIN r USING (id, t)"
+    cluster.submit(topology_of(script + query))
+    cluster.advance(3)
+    assert written() == [(10,), (20,)]
+
+
 @pytest.mark.parametrize("batch_rows", [1, 100])
 def test_a_truncate_ends_all_versions_of_an_asof_join(tmp_path, batch_rows):
     def put(key, second):
