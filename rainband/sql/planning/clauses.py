@@ -32,6 +32,11 @@ class Item:
     on: list[Node] = field(default_factory=list)
     is_single: bool = False
 
+    @property
+    def qualified(self) -> dict[str, tuple[str, str]]:
+        """For a join in brackets: those of its columns that stand for `table.column`, with these two names."""
+        return self.node.meta.get("qualified") or {}
+
 
 class Clauses:
     """`groups` is None if the query does not aggregate."""
@@ -86,7 +91,7 @@ class Clauses:
         self.items.append(item)
         for name in own:
             item.names[name] = unique(name, [taken for other in self.items for taken in other.names.values()])
-        added = {name: column(flat) for name, flat in item.names.items()}
+        added = {name: column(flat) for name, flat in item.names.items() if name not in item.qualified}
         if join is not None:
             kind = " ".join([join.method, join.side, join.kind]).split()
             item.kind = " ".join([word for word in kind if word not in ("NATURAL", "OUTER", "CROSS")]) or "INNER"
@@ -193,7 +198,9 @@ class Clauses:
 
     def _columns_of(self, alias: str) -> dict[str, Node]:
         items = [item for item in self.items if item.node.alias.lower() == alias.lower()]
-        return {name: column(flat) for item in items for name, flat in item.names.items()}
+        own = {name: column(flat) for item in items for name, flat in item.names.items()}
+        inner = [(*pair, item.names[name]) for item in self.items for name, pair in item.qualified.items()]
+        return own or {name: column(flat) for table, name, flat in inner if table == alias.lower()}
 
     def _column(self, node: exp.Column, is_aggregated: bool) -> Node:
         first, *fields = node.parts

@@ -7,6 +7,7 @@ it was written.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 
 import duckdb
@@ -42,6 +43,7 @@ from rainband.sql.syntax import (
     conjuncts,
     function_name,
     listed,
+    quote,
     spelling,
     text,
     verbatim,
@@ -156,6 +158,7 @@ class Planner:
         if select.args.get("from_"):
             if not self._ends(select):
                 limit_ranks(select)
+                self._open_brackets(select)
             self._join_subqueries(select)
         subqueries = self._replace_subqueries(select)
         if subqueries.values and not select.args.get("from_"):
@@ -291,6 +294,24 @@ class Planner:
         *before, last, stream = items[: place + 1]
         last = replace(last, kind=stream.kind.replace("RIGHT", "LEFT"), on=[*last.on, *stream.on])
         return [stream, *before, last, *items[place + 1 :]]
+
+    def _open_brackets(self, select: exp.Select) -> None:
+        """A join in brackets becomes a subquery, which also has the columns of each table that `select` names."""
+        aliases = sorted({part.table.lower() for part in _own_parts(select) if isinstance(part, exp.Column)} - {""})
+        for node in [clause.this for clause in (select.args["from_"], *(select.args.get("joins") or ()))]:
+            first = node
+            while isinstance(first, exp.Subquery) and not any(map(first.args.get, ("joins", "pivots", "sample"))):
+                first = first.this
+            if isinstance(first, exp.Select) or not first.args.get("joins") or self._ends(node):
+                continue
+            name, first = None if first is node else node.args.get("alias"), first.copy()
+            inner, qualified = exp.Select(joins=first.args.pop("joins")).from_(first), {}
+            for alias in () if name else aliases:
+                with suppress(duckdb.Error):  # a table outside of the brackets
+                    own = self.binder.columns(text(inner.select(verbatim(f"{quote(alias)}.*"))))
+                    qualified |= {f"__{alias}.{one}": (alias, one) for one in own}
+            more = [exp.column(one, alias, quoted=True).as_(flat, True) for flat, (alias, one) in qualified.items()]
+            node.replace(exp.Subquery(this=inner.select("*", *more), alias=name)).meta["qualified"] = qualified
 
     def _join_subqueries(self, select: exp.Select) -> None:
         """`WHERE value IN (a query over a stream, or over a table with cache_s)` is a semi join."""

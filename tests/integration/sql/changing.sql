@@ -25,3 +25,4 @@ SELECT a.id, b.id, n FROM a, b, s, (SELECT count(*) AS n FROM b) WHERE a.id = s.
 SELECT a.id, b.id FROM a, b WHERE (a.k = b.k AND a.v = 1) OR (a.k = b.k AND b.v > 2);
 SELECT DISTINCT ON (k) * FROM s ORDER BY k, v DESC NULLS FIRST, tags, id;
 SELECT id, v >= ALL (SELECT v FROM b WHERE id < 3) FROM a ORDER BY id FETCH FIRST ROW ONLY;
+SELECT a.id, b.*, s.id FROM a LEFT JOIN (b JOIN s USING (k)) ON a.v = s.v;
