@@ -69,7 +69,7 @@ def sql_command(
         _explain(query.explain(), as_json)
         return 0
     is_live = query.changes and sys.stdout.isatty()
-    show = Lines() if as_json else LiveTable(query.columns) if is_live else Table(query.columns)
+    show = Lines() if as_json else LiveTable(query.columns, query.sorted_by) if is_live else Table(query.columns)
     topology = query.topology(show=show, parallelism=parallelism)
     topology = topology.with_config(topology_settings(config_file, settings, None))
     log_to_stderr(verbose=False)
@@ -156,8 +156,9 @@ class Table(Lines):
 class LiveTable(Table):
     """Shows the rows that a log has inserted and not deleted, as many as fit, and draws them anew when they change."""
 
-    def __init__(self, columns: Mapping[str, str]) -> None:
+    def __init__(self, columns: Mapping[str, str], sorted_by: Sequence[tuple[int, bool]] = ()) -> None:
         super().__init__(dict(list(columns.items())[:-1]))
+        self.sorted_by = sorted_by
         self.names, self.header = self.header[0], []
         self.rows: Counter[tuple[str, ...]] = Counter()
         self.drawn = 0
@@ -169,7 +170,7 @@ class LiveTable(Table):
             if not self.rows[row]:
                 del self.rows[row]
         width, height = shutil.get_terminal_size()
-        shown = heapq.nsmallest(max(1, height - 3), self.rows.elements(), key=self._order)
+        shown = self._first(max(1, height - 3))
         lines = self.lines([self.names, *shown])
         if more := self.rows.total() - len(shown):
             lines.append(f"and {more:,} more rows")
@@ -177,9 +178,19 @@ class LiveTable(Table):
         print_text("\n".join([line[: width - 1] for line in lines]))
         self.drawn = len(lines)
 
-    def _order(self, row: Sequence[str]) -> list[tuple[int, str]]:
-        """Of two numbers, the longer one is usually the larger."""
-        return [(len(cell) * (side == ">"), cell) for cell, side in zip(row, self.alignments, strict=True)]
+    def _first(self, count: int) -> list[tuple[str, ...]]:
+        """In the order of the query, and then by all columns. NULL comes last."""
+        rows = heapq.nsmallest(self.rows.total() if self.sorted_by else count, self.rows.elements(), key=self._order)
+        for place, is_descending in reversed(self.sorted_by):
+            rows.sort(key=lambda row: self._order(row)[place], reverse=is_descending)
+            rows.sort(key=lambda row: row[place] == "NULL")
+        return rows[:count]
+
+    def _order(self, row: Sequence[str]) -> list[tuple[float, str]]:
+        return [
+            (math.inf if cell == "NULL" else float(cell) if side == ">" else 0, cell)
+            for cell, side in zip(row, self.alignments, strict=True)
+        ]
 
 
 def _cell(value: object) -> str:

@@ -29,6 +29,7 @@ class Query:
         outputs = self._script.outputs
         self.columns = next((dict(output.rows.columns) for output in outputs if output.table is None), {})
         self.changes = any(output.is_log for output in outputs if output.table is None)
+        self.sorted_by = next((output.order for output in outputs if output.table is None), ())
         self.ends = all(output.rows.ends for output in outputs)
 
     def topology(self, name: str = "sql", *, show: Bolt | None = None, parallelism: int | None = None) -> Topology:

@@ -42,12 +42,16 @@ BUCKETS = (1, 2, 4, 8, 16, 32, 64)
 
 @dataclass(frozen=True)
 class Output:
-    """The rows of an INSERT, with their table and its sink, or those of a SELECT. A log must stay in order."""
+    """The rows of an INSERT, with their table and its sink, or those of a SELECT. A log must stay in order.
+
+    `order` has the places of the columns by which a SELECT is sorted, each with whether that is descending.
+    """
 
     rows: Relation
     table: Table | None = None
     sink: Sink | None = None
     is_log: bool = False
+    order: tuple[tuple[int, bool], ...] = ()
 
 
 def planned(text: str, inputs: Sequence[Table] = (), functions: Sequence[Function] = ()) -> Script:
@@ -87,6 +91,21 @@ def _field_names(columns: Iterable[str]) -> list[str]:
     for name in columns:
         names.append(unique(re.sub("^__+", "_", " ".join(name.split()))[:200], names))
     return names
+
+
+def _sorted_by(query: Node, names: list[str]) -> Iterator[tuple[int, bool]]:
+    """The parts of its ORDER BY, up to the first that is no column of the result."""
+    values = [value.unalias() for value in query.expressions] if len(query.expressions) == len(names) else []
+    for ordered in query.args["order"].expressions if query.args.get("order") else ():
+        key, is_descending = ordered.this, bool(ordered.args.get("desc"))
+        if key.is_int:
+            yield int(key.name) - 1, is_descending
+        elif isinstance(key, exp.Column) and not (key.table and key in values) and (own := spelling(key.name, names)):
+            yield names.index(own), is_descending
+        elif key in values:
+            yield values.index(key), is_descending
+        else:
+            return
 
 
 def _filled(table: Table, insert: exp.Insert, given: Columns) -> Columns:
@@ -168,11 +187,11 @@ class Script:
         elif isinstance(statement, exp.Query | exp.Values | exp.Pivot):
             if any(output.table is None for output in self.outputs):
                 raise QueryRefused(at(statement, "only one SELECT can be shown"), "INSERT the others into tables")
-            rows = self._plan(self._expanded(statement), as_totals=False)
+            rows = self._plan(query := self._expanded(statement), as_totals=False)
+            order = tuple(_sorted_by(query, list(rows.columns)))
             rows = rows.renamed(_field_names(rows.columns))
-            self.outputs.append(
-                Output(as_log(rows, unique("op", rows.columns)), is_log=True) if rows.changes else Output(rows)
-            )
+            logged = as_log(rows, unique("op", rows.columns)) if rows.changes else rows
+            self.outputs.append(Output(logged, is_log=rows.changes, order=order))
         else:
             raise QueryRefused(at(statement, "this kind of statement is not supported"), STATEMENTS)
 

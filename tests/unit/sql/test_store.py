@@ -4,8 +4,10 @@ from collections import Counter
 
 import numpy as np
 import pyarrow as pa
+import pytest
 
 from rainband.cli.sql import LiveTable
+from rainband.sql import Query
 from rainband.sql.database import connect
 from rainband.sql.plan import HASH, WEIGHT
 from rainband.sql.running import store
@@ -64,3 +66,12 @@ def test_a_terminal_shows_the_current_rows(capsys):
     table.show([(10, "insert"), (1, "insert")], "")
     table.show([(1, "delete"), (9, "insert")], "")
     assert capsys.readouterr().out == " n\n 1\n10\n\x1b[3F\x1b[J n\n 9\n10\n"
+
+
+@pytest.mark.parametrize("key", ["2", "n", "sum(v)"])
+def test_a_live_table_is_in_the_order_of_its_query(capsys, key):
+    source = "CREATE TABLE a (k TEXT, v INT) WITH (connector = 'webhook', port = 1);"
+    query = Query(f"{source} SELECT k, sum(v) AS n FROM a GROUP BY k ORDER BY {key} DESC LIMIT 9")
+    rows = zip("abcd", [None, -10, 9, 10], ["insert"] * 4, strict=True)
+    LiveTable(query.columns, query.sorted_by).show(list(rows), "")
+    assert capsys.readouterr().out.split()[::2] == list("kdcba")
