@@ -24,6 +24,7 @@ from rainband.streams.program import Node, Outlet
 from rainband.streams.stateful import Lookup
 from rainband.streams.steps import Address
 
+ORIGINS = ("table", "topic")
 NO_KEY = (
     "this deletion lacks the key of the lookup, so the old row stays. Key the table by its primary key or by the key "
     "of its messages, or let PostgreSQL log whole rows with REPLICA IDENTITY FULL"
@@ -125,6 +126,8 @@ class TableSteps(PlainSteps):
         if not kind:
             self.take(tup)
             return
+        if is_from_elsewhere(self.program.first, tup):
+            return
         keys = [] if kind == TRUNCATE else self.keys_of(tup)
         for key in keys:
             self.emit([key, Deleted()], stream=streams_of(self)[0])
@@ -151,6 +154,31 @@ class TableSteps(PlainSteps):
         else:
             self.finding.take(tup)
         return [key for key in self.found if key is not None]
+
+
+class Origin:
+    """Stands for a deletion, but has only the field that names its table or topic. Reading another one raises."""
+
+    def __init__(self, tup: Tuple) -> None:
+        self._known = {name: tup[name] for name in ORIGINS if name in tup.fields and isinstance(tup[name], str)}
+        self._was_read = False
+
+    def __getitem__(self, name: str) -> str:
+        self._was_read = True
+        return self._known[name]
+
+    __getattr__ = __getitem__
+
+
+def is_from_elsewhere(node: Node | Outlet, deletion: Tuple) -> bool:
+    """Whether one of the first filters drops all rows of the deletion's table or topic. A spout may read several."""
+    while isinstance(node, Node) and node.after and (node.function is None or node.method == "filter"):
+        if node.function is not None and (origin := Origin(deletion))._known:
+            with suppress(Exception):
+                if not node.function(origin) and origin._was_read:
+                    return True
+        node = node.after[0]
+    return False
 
 
 def without_filters(node: Node) -> Node:

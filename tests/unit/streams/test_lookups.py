@@ -155,6 +155,21 @@ def test_a_delete_from_postgres_removes_the_key(fields, prepare):
     assert looked_up(table, CHANGES, prepare) == ({1: True, 2: False}, 0)
 
 
+@pytest.mark.parametrize(
+    "is_wanted",
+    [lambda change: change["table"] == "customers", lambda change: change["table"] < "d" and change["row"]["plan"]],
+)
+def test_a_delete_from_another_table_of_the_spout_removes_no_key(is_wanted):
+    def prepare(changes):
+        return changes.filter(is_wanted).map(lambda change: change["row"]).key_by("id")
+
+    table = PostgresChanges(["customers", "orders"], url="postgresql://localhost/shop")
+    rows = [("customers", {"id": number, "plan": "gold"}, "insert") for number in (1, 2)]
+    rows += [("orders", {"id": 1}, "delete"), ("orders", None, "truncate")]
+    rows += [("customers", {"id": 2, "plan": None}, "delete")]
+    assert looked_up(table, rows, prepare) == ({1: True, 2: False}, 0)
+
+
 def test_a_truncate_and_a_delete_without_the_key_are_dead_letters():
     table = PostgresChanges("customers", url="postgresql://localhost/shop", outputs=["id", "plan"])
     rows = [(1, "gold", "insert"), (None, None, "truncate"), (None, "gold", "delete")]
