@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
 LETTERS_SHOWN = 5
 OUTPUT_CLOSED = threading.Event()
+NOTE_IS_LAST = threading.Event()  # on the screen, so a live table must begin anew below it
 
 
 @click.command("sql")
@@ -76,7 +77,7 @@ def sql_command(
     clock, deadline = SystemClock(), ExitDeadline(as_json)
     with stopped_by_signals(lambda: deadline.due(0.0, 130, "the interrupt")), deadline:
         with LocalCluster(secrets=secrets) as cluster:
-            running, errors = cluster.submit(topology), FirstErrors(print_note)
+            running, errors = cluster.submit(topology), FirstErrors(_note)
             until = clock.now() + (timeout_s or math.inf)
             try:
                 stopped, was_drained = watch(running, errors, False, clock, until, _stop_if_unread, every_s=0)
@@ -89,6 +90,11 @@ def sql_command(
     if not (was_drained or statistics.drained or gave_up(statistics)):
         raise NotReached("the query has not reached the end of its input")
     return 1 if gave_up(statistics) else 0
+
+
+def _note(text: str) -> None:
+    NOTE_IS_LAST.set()
+    print_note(text)
 
 
 def _explain(components: Mapping[str, Sequence[str]], as_json: bool) -> None:
@@ -174,6 +180,9 @@ class LiveTable(Table):
         lines = self.lines([self.names, *shown])
         if more := self.rows.total() - len(shown):
             lines.append(f"and {more:,} more rows")
+        if NOTE_IS_LAST.is_set():
+            NOTE_IS_LAST.clear()
+            self.drawn = 0
         sys.stdout.write(f"\x1b[{self.drawn}F\x1b[J" if self.drawn else "")  # back to its first line, and clear
         print_text("\n".join([line[: width - 1] for line in lines]))
         self.drawn = len(lines)

@@ -6,7 +6,7 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from rainband.cli.sql import LiveTable
+from rainband.cli.sql import LiveTable, _note
 from rainband.sql import Query
 from rainband.sql.database import connect
 from rainband.sql.plan import HASH, WEIGHT
@@ -75,3 +75,11 @@ def test_a_live_table_is_in_the_order_of_its_query(capsys, key):
     rows = zip("abcd", [None, -10, 9, 10], ["insert"] * 4, strict=True)
     LiveTable(query.columns, query.sorted_by).show(list(rows), "")
     assert capsys.readouterr().out.split()[::2] == list("kdcba")
+
+
+def test_a_live_table_does_not_erase_an_error(capsys):
+    table = LiveTable({"n": "BIGINT", "op": "VARCHAR"})
+    table.show([(1, "insert")], "")
+    _note("a row was given up")
+    table.show([(2, "insert")], "")
+    assert capsys.readouterr().out == "n\n1\nn\n1\n2\n"
