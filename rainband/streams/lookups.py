@@ -20,16 +20,12 @@ from rainband.streams.bolts import PlainSteps, Steps
 from rainband.streams.elements import Deleted
 from rainband.streams.functions import field_read_by
 from rainband.streams.links import Chain
+from rainband.streams.operators import NO_KEY, NO_TRUNCATE
 from rainband.streams.program import Node, Outlet
 from rainband.streams.stateful import Lookup
 from rainband.streams.steps import Address
 
 ORIGINS = ("table", "topic")
-NO_KEY = (
-    "this deletion lacks the key of the lookup, so the old row stays. Key the table by its primary key or by the key "
-    "of its messages, or let PostgreSQL log whole rows with REPLICA IDENTITY FULL"
-)
-NO_TRUNCATE = "a lookup cannot empty its table, so the old rows stay. Deploy it again with --drop-state"
 
 
 class Lookups:

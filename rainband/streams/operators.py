@@ -8,11 +8,17 @@ from typing import Any
 
 from rainband import ListEditor, Operator, Scope, Tuple
 from rainband.joins.operator import has_none
-from rainband.sources.deletions import DELETE
+from rainband.sources.deletions import DELETE, TRUNCATE
 from rainband.streams.aggregates import BuiltIn
 from rainband.streams.elements import Deleted, Joined, field_of
 from rainband.streams.links import Chain
 from rainband.windows import WindowOperator
+
+NO_KEY = (
+    "this deletion lacks the key of the lookup, so the old row stays. Key the table by its primary key or by the key "
+    "of its messages, or let PostgreSQL log whole rows with REPLICA IDENTITY FULL"
+)
+NO_TRUNCATE = "a lookup cannot empty its table, so the old rows stay. Deploy it again with --drop-state"
 
 
 class RunningOperator(Operator):
@@ -77,7 +83,10 @@ class LookupOperator(Operator):
 
     def receive(self, tup: Tuple) -> None:
         is_element = is_left(tup)
-        if self.skips_none and has_none(tup["key"]):
+        kind = self.kind_of(tup) if not is_element and has_none(tup["key"]) else ""
+        if kind == TRUNCATE or (kind == DELETE and tup["key"] is None):
+            self.scope.send_dead_letter(tup, NO_TRUNCATE if kind == TRUNCATE else NO_KEY)
+        elif self.skips_none and has_none(tup["key"]):
             if is_element:
                 self.join(tup, None)
         elif self.takes_latest:
@@ -123,13 +132,17 @@ class LookupOperator(Operator):
             bolt._latest_at = max(bolt._latest_at, tup.time)
 
     def is_deletion(self, tup: Tuple) -> bool:
-        """Whether it stands for a deleted row, or has come through other steps with the fields that say so."""
+        return self.kind_of(tup) == DELETE
+
+    def kind_of(self, tup: Tuple) -> str:
+        """DELETE, TRUNCATE or ''. A row that has come through other steps may still have the fields that say so."""
         if type(tup["value"]) is Deleted:
-            return True
+            return DELETE
         for deletions in self.bolt.deletions:
-            if deletions.kind_of(partial(field_of, element=self.bolt.chain.read(tup))) == DELETE:
-                return True
-        return False
+            kind: str = deletions.kind_of(partial(field_of, element=self.bolt.chain.read(tup)))
+            if kind:
+                return kind
+        return ""
 
     def give_up(self, at: float, name: Any) -> dict[str, Any]:
         return {"left": self.take_next(), "right": self.bolt.latest}

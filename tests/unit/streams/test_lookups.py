@@ -170,10 +170,11 @@ def test_a_delete_from_another_table_of_the_spout_removes_no_key(is_wanted):
     assert looked_up(table, rows, prepare) == ({1: True, 2: False}, 0)
 
 
-def test_a_truncate_and_a_delete_without_the_key_are_dead_letters():
+@pytest.mark.parametrize("prepare", [lambda stream: stream.key_by("id"), shared])
+def test_a_truncate_and_a_delete_without_the_key_are_dead_letters(prepare):
     table = PostgresChanges("customers", url="postgresql://localhost/shop", outputs=["id", "plan"])
     rows = [(1, "gold", "insert"), (None, None, "truncate"), (None, "gold", "delete")]
-    assert looked_up(table, rows) == ({1: True, 2: False}, 2)
+    assert looked_up(table, rows, prepare) == ({1: True, 2: False}, 2)
 
 
 def test_a_tombstone_removes_the_key_of_its_message():
