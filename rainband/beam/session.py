@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 import tempfile
 import threading
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -39,15 +40,24 @@ def save_session(options: Any) -> dict[str, bytes]:
     inside the DoFns.
     """
     session = {}
-    for name, kind in list(vars(sys.modules["__main__"]).items()):
-        if isinstance(kind, type) and kind.__module__ == "__main__" and not issubclass(kind, CODE):
-            with suppress(Exception):  # then no DoFn can have it either
-                session[name] = pickler.dumps(kind)
+    for name, kind in classes_in(sys.modules["__main__"], ""):
+        with suppress(Exception):  # then no DoFn can have it either
+            session[name] = pickler.dumps(kind)
     if options.view_as(SetupOptions).save_main_session:
         with tempfile.TemporaryDirectory() as folder:
             pickler.dump_session(f"{folder}/session")
             session[REGISTRIES] = Path(folder, "session").read_bytes()
     return session
+
+
+def classes_in(owner: object, prefix: str) -> Iterator[tuple[str, type]]:
+    """Those that elements may have, and before them the classes inside which they are defined."""
+    for name, kind in list(vars(owner).items()):
+        is_own = isinstance(kind, type) and kind.__module__ == "__main__"
+        if is_own and (not prefix or kind.__qualname__ == prefix + name):
+            inner = list(classes_in(kind, f"{prefix}{name}."))
+            if inner or not issubclass(kind, CODE):
+                yield from [(prefix + name, kind), *inner]
 
 
 def enter_session(job: Job) -> None:
@@ -66,5 +76,7 @@ def enter_session(job: Job) -> None:
                 with tempfile.TemporaryDirectory() as folder:
                     Path(folder, "session").write_bytes(data)
                     pickler.load_session(f"{folder}/session")
+            elif "." in name:  # cloudpickle keeps only the last part of the name
+                pickler.loads(data).__qualname__ = name
             else:
                 setattr(sys.modules["__main__"], name, pickler.loads(data))

@@ -1,4 +1,4 @@
-"""An endless splittable DoFn, a side input, state, and elements of a class of the script: totals.py URL STEP FLAGS."""
+"""An endless splittable DoFn, a side input, state, and elements of classes of the script: totals.py URL STEP FLAGS."""
 
 import dataclasses
 import sys
@@ -15,16 +15,20 @@ url, step, *flags = sys.argv[1:]
 
 @dataclasses.dataclass
 class Tick:
-    weight: int
+    weight: object
 
 
 class Number(beam.DoFn):
     TOTAL = userstate.CombiningValueStateSpec("total", sum)
 
+    @dataclasses.dataclass
+    class Weight:
+        value: int
+
     def process(self, pair, total=beam.DoFn.StateParam(TOTAL)):
         if step == "Broken":
             raise ValueError("the new code is wrong")
-        total.add(pair[1].weight)
+        total.add(pair[1].weight.value)
         yield pair[0], total.read(), step
 
 
@@ -34,7 +38,8 @@ p = beam.Pipeline(argv=flags)
     | PeriodicImpulse(fire_interval=0.05)
     | "Weigh"
     >> beam.FlatMap(
-        lambda _, weight: [(key, Tick(weight)) for key in range(5)], beam.pvalue.AsSingleton(p | beam.Create([1]))
+        lambda _, weight: [(key, Tick(weight)) for key in range(5)],
+        beam.pvalue.AsSingleton(p | beam.Create([Number.Weight(1)])),
     )
     | step >> beam.ParDo(Number())
     | "Write" >> WriteToSink(SqlSink("totals", url=url), ["key", "total", "step"])
