@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import apache_beam as beam
 import pytest
+from apache_beam.io.fileio import WriteToFiles
 from apache_beam.io.gcp.pubsub import WriteToPubSub
 from apache_beam.io.kafka import ReadFromKafka
 from apache_beam.runners.runner import PipelineState
@@ -103,6 +104,16 @@ def test_a_small_output_becomes_one_file(tmp_path):
     with pipeline() as p:
         p | beam.Create(["a", "b", "c"]) | beam.io.WriteToText(str(tmp_path / "out"))
     assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {"out-00000-of-00001": "a\nb\nc\n"}
+
+
+def test_a_cluster_writes_relative_paths_where_the_program_would(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    lines = pipeline("--rainband_nimbus=127.0.0.1:1") | beam.Create(["a"])
+    text, absolute, files = beam.io.WriteToText("out/"), beam.io.WriteToText("/data/out"), WriteToFiles("files")
+    for number, write in enumerate((text, absolute, files)):
+        lines | f"Write{number}" >> write
+    paths = [text._sink.file_path_prefix, absolute._sink.file_path_prefix, files.path]
+    assert [path.get() for path in paths] == [f"{tmp_path}/out/", "/data/out", f"{tmp_path}/files"]
 
 
 def test_a_failure_has_the_type_the_step_and_the_traceback_of_the_error():
