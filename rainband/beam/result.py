@@ -102,6 +102,9 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         except TopologyNotFound:
             self._end(PipelineState.CANCELLED)
         except TopologyFailed as failure:
+            stays = self._is_endless and self._failures is None
+            again = f"with --update --job_name={running.name}" if stays else "again"
+            failure.fix = f"Remove the cause, then run the pipeline {again}"
             self._error = self._failures[0] if self._failures else failure
             self._end(PipelineState.FAILED, remove=not self._is_endless)
 

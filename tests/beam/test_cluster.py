@@ -104,6 +104,7 @@ def test_state_outlives_a_kill_a_failure_and_updates(client, nimbus, tmp_path):
 
     failed = submit(nimbus, *renaming("Old", "Broken"))
     assert "the new code is wrong [while running 'Broken']" in failed.stderr
+    assert "then run the pipeline with --update --job_name=job" in failed.stderr
     assert 'totals.py", line' in failed.stderr.partition("TopologyFailed")[2]
 
     running = start(client, nimbus, *renaming("Broken", "New"))
