@@ -82,6 +82,8 @@ class Assembly:
                 continue
             rows = self._add_results(f"{self.query}-rows", output.rows)
             component = self._describe(self.query, f"writes {rows} with {type(sink).__name__}")
+            if table and table.key and output.rows.recipe and not output.is_log:
+                self._note_other_writers(component, table)
             declarer = self.builder.set_bolt(component, sink, own_option(table, "parallelism") if table else 1)
             if table and table.key:
                 declarer.fields_grouping(rows, table.key)
@@ -91,6 +93,13 @@ class Assembly:
                 declarer.local_or_shuffle_grouping(rows)
         if self.loaded:
             self._add_static_letters(f"{name}-static")
+
+    def _note_other_writers(self, component: str, table: Table) -> None:
+        """Each INSERT deletes keys by its own rows alone."""
+        if sum([bool(other.table and other.table.name == table.name) for other in self.script.outputs]) > 1:
+            note = f"may delete rows that another INSERT into {table.name} has written"
+            self.builder.warn(f"'{component}' {note}. If they can have the same key, write one INSERT with UNION ALL")
+            self.described[component].append(note)
 
     def _add_static_letters(self, wanted: str) -> None:
         """The spout has a position, so it must stay when a changed condition can no longer fail."""
