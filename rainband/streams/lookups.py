@@ -26,6 +26,10 @@ from rainband.streams.stateful import Lookup
 from rainband.streams.steps import Address
 
 ORIGINS = ("table", "topic")
+FILTERED = (
+    "a filter before it gets each deletion as a row that has only its key, and may drop it. Let such rows pass, or "
+    "give this lookup steps of its own from the source on, none of them async"
+)
 
 
 class Lookups:
@@ -47,12 +51,15 @@ class Lookups:
         return self.spouts
 
     def spouts_above(self, component: str) -> list[str]:
+        return sorted(self.all_above(component) & self.spouts.keys())
+
+    def all_above(self, component: str) -> set[str]:
         found, todo = {component}, [component]
         while todo:
             above = {name for name, _ in self.inputs.get(todo.pop(), ())} - found
             found |= above
             todo += above
-        return sorted(found & self.spouts.keys())
+        return found
 
     def choose_mode(self, made: Assembled, bolt: Lookup) -> None:
         own, table = [self.spouts_above(component) for component, _ in made.inputs]
@@ -76,9 +83,16 @@ class Lookups:
             is_only_reader = is_direct and self.readers((name, "default")) == 1
             self.spouts[name], deletions = spout.as_table(is_only_reader)
             if deletions is not None:
+                if not is_direct and not deletions.advice and self.filters_between(name, table[0]):
+                    deletions = replace(deletions, advice=FILTERED)
                 bolt.deletions = (*bolt.deletions, deletions)
                 if is_direct and not deletions.advice:
                     steps.bolt = TableSteps(steps.bolt, deletions)
+
+    def filters_between(self, spout: str, component: str) -> bool:
+        made = [self.bolts[name] for name in self.all_above(component) & self.bolts.keys()]
+        steps = [one.bolt for one in made if spout in self.all_above(one.name) and isinstance(one.bolt, Steps)]
+        return any(has_filter(bolt.program.first) for bolt in steps)
 
     def readers(self, address: Address) -> int:
         return sum([inputs.count(address) for inputs in self.inputs.values()])
@@ -175,6 +189,10 @@ def is_from_elsewhere(node: Node | Outlet, deletion: Tuple) -> bool:
                     return True
         node = node.after[0]
     return False
+
+
+def has_filter(node: Node | Outlet) -> bool:
+    return isinstance(node, Node) and (node.method == "filter" or any(map(has_filter, node.after)))
 
 
 def without_filters(node: Node) -> Node:

@@ -177,6 +177,15 @@ def test_a_truncate_and_a_delete_without_the_key_are_dead_letters(prepare):
     assert looked_up(table, rows, prepare) == ({1: True, 2: False}, 2)
 
 
+def test_a_shared_filter_that_may_drop_deletions_is_named():
+    builder = StreamBuilder("transfers")
+    changes = builder.source(PostgresChanges("customers", url="postgresql://localhost/shop", of=Customer), name="table")
+    gold = changes.filter(lambda one: one.plan == "gold").key_by("id")
+    builder.source([1]).key_by(int).lookup(gold, latest=True).key_by("key").lookup(gold, latest=True, name="again")
+    done = complete_topology(builder.create_topology(), {"table": CHANGES[:1]})
+    assert "give this lookup steps of its own" in done.errors("again")[0].error
+
+
 def test_a_tombstone_removes_the_key_of_its_message():
     gone = Tombstone(b"2")
     table = KafkaSpout("customers", servers="localhost:1", of=Customer)
