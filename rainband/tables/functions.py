@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import re
 import threading
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -15,6 +16,8 @@ from rainband.tables.contract import TableUnavailable
 
 WITNESSES = 3
 STOP_S = 2.0
+NETWORK_ERROR = re.compile("Connect|Timeout|OperationalError|gaierror")
+CAUSES_MAX = 10
 
 
 class FunctionTable:
@@ -50,8 +53,7 @@ class FunctionTable:
         except TableUnavailable:
             raise
         except Exception as error:
-            is_network = isinstance(error, ConnectionError | TimeoutError)
-            if any(map(self._answers, self.witnesses)) or not (self.witnesses or is_network):
+            if any(map(self._answers, self.witnesses)) or not (self.witnesses or is_network(error)):
                 raise
             raise TableUnavailable(f"{self.name} does not answer: {type(error).__name__}: {error}") from error
         self.witnesses = list(dict.fromkeys([*some, *self.witnesses]))[:WITNESSES]
@@ -74,6 +76,16 @@ class FunctionTable:
             return returned
         self.loop = self.loop or LoopThread()
         return self.loop.run(returned)
+
+
+def is_network(error: BaseException | None) -> bool:
+    """By the names of its classes and of those of its causes, because each client has exceptions of its own."""
+    names: list[str] = []
+    for _ in range(CAUSES_MAX):
+        if error is not None:
+            names += [kind.__name__ for kind in type(error).__mro__]
+            error = error.__cause__ or error.__context__
+    return any(map(NETWORK_ERROR.search, names))
 
 
 class LoopThread:

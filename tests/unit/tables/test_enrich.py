@@ -95,6 +95,15 @@ def test_a_row_that_is_of_no_use_makes_dead_letters(url, caplog, key, keys, reas
     assert reason in caplog.text
 
 
+@pytest.mark.parametrize("name", ["OperationalError", "ConnectError", "ReadTimeout"])
+def test_a_client_with_exceptions_of_its_own_may_be_down_from_the_start(name):
+    def customers(keys):
+        raise RuntimeError("no customers") from type(name, (Exception,), {})()
+
+    with pytest.raises(TableUnavailable, match="customers does not answer"):
+        run_stream(StreamBuilder("down").source([1]).enrich(customers, on=int))
+
+
 def test_a_key_for_which_a_function_raises_is_given_up_alone():
     assert [row.right for row in enriched([1, 13, 2], squares, raise_errors=False, burst=3)] == [1, 4]
 
