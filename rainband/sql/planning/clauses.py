@@ -235,6 +235,14 @@ def keys_in(groups: list[Node]) -> list[Node]:
     ]
 
 
+def name_positions_in_sets(select: exp.Select) -> None:
+    """Write `ROLLUP (1, 2)` and the like with the values of the select list."""
+    groups = select.args["group"].expressions if select.args.get("group") and not select.is_star else []
+    for key in keys_in([group for group in groups if isinstance(group, exp.Rollup | exp.Cube | exp.GroupingSets)]):
+        if key.is_int:
+            key.replace(select.expressions[int(key.name) - 1].unalias().copy())
+
+
 def substituted(node: Node, computed: dict[Node, str]) -> Node:
     """`node` with columns in place of the `computed` parts."""
 

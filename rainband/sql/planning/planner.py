@@ -17,7 +17,7 @@ from rainband.sql.database import reason
 from rainband.sql.plan import TIME, Columns, Holding, Side, Static, Table
 from rainband.sql.planning.arguments import Arguments
 from rainband.sql.planning.binder import Binder, aggregates_in
-from rainband.sql.planning.clauses import Clauses, Item, keys_in
+from rainband.sql.planning.clauses import Clauses, Item, keys_in, name_positions_in_sets
 from rainband.sql.planning.expansion import window_of
 from rainband.sql.planning.grouping import Grouping
 from rainband.sql.planning.joins import joined, key_check
@@ -158,6 +158,7 @@ class Planner:
         if select.args.get("from_"):
             if not self._ends(select):
                 limit_ranks(select)
+                name_positions_in_sets(select)
                 self._open_brackets(select)
             self._join_subqueries(select)
         subqueries = self._replace_subqueries(select)

@@ -32,15 +32,16 @@ class Subqueries:
         while isinstance(outer.parent, exp.Subquery | exp.Paren):
             outer = outer.parent
         test, rows = outer.parent, _named(query)
+        is_set = outer.arg_key == "query" or isinstance(test, exp.Any | exp.All | exp.Array)
         if isinstance(test, exp.Exists):
             test.replace(self._value(_select("count(*) > 0").from_(rows)))
-        elif isinstance(test, exp.In) and outer.arg_key == "query" and not isinstance(test.this, exp.Tuple):
+        elif isinstance(test, exp.In) and is_set and not isinstance(test.this, exp.Tuple):
             test.replace(self._any(test.this, exp.EQ, rows))
         elif isinstance(test, exp.Any | exp.All) and (whole := test.parent) and type(whole) in OPPOSITES:
             is_all = isinstance(test, exp.All)  # which holds unless the opposite holds for any row
             found = self._any(whole.this, OPPOSITES[type(whole)] if is_all else type(whole), rows)
             whole.replace(exp.paren(exp.not_(found)) if is_all else found)
-        elif has_one_row_at_most(query) and not isinstance(test, exp.Any | exp.All | exp.Array | exp.In):
+        elif has_one_row_at_most(query) and not is_set:
             outer.replace(self._value(query.copy()))
         else:
             problem = "this subquery over an endless stream may have several rows"

@@ -4,7 +4,7 @@ SELECT k, count(*) FILTER (v > 2), sum(v / 4), max(v) FROM a GROUP BY k HAVING c
 SELECT k, count(DISTINCT v), count(DISTINCT tags) FILTER (v > 0), avg(id), min(id) FROM a GROUP BY k;
 SELECT k, sum(DISTINCT v), count(*) FROM s GROUP BY k;
 SELECT k, median(v), list(id ORDER BY id) FROM a GROUP BY k;
-SELECT k, v % 2, count(*) FROM a GROUP BY ROLLUP (k, v % 2);
+SELECT k, v % 2, count(*) FROM a GROUP BY ROLLUP (k, 2);
 SELECT DISTINCT tags FROM a;
 SELECT k, sum(a.id) FROM a JOIN b USING (k) GROUP BY k ORDER BY 2 DESC, 1 LIMIT 2;
 SELECT id, v FROM s ORDER BY v DESC, id LIMIT 3 OFFSET 1;
@@ -19,7 +19,7 @@ SELECT k FROM a UNION SELECT k FROM s ORDER BY k LIMIT 2;
 SELECT a.id, d.id FROM a LEFT JOIN d USING (v);
 SELECT DISTINCT ON (k) k, id FROM a ORDER BY k, id DESC;
 SELECT k, sum(v - (SELECT min(v) FROM s)) FROM a GROUP BY k HAVING sum(v) > (SELECT sum(v) * 0.1 FROM a);
-SELECT *, v NOT IN (SELECT v FROM b WHERE id < 4) FROM a WHERE v = (SELECT max(v) FROM a) OR id = ANY (SELECT v FROM s);
+SELECT *, v NOT IN (SELECT v FROM b WHERE id < 4) FROM a WHERE v IN ((SELECT max(v) FROM a), 0) OR id = ANY (SELECT v FROM s);
 SELECT (SELECT id FROM a ORDER BY id LIMIT 1), EXISTS (FROM b WHERE v = 7);
 SELECT a.id, b.id, n FROM a, b, s, (SELECT count(*) AS n FROM b) WHERE a.id = s.id AND b.v = s.v;
 SELECT a.id, b.id FROM a, b WHERE (a.k = b.k AND a.v = 1) OR (a.k = b.k AND b.v > 2);
