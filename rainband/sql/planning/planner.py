@@ -306,7 +306,7 @@ class Planner:
             if isinstance(first, exp.Select) or not first.args.get("joins") or self._ends(node):
                 continue
             name, first = None if first is node else node.args.get("alias"), first.copy()
-            inner, qualified = exp.Select(joins=first.args.pop("joins")).from_(first), {}
+            inner, qualified = exp.Select(joins=first.args.pop("joins")).from_(first), dict[str, tuple[str, str]]()
             for alias in () if name else aliases:
                 with suppress(duckdb.Error):  # a table outside of the brackets
                     own = self.binder.columns(text(inner.select(verbatim(f"{quote(alias)}.*"))))

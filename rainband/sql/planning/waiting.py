@@ -170,10 +170,10 @@ def over_earlier_rows(rows: Relation, keys: Sequence[str], calls: Mapping[str, N
 def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) -> Relation:
     """Each left row with the version of its key at its time. A right row with a negative weight ends a version."""
     if left.changes or right.changes:
-        side, fix = "left", "Declare its table without PRIMARY KEY, so that each row counts, or use a plain JOIN"
+        which, fix = "left", "Declare its table without PRIMARY KEY, so that each row counts, or use a plain JOIN"
         if not left.changes:
-            side, fix = "right", "Join the table itself, whose rows are the versions, and filter after the join"
-        problem = f"the {side} side of this ASOF JOIN changes, so its rows have no order in time"
+            which, fix = "right", "Join the table itself, whose rows are the versions, and filter after the join"
+        problem = f"the {which} side of this ASOF JOIN changes, so its rows have no order in time"
         raise QueryRefused(at(item.node, problem), fix)
     pairs, moments, comparison = _as_of_conditions(left, right, item)
     times = [_followed(rows, value) for rows, value in zip((left, right), moments, strict=True)]
