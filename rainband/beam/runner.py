@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import secrets
 import sys
@@ -10,11 +9,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from apache_beam.io.fileio import WriteToFiles
-from apache_beam.io.filesystems import FileSystems
-from apache_beam.io.iobase import Write
 from apache_beam.options.pipeline_options import GoogleCloudOptions, PipelineOptions, SetupOptions, StandardOptions
-from apache_beam.options.value_provider import StaticValueProvider
 from apache_beam.runners.runner import PipelineRunner
 from apache_beam.transforms.environments import EmbeddedPythonEnvironment
 
@@ -22,6 +17,7 @@ from rainband import Refused, UsageError
 from rainband.beam import launching
 from rainband.beam.assembly import topology_of
 from rainband.beam.bundles import log
+from rainband.beam.files import prepare_sink
 from rainband.beam.fusion import Fused, Fusion
 from rainband.beam.refusals import check_applied
 from rainband.beam.result import RainbandResult
@@ -54,7 +50,7 @@ class RainbandRunner(PipelineRunner):  # type: ignore[misc]
     def apply(self, transform: Any, input: Any, options: Any) -> Any:  # noqa: A002
         check_applied(transform)
         if options.view_as(RainbandOptions).rainband_nimbus:
-            anchor_output(transform)
+            prepare_sink(transform)
         return super().apply(transform, input, options)
 
     def default_environment(self, options: Any) -> Any:
@@ -88,15 +84,6 @@ class RainbandRunner(PipelineRunner):  # type: ignore[misc]
         if not nimbus and must_end:  # as Beam's local runners do, on which many programs rely
             result.wait_until_finish()
         return result
-
-
-def anchor_output(transform: Any) -> None:
-    """Make the path of a file sink absolute. A worker's own working directory is deleted with the job."""
-    is_write = isinstance(transform, Write)
-    owner, name = (transform.sink, "file_path_prefix") if is_write else (transform, "path")
-    path = getattr(owner, name, None) if is_write or isinstance(transform, WriteToFiles) else None
-    if isinstance(path, StaticValueProvider) and FileSystems.get_scheme(path.get()) is None:
-        setattr(owner, name, StaticValueProvider(str, os.path.join(Path.cwd(), path.get())))
 
 
 def check_options(options: Any) -> None:

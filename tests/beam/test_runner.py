@@ -4,10 +4,13 @@ import sqlite3
 import traceback
 from collections import Counter
 from contextlib import closing
+from functools import partial
 from typing import NamedTuple
 
 import apache_beam as beam
 import pytest
+from apache_beam.internal import pickler
+from apache_beam.io import iobase
 from apache_beam.io.fileio import WriteToFiles
 from apache_beam.io.gcp.pubsub import WriteToPubSub
 from apache_beam.io.kafka import ReadFromKafka
@@ -15,7 +18,7 @@ from apache_beam.runners.runner import PipelineState
 from apache_beam.testing.test_stream import TestStream as Stream
 from apache_beam.transforms import userstate
 from apache_beam.transforms.sql import SqlTransform
-from apache_beam.transforms.window import FixedWindows, Sessions
+from apache_beam.transforms.window import FixedWindows, IntervalWindow, Sessions
 from apache_beam.utils.timestamp import Timestamp
 from beam.pipelines import collect, pipeline
 
@@ -114,6 +117,24 @@ def test_a_cluster_writes_relative_paths_where_the_program_would(tmp_path, monke
         lines | f"Write{number}" >> write
     paths = [text._sink.file_path_prefix, absolute._sink.file_path_prefix, files.path]
     assert [path.get() for path in paths] == [f"{tmp_path}/out/", "/data/out", f"{tmp_path}/files"]
+
+
+@pytest.mark.parametrize("is_endless", [False, True])
+def test_a_replay_of_the_renaming_changes_no_file(is_endless, tmp_path):
+    p = pipeline("--rainband_nimbus=127.0.0.1:1")
+    write = beam.io.WriteToText(f"{tmp_path}/out", num_shards=4, triggering_frequency=10)
+    last = (p | (Stream() if is_endless else beam.Create(["a"])) | write).producer.transform
+    sink = pickler.roundtrip(last.args[0])
+    folder = sink.initialize_write()
+    writer = write._sink.open_writer(folder, "z")  # after all random names
+    writer.write("a")
+    shards = [writer.close()]
+    finalize = (
+        partial(iobase._finalize_windowed_write, w=IntervalWindow(0, 10)) if is_endless else iobase._finalize_write
+    )
+    for _ in range(2):
+        list(finalize(None, sink, folder, shards, 4, None))
+        assert [file.read_text() for file in sorted(tmp_path.iterdir())] == ["a\n", "", "", ""]
 
 
 def test_a_failure_has_the_type_the_step_and_the_traceback_of_the_error():
