@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import socket
-import time
 from collections import deque
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
@@ -20,6 +19,7 @@ from rainband.sources.messages import MessageSource, MessageSpout
 
 MESSAGE_BYTES = 8 << 20
 PIECE_BYTES = 1 << 16
+PIECES_MAX = 1024  # in one read, because a virtual clock stands still
 WAIT_S = 0.05
 STALL_S = 30.0
 PROVEN_S = 2.0  # a connection that lasts so long ends an outage, even if the feed is quiet
@@ -174,12 +174,12 @@ class FeedReader(Reader):
 
     def _receive_content(self) -> bool:
         """Receive while bytes come that make no record, because a spout that gets none rests before its next read."""
-        until, has_sent = time.monotonic() + WAIT_S, False
-        while self.receive():
-            has_sent = True
-            if any(content is not None for content, _ in self.arrived) or time.monotonic() >= until:
+        until, pieces = self.looked_at + WAIT_S, 0
+        while pieces < PIECES_MAX and self.receive():
+            pieces += 1
+            if any(content is not None for content, _ in self.arrived) or self.source.context.now() >= until:
                 break
-        return has_sent
+        return pieces > 0
 
     def _block(self, taken: list[tuple[Any, Any]]) -> Block | tuple[()]:
         if not taken:

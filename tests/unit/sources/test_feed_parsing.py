@@ -1,6 +1,5 @@
 """Lines and server-sent events are the same however the network cuts their bytes."""
 
-from itertools import count
 from types import SimpleNamespace
 
 import pytest
@@ -8,7 +7,6 @@ import pytest
 from rainband import TopologyBuilder, UsageError
 from rainband.cli.submit import guarantee_of
 from rainband.sources import SocketSpout, SseSpout, WebSocketSpout
-from rainband.sources.feeds import reader
 from rainband.sources.feeds.event_stream import EventParser
 from rainband.sources.feeds.lines import LineCutter, TooLong
 
@@ -87,16 +85,15 @@ def test_an_event_that_is_too_long_keeps_its_id_and_spoils_no_other(data):
 
 
 def reading(*pieces, **how):
-    """A reader of events whose server sends these pieces. None is a pause, and each read takes a second."""
-    source, rest = SseSpout("http://localhost", **how).source_to_read(), iter(pieces)
-    source.context = SimpleNamespace(now=count().__next__)
+    """A reader of events whose server sends these pieces. None is a pause of a second."""
+    source, rest = SseSpout("http://localhost", **how).source_to_read(), list(pieces)
+    source.context = SimpleNamespace(now=lambda: -rest.count(None))
     made = source.open("", None)
-    made.body = SimpleNamespace(take=lambda: next(rest, None), has_data=True)
+    made.body = SimpleNamespace(take=lambda: rest.pop(0) if rest else None, has_data=True)
     return made
 
 
-def test_one_read_gets_past_unwanted_events_and_the_pieces_of_a_long_one(monkeypatch):
-    monkeypatch.setattr(reader, "WAIT_S", 60)
+def test_one_read_gets_past_unwanted_events_and_the_pieces_of_a_long_one():
     others = [b"id: %d\nevent: other\ndata: ?\n\n" % number for number in range(100)]
     events = reading(*others, b"id: last\nevent: note\ndata: a", b"b", b"c\n\n", event="note")
     assert (events.read(10).raw(0), events.position) == (b"abc", "last")
