@@ -14,6 +14,7 @@ from rainband.streams.elements import PAIR, Joined, Top, Windowed, fields_of
 from rainband.streams.functions import function_of, name_of, needs_loop
 from rainband.streams.matching import Matching
 from rainband.streams.steps import Head, Placement, Shape, Step
+from rainband.tables.contract import ServerTable
 from rainband.windows import Aligned
 
 if TYPE_CHECKING:
@@ -190,6 +191,8 @@ class KeyedStream(Generic[K, V]):
     def _with(self, other: object, method: str, bolt: object, options: Placement) -> Stream[Any]:
         if not isinstance(other, KeyedStream) or other._builder is not self._builder:
             fix = "Pass a stream of the same builder, after key_by(...)"
+            if isinstance(other, ServerTable):
+                fix = "For a table in a database, write stream.enrich(table, on=...), without key_by"
             raise InvalidTopology(f"{method}() was given {other!r:.80}", fix)
         shape = Shape(Joined, Joined._fields, is_packed=self._key_by.shape.is_packed or other._key_by.shape.is_packed)
         return self._then(method, bolt, shape, options, other)

@@ -173,7 +173,7 @@ class Origin:
         self._known = {name: tup[name] for name in ORIGINS if name in tup.fields and isinstance(tup[name], str)}
         self._was_read = False
 
-    def __getitem__(self, name: str) -> str:
+    def __getitem__(self, name: str) -> Any:
         self._was_read = True
         return self._known[name]
 

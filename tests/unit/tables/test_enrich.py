@@ -138,6 +138,11 @@ def test_wrong_arguments_are_refused():
         run_bolt(EnrichBolt(squares, on="n"), [[2]], fields=["k"])
 
 
+def test_lookup_points_to_enrich(url):
+    with pytest.raises(InvalidTopology, match=r"write stream\.enrich"):
+        StreamBuilder("mistaken").source([1]).key_by(int).lookup(SqlTable("customers", key="id", url=url))
+
+
 def test_a_bolt_emits_like_a_stream_or_what_its_subclass_says():
     class Squares(EnrichBolt):
         outputs, table, on = ("square",), staticmethod(squares), "k"
