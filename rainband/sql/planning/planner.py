@@ -350,7 +350,9 @@ class Planner:
                 if self._tables_in(part):
                     self.binder.columns(text(part))
             except duckdb.Error:
-                raise QueryRefused(at(part, "correlated subqueries are not supported"), USE_JOIN) from None
+                top = ". For the top n of each key, write QUALIFY row_number() OVER (PARTITION BY k ORDER BY ...) <= n"
+                fix = USE_JOIN + top * bool(part.args.get("limit"))
+                raise QueryRefused(at(part, "correlated subqueries are not supported"), fix) from None
 
     def _tables_in(self, node: Node) -> list[Table]:
         names = dict.fromkeys([table.name for table in node.find_all(exp.Table)])

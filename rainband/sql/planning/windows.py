@@ -105,6 +105,8 @@ class Window:
         fix = f"Use {' or '.join(known)}" if known else ADD_WATERMARK
         if not known and any(isinstance(branch.feed, Revising) for branch in rows.branches):
             fix = "A join keeps the watermark only with a time bound or ASOF. Or GROUP BY time_bucket(size, time)"
+        if rows.now.is_in(self.time):
+            fix = "Add the column arrived AS now() to the table, with WATERMARK FOR arrived AS arrived"
         if isinstance(local := unwrapped(self.time), exp.AtTimeZone) and rows.time_of(local.this):
             form = f"TUMBLE(table, {label(local.this)}, INTERVAL 1 DAY, {text(local.args['zone'])})"
             fix = f"For windows of local time, name the zone last: {form}"

@@ -57,6 +57,8 @@ REFUSED = {
     "WITH y AS (FROM a) FROM a JOIN ^y FOR SYSTEM_TIME AS OF a.t USING (k)": "ASOF JOIN y ON a.k = y.k AND a.t >= y.t",
     "SELECT 1 FROM a ASOF JOIN (SELECT ^max(t) AS t FROM a) y USING (t)": "Join the table itself",
     "FROM TUMBLE((SELECT x.t FROM a x JOIN a USING (k)), ^t, INTERVAL 1 HOUR)": "time bound",
+    "FROM TUMBLE((SELECT now() AS p FROM plain), ^p, INTERVAL 1 HOUR)": "arrived AS now()",
+    "FROM plain, LATERAL (SELECT ^v FROM a WHERE a.k = plain.k ORDER BY v LIMIT 2)": "QUALIFY",
     "FROM (VALUES (1), (1)) ORDER BY 1 FETCH FIRST ^1 ROW WITH TIES": "QUALIFY rank()",
     "CREATE TABLE x (k TEXT) WITH (connector = 'webhook', port = 1, delete_if = {'k': 1}); FROM ^x": "no PRIMARY KEY",
     "CREATE TABLE x (k TEXT) WITH (connector = 'webhook', port = 1, ttl_s = 5); FROM ^x": "no watermark",
