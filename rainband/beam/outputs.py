@@ -18,7 +18,7 @@ from apache_beam.transforms.window import GlobalWindow
 from apache_beam.utils.timestamp import Timestamp
 from apache_beam.utils.windowed_value import PaneInfoTiming
 
-from rainband import UsageError
+from rainband import UsageError, ValueRefused
 from rainband.beam.chunks import CHUNK_BYTES, lane_keys, pack, row_of
 from rainband.beam.stages import Edge, Route
 
@@ -213,13 +213,15 @@ class ToSide(Output):
 
 
 class Rows(Output):
+    """Beam raises a copy of an error that has only its message, so the fix is part of that."""
+
     def process(self, element: Any) -> None:
-        values = [
-            value.to_utc_datetime(has_tz=True) if isinstance(value, Timestamp) else value
-            for value in self.values_of(element.value)
-        ]
-        time = element.timestamp_micros / 1e6
-        self.emit(values, stream=self.edge.stream, time=time if abs(time) < DATES_S else None)
+        found, time = self.values_of(element.value), element.timestamp_micros / 1e6
+        try:
+            values = [value.to_utc_datetime(has_tz=True) if isinstance(value, Timestamp) else value for value in found]
+            self.emit(values, stream=self.edge.stream, time=time if abs(time) < DATES_S else None)
+        except (OverflowError, ValueRefused) as error:
+            raise UsageError(f"'{self.edge.step}' cannot write {element.value!r:.200}: {error}") from None
 
     def values_of(self, row: Any) -> Iterable[Any]:
         fields = self.edge.fields
@@ -231,7 +233,7 @@ class Rows(Output):
             return [getattr(row, name) for name in fields]
         except (KeyError, AttributeError):
             fix = "Give it dicts, named tuples or objects with these fields, or tuples with one value for each"
-            raise UsageError(f"'{self.edge.step}' writes {list(fields)}, but got {row!r:.200}", fix) from None
+            raise UsageError(f"'{self.edge.step}' writes {list(fields)}, but got {row!r:.200}. {fix}") from None
 
 
 def not_a_pair(edge: Edge, element: Any) -> ValueError:

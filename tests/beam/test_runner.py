@@ -19,7 +19,7 @@ from apache_beam.testing.test_stream import TestStream as Stream
 from apache_beam.transforms import userstate
 from apache_beam.transforms.sql import SqlTransform
 from apache_beam.transforms.window import FixedWindows, IntervalWindow, Sessions
-from apache_beam.utils.timestamp import Timestamp
+from apache_beam.utils.timestamp import MIN_TIMESTAMP, Timestamp
 from beam.pipelines import collect, pipeline
 
 from rainband import InvalidConfig, Refused, Spout, TopologyFailed, UsageError
@@ -150,10 +150,19 @@ def test_a_failure_has_the_type_the_step_and_the_traceback_of_the_error():
     assert result.state == PipelineState.FAILED
 
 
-def test_a_row_without_a_field_of_the_sink_fails_the_job(tmp_path):
+@pytest.mark.parametrize(
+    ("row", "text"),
+    [
+        ({"a": 1}, r"writes \['a', 'b'\], but got \{'a': 1\}. Give it dicts"),
+        ((1, beam.Row(c=2)), "cannot write .* field 'b'.* Emit plain values"),
+        ((1, MIN_TIMESTAMP), "cannot write .*Timestamp.* out of range"),
+    ],
+)
+def test_a_row_that_does_not_fit_the_sink_fails_the_job(row, text, tmp_path):
     p = pipeline()
-    p | beam.Create([{"a": 1}]) | "Save" >> WriteToSink(SqlSink("t", url=f"sqlite:///{tmp_path}/db"), ["a", "b"])
-    with pytest.raises(Exception, match=r"'Save' writes \['a', 'b'\], but got \{'a': 1\}"):
+    rows = p | beam.Impulse() | beam.Map(lambda _: row)
+    rows | "Save" >> WriteToSink(SqlSink("t", url=f"sqlite:///{tmp_path}/db"), ["a", "b"])
+    with pytest.raises(UsageError, match=f"'Save' {text}"):
         p.run()
 
 
