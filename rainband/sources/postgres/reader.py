@@ -117,6 +117,7 @@ class ChangeReader(Reader):
         self.tables = self._find_tables()
         for table in self.tables.values():
             source.rows.check(table.name, list(table.types), list(catalog.types(table.oid, generated=True)))
+            source.check_key(self.context.task, table.name, table.key)
         if position is not None:
             self._check_position(position, log, at_slot)
         catalog.drop_if_lost(source.slot)

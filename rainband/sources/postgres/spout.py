@@ -79,7 +79,7 @@ class PostgresChanges(MessageSpout):
 
 @dataclass
 class ChangeSource(MessageSource):
-    """One task reads the slot."""
+    """One task reads the slot. `reader_key` has the columns by which a query replaces and deletes its rows."""
 
     address: Address
     tables: list[str]
@@ -90,6 +90,7 @@ class ChangeSource(MessageSource):
     fetch_unchanged: bool | None
     as_dict: bool
     exact_values: bool | None = None
+    reader_key: Sequence[str] = ()
 
     METADATA: ClassVar[Metadata] = {
         "table": lambda change: change.relation.name,
@@ -127,6 +128,15 @@ class ChangeSource(MessageSource):
         from rainband.sources.postgres.reader import ChangeReader
 
         return (PresentReader if self.ends else ChangeReader)(self, position)
+
+    def check_key(self, task: TopologyContext, table: str, key: Collection[str]) -> None:
+        """The log names the old row by the table's own `key`. Another one is right only while it never changes."""
+        if self.reader_key and {name.lower() for name in self.reader_key} != {name.lower() for name in key}:
+            own = f"the key ({', '.join(key)})" if key else "no key"
+            task.report_notice(
+                f"the query tells the rows of {table} apart by ({', '.join(self.reader_key)}), but in PostgreSQL it "
+                f"has {own}. An update of these columns leaves the old row in the results. Declare the same PRIMARY KEY"
+            )
 
     def block_of(self, changes: list[Change]) -> Block:
         block = self.block(changes, changes, lambda each: f"{each.relation.name} at {lsn_text(each.transaction.lsn)}")

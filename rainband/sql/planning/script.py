@@ -324,6 +324,8 @@ class Script:
             table.spout = spout_of(table.as_in_source())
         if table.spout is not None:
             check_header(table)
+            if table.replaces and table.connector == "postgres-changes":
+                table.spout.make_source().reader_key = [dict(table.renamed).get(name, name) for name in table.key]
         return table
 
     def _guess(self, table: Table) -> None:

@@ -365,6 +365,14 @@ def test_in_sql_a_large_value_that_is_gone_is_a_dead_letter(db):
     assert "set REPLICA IDENTITY FULL" in letter.error
 
 
+def test_in_sql_another_key_than_that_of_the_table_is_reported(db):
+    how = f"connector = 'postgres-changes', url = '{db.url}', slot = 'keys'"
+    query = Query(f"CREATE TABLE notes (id INT, text TEXT PRIMARY KEY) WITH ({how}); SELECT count(*) FROM notes")
+    with LocalCluster() as cluster:
+        (notice,) = until(cluster.submit(query.topology()).errors)
+    assert "apart by (text), but in PostgreSQL it has the key (id)" in notice.error
+
+
 def test_in_sql(db):
     db.add([(1, LARGE)])
     script = f"""
