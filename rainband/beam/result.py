@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-import time
+import threading
 from contextlib import ExitStack, suppress
 from typing import Any
 
@@ -47,11 +47,11 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         If the job fails in this process, it raises the error of the step. On a cluster it raises TopologyFailed, with
         the step and the traceback.
         """
-        began, is_batch_here = time.monotonic(), self._failures is not None and not self._is_endless
+        pause_s, is_batch_here = 0.01, self._failures is not None and not self._is_endless
         try:
             while is_batch_here and not duration and self.state == PipelineState.RUNNING:
                 # Each look takes milliseconds from the job, so a long one is looked at less often.
-                time.sleep(min(1.0, 0.01 + (time.monotonic() - began) / 20))
+                threading.Event().wait(pause_s := min(1.0, 1.05 * pause_s))
             self._follow(duration / 1000 if duration else math.inf)
             while not duration and self._state == PipelineState.RUNNING:  # a worker died before it gave the metrics
                 self._follow(math.inf)

@@ -11,8 +11,7 @@ from __future__ import annotations
 
 import secrets
 import threading
-import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -75,34 +74,32 @@ class Splittable(ParDo):
 
     def process_for(self, elements: list[Any], slice_s: float) -> tuple[list[Any], list[Any], list[Any]]:
         """The rests that were split off, those that the DoFn has deferred itself, and the elements not yet begun."""
-        done, left = threading.Event(), iter(elements)
-
-        def is_over() -> bool:
-            slices = 1 if self.stage.emits_endlessly or self.bundles.has_emitted else SILENT_SLICES
-            return time.monotonic() >= began + slices * slice_s
-
+        done, over, left = threading.Event(), threading.Event(), iter(elements)
         with self.bundle() as process, ThreadPoolExecutor(1, "beam-splitter") as pool:
-            began = time.monotonic()
-            splitting = pool.submit(split_when, is_over, self.bundles.ops[self.stage.step], slice_s, done)
+            splitting = pool.submit(self.split_after, slice_s, done, over)
             try:
                 for element in left:
                     process(element)
-                    if is_over():
+                    if over.is_set():
                         break
             finally:
                 done.set()
             split_off = splitting.result()
         return split_off, [rest for _, rest in self.bundles.execution.delayed_applications], list(left)
 
-
-def split_when(is_over: Callable[[], bool], op: Any, slice_s: float, done: threading.Event) -> list[Any]:
-    """The rest that was split off the running restriction, unless it ends first or cannot be split."""
-    while not done.wait(slice_s):
-        for fraction in FRACTIONS if is_over() else ():
-            try:
-                split = op.try_split(fraction)
-            except NotImplementedError:
-                return []
-            if split:
-                return [rest for _, rest in split[1]]
-    return []
+    def split_after(self, slice_s: float, done: threading.Event, over: threading.Event) -> list[Any]:
+        """Set `over`, and return the rest of the running restriction, unless it ends first or cannot be split."""
+        slices = 0
+        while not done.wait(slice_s):
+            slices += 1
+            if not (self.stage.emits_endlessly or self.bundles.has_emitted or slices >= SILENT_SLICES):
+                continue
+            over.set()
+            for fraction in FRACTIONS:
+                try:
+                    split = self.bundles.ops[self.stage.step].try_split(fraction)
+                except NotImplementedError:
+                    return []
+                if split:
+                    return [rest for _, rest in split[1]]
+        return []
