@@ -99,11 +99,13 @@ def check_options(options: Any) -> None:
 
 def job_of(fused: Fused, options: Any, settings: dict[str, Any]) -> Job:
     is_local = not options.view_as(RainbandOptions).rainband_nimbus
+    has_budget = settings.get(launching.BUDGET) is not None
     return Job(
         options=plain_options(options),
         session={} if is_local else save_session(options),
         failures=Failures() if is_local else None,
-        part_bytes=PART_BYTES if settings.get(launching.BUDGET) is None else PART_BYTES_WITH_BUDGET,
+        part_bytes=PART_BYTES_WITH_BUDGET if has_budget else PART_BYTES,
+        has_budget=has_budget,
         has_test_stream=any(stage.kind is Kind.TEST_STREAM for stage in fused.stages),
         reshuffle_keeps_panes=not options.is_compat_version_prior_to("2.65.0"),
         has_changing_sides=any(side.is_eager for stage in fused.stages for side in stage.sides),

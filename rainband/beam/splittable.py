@@ -21,7 +21,7 @@ from rainband.beam.records import Name
 from rainband.beam.times import MIN
 
 RESTRICTION = "restriction"
-BATCH_SLICE_S, STREAM_SLICE_S = 1.0, 0.25
+BATCH_SLICE_S, STREAM_SLICE_S = 1.0, 0.25  # the second also under a memory budget: a slice's output is in memory
 SILENT_SLICES = 8
 POLL_S = 0.02  # the least pause of a DoFn that has found nothing to do
 FRACTIONS = (0.0, 0.001, 0.05)  # some trackers cannot split at the record that is being read
@@ -38,7 +38,7 @@ class Splittable(ParDo):
                     for element in elements:
                         self.keep([element], element.timestamp_micros, 0.0, STREAM_SLICE_S)
                 elif elements:
-                    self.keep(elements, MIN, 0.0, BATCH_SLICE_S)
+                    self.keep(elements, MIN, 0.0, STREAM_SLICE_S if self.job.has_budget else BATCH_SLICE_S)
 
     def keep(self, elements: list[Any], hold: int, delay_s: float, slice_s: float) -> None:
         name = (RESTRICTION, secrets.token_hex(8))

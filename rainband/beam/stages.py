@@ -129,3 +129,4 @@ class Job:
     has_changing_sides: bool
     reshuffle_keeps_panes: bool
     """It does, unless --update_compatibility_version asks for the behaviour of an older Beam."""
+    has_budget: bool = False
