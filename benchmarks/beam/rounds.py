@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import gc
 import json
+import os
 import sys
 import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from concurrent.futures import Executor, ProcessPoolExecutor
+from contextlib import ExitStack
+from multiprocessing import get_context
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -23,8 +27,9 @@ from rainband.beam import RainbandRunner
 
 WORDS = 3_500_000
 SIZES = {"group_by_key": 1_000_000, "fixed_windows": 200_000, "sessions": 50_000, "stateful": 100_000}
-GROUPED, BUDGET_MB = 400_000, 16
+GROUPED, BUDGET_MB = 200_000, 16
 PATIENCE_S = 600.0
+RUNNERS = (RainbandRunner, FnApiRunner)
 
 Job = Callable[[Any, Any], None]
 
@@ -42,11 +47,18 @@ def check(result: Any, size: int) -> None:
         raise WrongCount(f"{counted} elements were counted, not {size}")
 
 
-def cpu_s(runner: Any, job: Job, argument: object, size: int) -> float:
+def cpu_s(runner: Callable[[], Any], job: Job, argument: object, size: int) -> float:
     gc.collect()
     began = time.process_time()
-    check(start(runner, job, argument), size)
+    check(start(runner(), job, argument), size)
     return time.process_time() - began
+
+
+def join_pool(core: int) -> None:
+    """Both runners share one core at the same time. So a shared machine, whose speed varies, slows them equally."""
+    os.sched_setaffinity(0, {core})
+    for runner in RUNNERS:  # their first runs import much
+        cpu_s(runner, jobs.group_by_key, 100, 100)
 
 
 def on_cluster(cluster: Cluster, job: Job, argument: object, size: int, *flags: str) -> tuple[float, float]:
@@ -60,10 +72,14 @@ def on_cluster(cluster: Cluster, job: Job, argument: object, size: int, *flags: 
     return found
 
 
-def one_round(folder: Path) -> Iterator[tuple[str, float]]:
-    cases = [("word_count", folder, WORDS), *[(name, size, size) for name, size in SIZES.items()]]
-    for name, argument, size in cases:
-        own, beams = (cpu_s(runner(), getattr(jobs, name), argument, size) for runner in (RainbandRunner, FnApiRunner))
+def one_round(folders: list[Path], pools: list[Executor]) -> Iterator[tuple[str, float]]:
+    folder = folders[0]
+    for name, size in {"word_count": WORDS, **SIZES}.items():
+        runs = [
+            pool.submit(cpu_s, runner, getattr(jobs, name), size if name in SIZES else own_folder, size)
+            for pool, runner, own_folder in zip(pools, RUNNERS, folders, strict=True)
+        ]
+        own, beams = (run.result() for run in runs)
         yield from {f"{name}_cpu_s": own, f"{name}_cpu_of_fn_api_runner": own / beams}.items()
     with Cluster(slots=2) as cluster:
         one, two = (on_cluster(cluster, jobs.word_count, folder, WORDS, f"--rainband_workers={n}")[0] for n in (1, 2))
@@ -75,12 +91,14 @@ def one_round(folder: Path) -> Iterator[tuple[str, float]]:
 
 def main(rounds: int) -> None:
     figures = defaultdict(list)
-    with tempfile.TemporaryDirectory(prefix="rainband-bench-") as folder:
-        jobs.write_text(Path(folder), WORDS)
-        for runner in (RainbandRunner, FnApiRunner):  # their first runs import much
-            cpu_s(runner(), jobs.group_by_key, 100, 100)
+    with ExitStack() as stack:
+        folders = [Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="rainband-bench-"))) for _ in RUNNERS]
+        for folder in folders:
+            jobs.write_text(folder, WORDS)
+        core, fork = min(os.sched_getaffinity(0)), get_context("fork")
+        pools: list[Executor] = [stack.enter_context(ProcessPoolExecutor(1, fork, join_pool, (core,))) for _ in RUNNERS]
         for _ in range(rounds):
-            for name, figure in one_round(Path(folder)):
+            for name, figure in one_round(folders, pools):
                 figures[name].append(figure)
     print(json.dumps({name: round(median(found), 2) for name, found in figures.items()} | {"beam": beam.__version__}))
 
