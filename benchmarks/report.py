@@ -22,6 +22,11 @@ RESULTS = DOCS / "benchmarks" / "results.json"
 RUN = {
     "scaling": "scaling",
     "peers": "peers",
+    "nimbus": "nimbus",
+    "flink": "sql-changes-flink",
+    "changes": "sql-changes",
+    "beam": "beam",
+    "enrich": "enrich",
     "disk": "large-state --keys 2000000",
     "moving": "moving-state",
     "intervals": "intervals",
