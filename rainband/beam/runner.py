@@ -98,6 +98,7 @@ def check_options(options: Any) -> None:
 
 
 def job_of(fused: Fused, options: Any, settings: dict[str, Any]) -> Job:
+    """What all stages need to know of the options, the settings and each other."""
     is_local = not options.view_as(RainbandOptions).rainband_nimbus
     has_budget = settings.get(launching.BUDGET) is not None
     return Job(
