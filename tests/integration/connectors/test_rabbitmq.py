@@ -1,4 +1,5 @@
 import json
+import os
 import signal
 import struct
 from contextlib import contextmanager
@@ -175,10 +176,12 @@ def test_heartbeats_keep_an_idle_sink_and_end_its_wait_for_a_broker_that_has_van
     rabbit.is_blocked = True
     server.process.send_signal(signal.SIGSTOP)
     try:
+        os.waitpid(server.process.pid, os.WUNTRACED)  # until all its threads have stopped, it can still confirm
         with pytest.raises(ConnectionError):
             sink.write(tuples("id text", notes(1, 2)), Batch("w-2"))
     finally:
         server.process.send_signal(signal.SIGCONT)
+        sink.cleanup()
 
 
 def test_headers_that_the_client_cannot_decode_block_nothing_and_lose_nothing(server, monkeypatch):
