@@ -48,7 +48,10 @@ class Numbers(beam.DoFn):
 
 
 class Bounded(beam.DoFn):
-    """It defers the rest of an odd range once, and notes its bundles."""
+    """It defers the rest of one range, and notes its bundles. In the range `slow`, it waits to be split."""
+
+    def __init__(self, slow):
+        self.slow = slow
 
     def start_bundle(self):
         note("bundle")
@@ -56,6 +59,8 @@ class Bounded(beam.DoFn):
     def process(self, stop, tracker=beam.DoFn.RestrictionParam(UpTo())):
         number = tracker.current_restriction().start
         while tracker.try_claim(number):
+            while number == 10 and stop == self.slow == tracker.current_restriction().stop:
+                threading.Event().wait(0.001)
             yield stop, number
             number += 1
             if stop % 100 == 1 and number == 50:
@@ -86,13 +91,13 @@ def test_a_restriction_that_takes_longer_than_a_slice_to_open_is_read():
     assert found == [0, 1, 2]
 
 
-@pytest.mark.parametrize(("slice_s", "bundles"), [(60, range(1, 10)), (0.0002, range(10, 20_000))])
-def test_bounded_restrictions_share_bundles_until_a_slice_ends(slice_s, bundles, monkeypatch):
+@pytest.mark.parametrize(("slice_s", "slow", "bundles"), [(60, None, [5]), (0.01, 150, range(6, 1000))])
+def test_bounded_restrictions_share_bundles_until_a_slice_ends(slice_s, slow, bundles, monkeypatch):
     monkeypatch.setattr("rainband.beam.splittable.BATCH_SLICE_S", slice_s)
     EVENTS.clear()
     stops = range(100, 200)
     with pipeline() as p:
-        found = collect(p | beam.Create(stops) | beam.ParDo(Bounded()))
+        found = collect(p | beam.Create(stops) | beam.ParDo(Bounded(slow)))
     assert sorted(found) == [(stop, number) for stop in stops for number in range(stop)]
     assert len(EVENTS) in bundles
 
