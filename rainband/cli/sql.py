@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 LETTERS_SHOWN = 5
 OUTPUT_CLOSED = threading.Event()
-NOTE_IS_LAST = threading.Event()  # on the screen, so a live table must begin anew below it
+NOTE_IS_LAST = threading.Event()  # a note was printed last, so a live table must start again below it
 
 
 @click.command("sql")
@@ -191,15 +191,19 @@ class LiveTable(Table):
         """In the order of the query, and then by all columns. NULL comes last."""
         rows = heapq.nsmallest(self.rows.total() if self.sorted_by else count, self.rows.elements(), key=self._order)
         for place, is_descending in reversed(self.sorted_by):
-            rows.sort(key=lambda row: self._order(row)[place], reverse=is_descending)
+            rows.sort(key=lambda row: _sort_key(row[place], self.alignments[place]), reverse=is_descending)
             rows.sort(key=lambda row: row[place] == "NULL")
         return rows[:count]
 
     def _order(self, row: Sequence[str]) -> list[tuple[float, str]]:
-        return [
-            (math.inf if cell == "NULL" else float(cell) if side == ">" else 0, cell)
-            for cell, side in zip(row, self.alignments, strict=True)
-        ]
+        return [_sort_key(cell, alignment) for cell, alignment in zip(row, self.alignments, strict=True)]
+
+
+def _sort_key(cell: str, alignment: str) -> tuple[float, str]:
+    """Cells that are aligned to the right hold numbers."""
+    if cell == "NULL":
+        return math.inf, cell
+    return float(cell) if alignment == ">" else 0, cell
 
 
 def _cell(value: object) -> str:
