@@ -17,7 +17,7 @@ from apache_beam.options.value_provider import StaticValueProvider
 
 
 def prepare_sink(transform: Any) -> None:
-    """It is called for every transform, before that expands."""
+    """Adjust `transform` if it belongs to a file sink. Call this before the transform is expanded."""
     if isinstance(transform, WriteToFiles):
         transform.path = absolute(transform.path)
     elif isinstance(transform, Write) and isinstance(sink := transform.sink, FileBasedSink):
@@ -31,7 +31,7 @@ def prepare_sink(transform: Any) -> None:
 
 
 def absolute(path: Any) -> Any:
-    """A worker's own working directory is deleted with the job."""
+    """Resolve a relative path here, because a worker's working directory is deleted with the job."""
     if isinstance(path, StaticValueProvider) and FileSystems.get_scheme(path.get()) is None:
         return StaticValueProvider(str, os.path.join(Path.cwd(), path.get()))
     return path

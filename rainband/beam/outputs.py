@@ -213,7 +213,7 @@ class ToSide(Output):
 
 
 class Rows(Output):
-    """Beam raises a copy of an error that has only its message, so the fix is part of that."""
+    """Emits rows for a sink. Its errors have their fix in the message, because Beam re-raises them with only that."""
 
     def process(self, element: Any) -> None:
         found, time = self.values_of(element.value), element.timestamp_micros / 1e6

@@ -50,7 +50,7 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         pause_s, is_batch_here = 0.01, self._failures is not None and not self._is_endless
         try:
             while is_batch_here and not duration and self.state == PipelineState.RUNNING:
-                # Each look takes milliseconds from the job, so a long one is looked at less often.
+                # Each poll costs the job milliseconds, so the polls get rarer as it goes on.
                 threading.Event().wait(pause_s := min(1.0, 1.05 * pause_s))
             self._follow(duration / 1000 if duration else math.inf)
             while not duration and self._state == PipelineState.RUNNING:  # a worker died before it gave the metrics

@@ -51,7 +51,7 @@ def save_session(options: Any) -> dict[str, bytes]:
 
 
 def classes_in(owner: object, prefix: str) -> Iterator[tuple[str, type]]:
-    """Those that elements may have, and before them the classes inside which they are defined."""
+    """The script's classes that elements may have, each after the classes in which it is nested."""
     for name, kind in list(vars(owner).items()):
         is_own = isinstance(kind, type) and kind.__module__ == "__main__"
         if is_own and (not prefix or kind.__qualname__ == prefix + name):

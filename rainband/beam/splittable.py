@@ -21,8 +21,9 @@ from rainband.beam.records import Name
 from rainband.beam.times import MIN
 
 RESTRICTION = "restriction"
-BATCH_SLICE_S, STREAM_SLICE_S = 1.0, 0.25  # the second also under a memory budget: a slice's output is in memory
-SILENT_SLICES = 8
+# Under a memory budget, a batch also gets the short slice, because the output of a slice stays in memory until it ends.
+BATCH_SLICE_S, STREAM_SLICE_S = 1.0, 0.25
+SILENT_SLICES = 8  # how many slices a bounded bundle may last while it emits nothing
 POLL_S = 0.02  # the least pause of a DoFn that has found nothing to do
 FRACTIONS = (0.0, 0.001, 0.05)  # some trackers cannot split at the record that is being read
 

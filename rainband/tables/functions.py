@@ -79,7 +79,7 @@ class FunctionTable:
 
 
 def is_network(error: BaseException | None) -> bool:
-    """By the names of its classes and of those of its causes, because each client has exceptions of its own."""
+    """Whether it or a cause looks like a network error. Class names decide, because each client has its own."""
     names: list[str] = []
     for _ in range(CAUSES_MAX):
         if error is not None:

@@ -23,7 +23,7 @@ class EventParser:
     """For one connection. An event that the connection leaves incomplete never comes out, and neither does its id.
 
     `retry_s` is how long the server wants a client to wait before it connects again, if it has said so.
-    `strays` counts the lines since the last data that look like no field at all, and `stray` begins the first of them.
+    `strays` counts the lines since the last data that are not fields. `stray` is the start of the first of them.
     """
 
     def __init__(self, last_id: str, bytes_max: int) -> None:

@@ -125,7 +125,8 @@ class FeedReader(Reader):
         if self.is_skipping():
             return f"a message has more than {self.source.max_bytes:,} bytes, and no end yet"
         if self.unfinished_s >= STALL_S:
-            return f"a message has had no end for {STALL_S:g} s. A line ends with a break, an event with an empty line"
+            fix = "A line must end with a newline, and an event with an empty line"
+            return f"a message has had no end for {STALL_S:g} s. {fix}"
         return ""
 
     def take_rest(self) -> None:
