@@ -250,6 +250,8 @@ class Worker:
         may be responsible for them now.
         """
         for address in [known for known in self.outboxes if known not in addresses]:
+            # What waits for a fuller frame must be among the unconfirmed, or its trees would have to time out.
+            self.flusher.send_now(address)
             for kept in self.links.drop(address):
                 if isinstance(kept, UnconfirmedAcks):
                     self.inbound.apply_acks(kept.columns)

@@ -88,6 +88,12 @@ class Flusher:
             self.links.link(address).send(DATA, marker)
         return set(self.outboxes)
 
+    def send_now(self, address: str) -> None:
+        """Move everything in an outbox into its link, without waiting for a fuller frame."""
+        outbox, link = self.outboxes[address], self.links.link(address)
+        self.outbound.send_tuples(outbox, link)
+        self.outbound.send_reports(outbox, link)
+
     def send_behind_tuples(self, address: str, message: bytes) -> None:
         """Send a message that must not overtake the tuples in the outbox."""
         outbox, link = self.outboxes[address], self.links.link(address)

@@ -182,6 +182,30 @@ def test_a_worker_that_hears_late_of_a_move_forgets_nobody(name: str, late: int)
     bench.run(lambda: bench.total("numbers", "acked") >= 500 and bench.total("numbers", "pending") == 0, 5000)
 
 
+@pytest.mark.parametrize(("gone", "ackers"), [("sink", None), ("sink", 1), ("__acker", 1)])
+def test_what_waits_for_a_fuller_frame_when_its_peer_leaves_needs_no_timeout(gone: str, ackers: int | None) -> None:
+    """The relay's busy worker hears last that a dead worker's tasks have moved. Its outbox has tuples or acks."""
+    config: dict[str, object] = {"topology.acker.executors": ackers, "topology.enable.message.timeouts": False}
+    builder = TopologyBuilder("late", config=config)
+    builder.set_spout("numbers", ReliableNumbers(20))
+    builder.set_bolt("relay", Pass()).shuffle_grouping("numbers")
+    builder.set_bolt("sink", Sink()).shuffle_grouping("relay")
+    builder.set_spout("noise", Numbers(10**9, tracked=False))
+    where = {"relay": 1, "noise": 1, "sink": 1, gone: 2}
+    bench = Bench.placed(builder, where, 3)
+    first, tardy, _ = bench.alive.values()
+    bench.kill(bench.slots[2])
+    bench.assignment = bench.assign(placing(bench.topology, {**where, gone: 0}))
+    first.apply_assignment(bench.assignment, bench.clock.now())
+    outbox = tardy.outboxes["127.0.0.1:6702"]
+    for _ in range(300):
+        if not (outbox.batches or outbox.reports.size):
+            bench.round()
+    assert outbox.batches or outbox.reports.size
+    tardy.apply_assignment(bench.assignment, bench.clock.now())
+    bench.run(lambda: bench.total("numbers", "acked") == 20, 1000)
+
+
 def test_a_paused_topology_emits_nothing() -> None:
     bench = Bench(line(10_000, "shuffle", {}), 2)
     bench.run(lambda: bench.total("numbers", "acked") > 10)
