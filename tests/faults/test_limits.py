@@ -216,7 +216,7 @@ def test_f35_foreign_process_takes_the_port(case: Case) -> None:
         thief.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         wait(lambda: bound(thief, victim.port), 5.0)
         thief.listen(1)
-        at = case.fault()  # what waits for the successor is lost a second time when that comes elsewhere
+        at = case.fault_that_moves(staying=2)  # what waits for the successor is lost again when that comes elsewhere
         cluster.go_on(cluster.pid("supervisor-1"))
         wait(lambda: victim.port not in {slot.port for slot in case.assignment().slots()}, 8.0, case.explain)
         wait(lambda: (s := case.statistics()).workers_running == s.workers_wanted, 10.0, case.explain)

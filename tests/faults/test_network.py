@@ -112,7 +112,7 @@ def test_f21_supervisor_cut_off_from_nimbus(case: Case, hosts: Hosts) -> None:
     old = [w.pid for w in case.workers() if w.port in mine]
     kept = [w.pid for w in case.workers() if w.port not in mine]
     assert old
-    at = case.fault()
+    at = case.fault_that_moves(len(kept))
     hosts.cut(0, number)
     try:
         def moved() -> bool:

@@ -82,6 +82,12 @@ def test_each_timeout_excuses_one_replay(tmp_path, acked_at, unexcused):
     assert found(tmp_path, journals, timeout_s=3.0)["unexcused"] == unexcused
 
 
+@pytest.mark.parametrize(("replays", "unexcused"), [({}, 1), ({"replays": 2}, 0)])
+def test_a_fault_excuses_one_replay_unless_it_says_more(tmp_path, replays, unexcused):
+    journals = {"sunk-a": [*GOOD["sunk-a"], (2, 8.0), (2, 8.1)], "acked": [(0, 1.4), (1, 2.4), (2, 8.9)]}
+    assert found(tmp_path, journals, faults=[{"at": 7.0, **replays}])["unexcused"] == unexcused
+
+
 def test_acks_of_what_nobody_tracks_say_nothing(tmp_path: Path) -> None:
     assert found(tmp_path, {"acked": [(0, 1.0), (1, 2.0), (2, 3.0)]}, tracked=False)["false_acks"] == 0
 

@@ -161,7 +161,7 @@ def test_f11_host_is_lost_with_default_leases(case: Case) -> None:
     lost = pids_on(case, name)
     kept = {w.pid for w in case.workers()} - lost
     assert lost
-    at = case.fault()
+    at = case.fault_that_moves(len(kept))
     case.arena.kill(name)
     kill_at_once(lost)
 
@@ -172,7 +172,7 @@ def test_f11_host_is_lost_with_default_leases(case: Case) -> None:
     wait(moved, 2 * SILENCE_S, case.explain)
     back_s = case.mended() - at
     case.wait_flowing()
-    case.faults.append(dict(case.faults[0]))  # the lease is as long as the message timeout: either may fail a root
+    case.faults[0]["replays"] += 1  # the lease is as long as the message timeout: either may fail a root
     verdict = case.judge()
     print(f"host lost, default leases: all tasks run elsewhere after {back_s:.1f} s (goal {SILENCE_S:g} s)", verdict)
     record_time(back_s, SILENCE_S)

@@ -108,7 +108,7 @@ def test_f10_supervisor_stands_still_past_its_lease(case: Case, host: str) -> No
     kept = [w.pid for w in case.workers() if w.pid not in workers_of(case, host)]
     old = workers_of(case, host)
     assert old
-    at = case.fault()
+    at = case.fault_that_moves(len(kept))
     case.arena.stop(case.arena.pid(host))
     wait_moved(case, host, LEASE_S + 8.0)
     moved_s = now() - at  # the old workers may have ended by now: those that replace them declare them dead
@@ -125,7 +125,7 @@ def test_f10_supervisor_stands_still_past_its_lease(case: Case, host: str) -> No
 
 def test_f11_host_is_lost(case: Case, host: str) -> None:
     kept = [w.pid for w in case.workers() if w.pid not in workers_of(case, host)]
-    at = case.fault()
+    at = case.fault_that_moves(len(kept))
     lost = workers_of(case, host)
     case.arena.kill(host)
     kill_at_once(lost)

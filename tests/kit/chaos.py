@@ -429,6 +429,16 @@ class Case:
         self.faults.append({"at": at, "spout": spout})
         return at
 
+    def fault_that_moves(self, staying: int) -> float:
+        """Note a fault after which the tasks of lost workers move, while so many other workers stay.
+
+        Those hear of the move one after another, and each then fails what it has sent to the old place. That may be
+        the replay which another has caused.
+        """
+        at = self.fault()
+        self.faults[-1]["replays"] = staying
+        return at
+
     def fault_of_host(self) -> float:
         """Note a fault after which the spout starts at the position that Nimbus has. Returns once that is recent."""
         at, acked = self.fault(spout=True), self.count("acked")
