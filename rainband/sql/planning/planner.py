@@ -157,7 +157,7 @@ class Planner:
             return with_sessions(rows, window, {}, set(rows.columns))
         if select.args.get("from_"):
             if not self._ends(select):
-                limit_ranks(select)
+                limit_ranks(select, self.binder)
                 name_positions_in_sets(select)
                 self._open_brackets(select)
             self._join_subqueries(select)
@@ -174,6 +174,8 @@ class Planner:
         if select.args.get("distinct") and not (clauses.is_distinct or rows.ends or select.args.get("limit")):
             clauses.order = []  # it has chosen the row for DISTINCT ON, and an endless result has no order
             select.set("order", None)
+        if select.args.get("distinct") and not clauses.is_distinct and _unnests_list(rows, clauses.values):
+            raise NeedsAllRows(at(select, "DISTINCT ON cannot be combined with UNNEST"), "Move one into a subquery")
         is_plain = not any(_repeats_or_ranks(value) for value in clauses.values)
         if rows.running and (clauses.having or clauses.qualify or clauses.is_distinct or not is_plain):
             raise NeedsChanges
@@ -184,6 +186,9 @@ class Planner:
         """FROM, WHERE and GROUP BY."""
         if clauses.groups is None:
             return _filtered(self._ungrouped(clauses), clauses, subqueries)
+        if (group := clauses.node.args.get("group")) and group.args.get("all"):
+            if columns_in(*clauses.groups) <= subqueries.values.keys():  # constants, so no rows are one group too
+                clauses.groups = []
         groups, calls, window = clauses.groups, aggregates_in(*clauses.results), _deferred_window(clauses)
         if window and window.kind == "hop" and subqueries.values:  # rows that can be deleted share no panes
             window = None
@@ -455,6 +460,11 @@ def _matches_columns(node: Node) -> bool:
 
 def _repeats_or_ranks(value: Node) -> bool:
     return any(isinstance(part, exp.Window) or function_name(part) == "unnest" for part in value.walk())
+
+
+def _unnests_list(rows: Relation, values: list[Node]) -> bool:
+    calls = [part for value in values for part in value.walk() if function_name(part) == "unnest"]
+    return any(rows.type_of(call.expressions[0]).endswith("]") for call in calls)
 
 
 def _filtered(rows: Relation, clauses: Clauses, subqueries: Subqueries) -> Relation:

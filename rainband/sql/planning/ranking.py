@@ -8,9 +8,10 @@ from sqlglot import exp
 
 from rainband.sql.plan import HASH, WEIGHT, Revision, Side, side_name
 from rainband.sql.planning.aggregates import recomputed
+from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.expansion import window_of
 from rainband.sql.planning.relations import Relation, revised
-from rainband.sql.syntax import Node, column, conjuncts, function_name, label, listed, quote, text, unwrapped
+from rainband.sql.syntax import Node, column, conjuncts, function_name, label, listed, quote, spelling, text, unwrapped
 from rainband.sql.weights import netted, repeated, replacing, scan, summary, together
 
 RANKS = ("rank", "dense_rank", "row_number")
@@ -33,7 +34,12 @@ def highest(rank: Node, conditions: Iterable[Node]) -> int | None:
     return min([max([int(n.to_py()) for n in own]) for own in limits if all(n.is_int for n in own)], default=None)
 
 
-def limit_ranks(select: exp.Select) -> None:
+def function_in_order(call: Node) -> str:
+    """The name of the function before OVER. It is "" if that has its own ORDER BY, and so reads its whole frame."""
+    return "" if call.this.find(exp.Order) else function_name(call.this.find(exp.Anonymous))
+
+
+def limit_ranks(select: exp.Select, binder: Binder) -> None:
     """In `FROM (SELECT row_number() OVER (...) AS n ...) WHERE n <= 3`, tell the subquery that it is a top n."""
     source, where = select.args["from_"].this, select.args.get("where")
     if where is None or not isinstance(source, exp.Subquery) or source.alias_column_names or select.args.get("joins"):
@@ -43,9 +49,15 @@ def limit_ranks(select: exp.Select) -> None:
         return
     if (group := inner.args.get("group")) and group.args.get("all"):  # which DuckDB refuses beside QUALIFY
         return
-    for value in inner.expressions:
+    for place, value in enumerate(inner.expressions):
         if isinstance(call := value.unalias(), exp.Window) and function_name(call.this) in RANKS and value.alias:
-            uses = [use for use in where.find_all(exp.Column) if use.name.lower() == value.alias.lower()]
+            name, tables = value.alias.lower(), ("", source.alias.lower())
+            uses = [
+                use for use in where.find_all(exp.Column) if use.name.lower() == name and use.table.lower() in tables
+            ]
+            may_be_taken = any(one.is_star or one.alias_or_name.lower() == name for one in inner.expressions[:place])
+            if may_be_taken and spelling(f"{name}_1", binder.columns(text(inner))):
+                continue  # the name means an earlier column
             if call.args.get("partition_by") and any(map(window_of, inner.find_all(exp.Select))):
                 continue  # it may rank within windows, and their state has all rows
             if uses and (top := highest(uses[0], conjuncts(where.this))) is not None:
@@ -55,14 +67,15 @@ def limit_ranks(select: exp.Select) -> None:
 def without_ties(call: Node, names: Iterable[str]) -> Node:
     """If it depends on the order of equal rows, the whole row decides, and not the batches in which they came."""
     spec = call.args.get("spec")
-    function = call.this.this if isinstance(call.this, exp.IgnoreNulls | exp.RespectNulls) else call.this
-    if function_name(function) not in BY_POSITION and not (spec and spec.text("kind").upper() == "ROWS"):
+    if function_in_order(call) not in BY_POSITION and not (spec and spec.text("kind").upper() == "ROWS"):
         return call
     call, given = call.copy(), order_of(call)
     alike = [*[ordered.this for ordered in given], *(call.args.get("partition_by") or ())]
     more = [name for name in sorted(names) if column(name) not in alike]
     order = [*[ordered.copy() for ordered in given], *[exp.Ordered(this=column(name)) for name in more]]
     call.set("order", exp.Order(expressions=order) if order else None)
+    if spec and spec.text("kind").upper() == "RANGE":  # which these functions ignore, and which allows only one order
+        call.set("spec", None)
     return call
 
 
@@ -86,7 +99,7 @@ def over_all_rows(rows: Relation, keys: Sequence[str], calls: Mapping[str, Node]
     """The rows with the columns of these `calls`. With `top`, only ranks up to that are needed."""
     if top is not None:
         ((name, call),) = calls.items()
-        if not (rows.changes and function_name(call.this) == "dense_rank"):
+        if (function := function_in_order(call)) and not (rows.changes and function == "dense_rank"):
             return top_rows(rows, keys, name, call, top)
     items = [f"{text(without_ties(call, rows.columns))} AS {quote(name)}" for name, call in calls.items()]
     return recomputed(rows, keys, listed(rows.columns, *items), "", ", ".join(sorted(calls)))
@@ -103,7 +116,9 @@ def top_rows(rows: Relation, keys: Sequence[str], name: str, call: Node, top: in
     columns = {**rows.columns, name: "BIGINT"}
     meaning, by = f"top {top} by {label(call)}", listed(keys, HASH)
     if not rows.changes:
-        if top == 1 and function_name(call.this) == "row_number" and order_of(exact):  # which needs no sort
+        kinds = [rows.type_of(ordered.this) for ordered in order_of(exact)]
+        has_key = kinds and not any("INTERVAL" in kind for kind in kinds)  # sort keys put 1 day after 30 hours
+        if top == 1 and function_name(call.this) == "row_number" and has_key:  # which needs no sort
             first = f"arg_min(struct_pack({names}), {_sort_key(order_of(exact))})"
             groups = f"SELECT {first} AS __first FROM {together(summary(columns), batch)} GROUP BY {by}"
             new = f"(SELECT __first.*, 1 AS {quote(name)}, 1 AS {WEIGHT} FROM ({groups}))"

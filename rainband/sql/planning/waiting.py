@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 
 from sqlglot import exp
 
 from rainband.sql.plan import DUE, HASH, SEQUENCE, TIME, WEIGHT, Holding, Revision, Side, side_name
 from rainband.sql.planning.aggregates import simple
 from rainband.sql.planning.clauses import Item
-from rainband.sql.planning.ranking import RANKS, order_of, without_ties
+from rainband.sql.planning.ranking import RANKS, function_in_order, order_of, without_ties
 from rainband.sql.planning.relations import Relation, Schedule, released, revised, staged, union
 from rainband.sql.planning.times import Time, after_waiting, either
 from rainband.sql.planning.windows import ADD_WATERMARK
@@ -32,6 +33,7 @@ from rainband.sql.syntax import (
     text,
     verbatim,
 )
+from rainband.sql.types import python_type
 from rainband.sql.weights import repeated, replacing, scan, summary, together
 
 LOOKS_AHEAD = ("lead", "ntile", "percent_rank", "cume_dist", "fill")
@@ -43,9 +45,11 @@ def looks_back(call: Node, rows: Relation) -> bool:
     order, spec, function = order_of(call), call.args.get("spec"), _function(call)
     if not order or order[0].args.get("desc") or _followed(rows, order[0].this) is None:
         return False
-    if function_name(function) == "lag":
-        return all(offset.is_int and int(offset.to_py()) >= 0 for offset in function.expressions[1:2])
-    sides = [spec.text(side).upper() for side in ("start_side", "end_side")] if spec else []
+    offsets = function.expressions[1:2] if function_name(function) == "lag" else []
+    if not all(offset.is_int and int(offset.to_py()) >= 0 for offset in offsets):
+        return False
+    has_frame = function_in_order(call) != "lag"
+    sides = [spec.text(side).upper() for side in ("start_side", "end_side")] if spec and has_frame else []
     return function_name(function) not in LOOKS_AHEAD and "FOLLOWING" not in sides
 
 
@@ -83,7 +87,7 @@ class Tail:
     def value(self, call: Node) -> str:
         """SQL for the call, over the tail and the new rows."""
         function, spec = _function(call), call.args.get("spec") or exp.WindowSpec(start="UNBOUNDED")
-        name, start, exact = function_name(function), spec.args["start"], without_ties(call, self.rows.columns)
+        name, start, exact = function_in_order(call), spec.args["start"], without_ties(call, self.rows.columns)
         is_unbounded = isinstance(start, str) and start.upper() == "UNBOUNDED"
         is_running = is_unbounded and not spec.args.get("end_side") and not spec.args.get("exclude")
         if name in RANKS:
@@ -104,7 +108,7 @@ class Tail:
             self._keep_last(int(start.to_py()))
         elif spec.text("kind").upper() == "RANGE" and not columns_in(start):
             time = text(self.order[0].this)
-            self.wanted.append(f"{time} >= max({time}) OVER ({self.partition}) - {text(start)}")
+            self.wanted.append(f"{time} >= max({time}) OVER ({self.partition}) - ({text(start)})")
         else:
             self.wanted.append("true")
         return text(exact)
@@ -201,7 +205,7 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
     newest = f"row_number() OVER (PARTITION BY {by}{{}} ORDER BY __at DESC, {SEQUENCE} DESC NULLS LAST) = 1"
     fold = replacing(f"(SELECT * FROM {both} QUALIFY {newest.replace('{}', '')} AND NOT __ends)", columns)
     versions = f"(SELECT * FROM {both} QUALIFY {newest.replace('{}', ', __at')})"
-    on = " AND ".join([*[f"__l.{key} = __r.{key}" for key in keys], f"__l.__at {comparison} __r.__at"])
+    on = " AND ".join([*[_same_key(key, kinds[key]) for key in keys], f"__l.__at {comparison} __r.__at"])
     items = [f"__l.{quote(name)}" for name in own[0]]
     items += [f"CASE WHEN NOT __r.__ends THEN __r.{quote(name)} END AS {quote(name)}" for name in own[1]]
     output = f"""
@@ -214,6 +218,13 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
     waited = after_waiting(left.times, times[0], awaited.lag - times[0].lag)
     result = revised(revision, [rows], own[0] | own[1], deletes=False)
     return replace(result, times={name: time for name, time in waited.items() if name in own[0]})
+
+
+def _same_key(key: str, kind: str) -> str:
+    """DuckDB 2.0 crashes when it runs the plan of an ASOF JOIN by lists or structs again. Their sort keys are flat."""
+    is_nested = python_type(kind) in (list, dict, Any)
+    flat = "if({0} IS NULL, NULL, create_sort_key({0}, 'ASC NULLS LAST'))" if is_nested else "{0}"
+    return f"{flat.format(f'__l.{key}')} = {flat.format(f'__r.{key}')}"
 
 
 def _as_of_conditions(left: Relation, right: Relation, item: Item) -> tuple[list[list[Node]], list[Node], str]:

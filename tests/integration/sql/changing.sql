@@ -26,3 +26,9 @@ SELECT a.id, b.id FROM a, b WHERE (a.k = b.k AND a.v = 1) OR (a.k = b.k AND b.v 
 SELECT DISTINCT ON (k) * FROM s ORDER BY k, v DESC NULLS FIRST, tags, id;
 SELECT id, v >= ALL (SELECT v FROM b WHERE id < 3) FROM a ORDER BY id FETCH FIRST ROW ONLY;
 SELECT a.id, b.*, s.id FROM a LEFT JOIN (b JOIN s USING (k)) ON a.v = s.v;
+SELECT id FROM s QUALIFY row_number(ORDER BY v, id) OVER (PARTITION BY k) = 1;
+SELECT id, lag(v) OVER w, sum(v) OVER w FROM a WINDOW w AS (ORDER BY id RANGE 2 PRECEDING);
+SELECT id FROM (SELECT *, rank() OVER (ORDER BY id) AS v FROM a) WHERE v <= 2;
+SELECT id FROM (SELECT id, {'n': v} AS p, row_number() OVER (ORDER BY id) AS n FROM a) WHERE p.n <= 2;
+SELECT (SELECT max(v) FROM b), count(*) FROM a GROUP BY ALL;
+SELECT DISTINCT ON (id > 20) id FROM s ORDER BY if(id % 2 = 0, to_days(id::INT + 1), to_hours(500 - id));

@@ -232,6 +232,10 @@ WAITING = [
     "SELECT a.id, b.t FROM a ASOF JOIN b ON a.k = b.k AND a.t >= b.t",
     "SELECT a.id, b.t FROM a ASOF LEFT JOIN b ON b.v = a.v AND b.t < a.t",
     "SELECT a.id, b.id FROM a JOIN b USING (k, v)",
+    """SELECT id, first_value(id ORDER BY v, id) OVER w, rank(ORDER BY v) OVER w, lag(id ORDER BY v, id) OVER w FROM a
+    WINDOW w AS (PARTITION BY k ORDER BY t, id)""",
+    "SELECT id, sum(v) OVER (ORDER BY t RANGE INTERVAL 2 SECOND + INTERVAL 3 SECOND PRECEDING) FROM a",
+    "SELECT a.id, b.t FROM a ASOF LEFT JOIN b USING (tags, t)",
 ]
 
 

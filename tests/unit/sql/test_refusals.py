@@ -62,6 +62,7 @@ REFUSED = {
     "FROM (VALUES (1), (1)) ORDER BY 1 FETCH FIRST ^1 ROW WITH TIES": "QUALIFY rank()",
     "CREATE TABLE x (k TEXT) WITH (connector = 'webhook', port = 1, delete_if = {'k': 1}); FROM ^x": "no PRIMARY KEY",
     "CREATE TABLE x (k TEXT) WITH (connector = 'webhook', port = 1, ttl_s = 5); FROM ^x": "no watermark",
+    "SELECT DISTINCT ON (^k) unnest([v, 1]) FROM a": "Move one into a subquery",
     "INSTALL ^httpfs": "not supported",
 }
 
