@@ -17,9 +17,9 @@ from rainband.beam.records import Name, Queue
 from rainband.beam.times import LAST_S, MAX, just_before, micros_of
 
 AGENDA = "agenda"
+PARKED = ("parked",)  # the timers that wait for elements of the lane, each after the watermark that it needs
 SLOT = 10**6
 BATCH_SLOT = 3600 * 10**6  # bounded input has no watermark before its end
-LOOK_S = 0.05
 
 
 class Due(NamedTuple):
@@ -57,12 +57,13 @@ class Agenda:
         """The cells that are due when the timer `name` fires, in order of time."""
         name, is_ending, is_real = name[:3], len(name) > 3, name[1]
         first, watermark = self.records.note((name, "first")), self.operator.watermark()
-        is_behind = watermark < micros_of(self.scope.clock)  # elements of the lane wait for a side input
+        clock = micros_of(self.scope.clock)
         if first is None:
             return
-        if is_behind and (is_ending or (not is_real and watermark < first)):
-            self.scope.hold(name, watermark / 1e6)
-            self.scope.set_real_timer(self.scope.now() + LOOK_S, (*name, "end") if is_ending else name)
+        needed = clock if is_ending else min(clock, first)
+        if watermark < needed and (is_ending or not is_real):  # elements of the lane wait for a side input
+            self.scope.hold(name, (watermark if is_ending else needed) / 1e6)
+            self.records.items(PARKED).append((needed, (*name, "end") if is_ending else name))
             return
         self.scope.release(name)
         now = MAX if is_ending else self.operator.processing_time()
@@ -80,6 +81,16 @@ class Agenda:
             self._cancel(name)
         for at, key, window in entries[: len(entries) - len(later)]:
             yield Due(key, window, is_real, at, watermark, now)
+
+    def resume(self) -> None:
+        """Fire the timers that no waiting element is before any more."""
+        parked, watermark = sorted(self.records.items(PARKED)), self.operator.watermark()
+        self.records.delete(PARKED)
+        for needed, name in parked:
+            if needed <= watermark:
+                self.scope.set_real_timer(self.scope.now(), name)
+            else:
+                self.records.items(PARKED).append((needed, name))
 
     def _set(self, name: Name, at: int, is_ending: bool = False) -> None:
         self.records.set_note((name, "first"), at)

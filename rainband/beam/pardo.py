@@ -8,6 +8,7 @@ from __future__ import annotations
 import secrets
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from itertools import chain
 from typing import Any
 
@@ -25,6 +26,7 @@ Work = tuple[Tuple | None, list[Group]]
 WAITING = ("waiting",)
 BUNDLE_BYTES = 4 << 20
 FILE_BYTES = 32 << 20
+GRACE_S = 60.0
 
 
 class ParDo(StageOperator):
@@ -37,7 +39,18 @@ class ParDo(StageOperator):
         self.lateness: int = self.bundles.windowing_of(self.stage.head).allowed_lateness.micros
         self.sides = Sides(self)
         self.may_wait = bool(self.stage.sides) or self.stage.needs_stable_input
+        self.removes_sides = self.stage.is_endless and not (self.sides.are_global or self.stage.kind is Kind.SPLITTABLE)
         self.horizon = MIN  # no element that is on time reads a side window that ends before it
+        self.next_horizon = MIN, 0.0  # with the real time from which it applies
+
+    @contextmanager
+    def call(self) -> Iterator[None]:
+        with super().call():
+            try:
+                yield
+            finally:
+                if self.removes_sides:  # for `move_horizon`
+                    self.scope.time = MIN / 1e6
 
     def accept(self, work: Iterable[Work]) -> None:
         """Process elements that need not wait."""
@@ -62,9 +75,21 @@ class ParDo(StageOperator):
 
     def take_side(self, tup: Tuple) -> None:
         self.sides.store(tup)
-        if self.stage.is_endless and not self.sides.are_global and self.stage.kind is not Kind.SPLITTABLE:
+        if self.removes_sides:
             self.sides.remove_before(self.horizon)
             self.scope.set_real_timer(self.scope.now(), ("horizon",))
+
+    def move_horizon(self) -> None:
+        """A call in real time has the time of the lowest hold, but until the first watermark that of the last call.
+
+        After an update, all tasks get the side inputs of the first one, which does not know their holds. So it keeps
+        the windows that are not complete, and gives the other tasks time to read those that are.
+        """
+        horizon = micros_of(min(self.scope.time, self.scope.clock, self.sides.clock())) - self.lateness
+        if len(self.bolt.context.tasks()) == 1:
+            self.horizon = horizon
+        elif self.scope.now() >= self.next_horizon[1]:
+            self.horizon, self.next_horizon = self.next_horizon[0], (horizon, self.scope.now() + GRACE_S)
 
     def admit(self, groups: list[Group]) -> Iterator[list[Group]]:
         """Yield the groups that can be processed now, and put the others into their queues."""
@@ -98,7 +123,7 @@ class ParDo(StageOperator):
             for element in chain.from_iterable(map(in_each_window, elements_of(self.whole, encoded))):
                 window = element.windows[0]
                 need = needs.get(window) or needs.setdefault(window, self.sides.need_of(window))
-                if any(end < self.horizon and not self.sides.has_values(tag, one) for tag, one, end in need):
+                if self.sides.is_removed(need):
                     self.drop_late(element.value, window)
                     continue
                 rows[need][key].append(row_of(self.whole, element))
@@ -125,8 +150,7 @@ class ParDo(StageOperator):
 
     def wake(self, name: Name) -> None:
         if name[0] == "horizon":
-            # A call in real time has the time of the lowest hold, but before the first watermark that of any tuple.
-            self.horizon = micros_of(min(self.scope.time, self.scope.clock)) - self.lateness
+            self.move_horizon()
         elif name[0] == "drain":
             self.drain(name[1])
         elif missing := self.sides.missing(name[1]):
@@ -143,7 +167,12 @@ class ParDo(StageOperator):
         queue = Queue(self.records, name)
         if not queue.size:
             return
-        self.accept((None, unpack(chunk)) for chunk in queue.pop(FILE_BYTES if self.stage.gathers else BUNDLE_BYTES))
+        chunks = map(unpack, queue.pop(FILE_BYTES if self.stage.gathers else BUNDLE_BYTES))
+        if self.sides.is_removed(name[1]):
+            for element in elements_of(self.whole, [row for chunk in chunks for group in chunk for row in group[2]]):
+                self.drop_late(element.value, element.windows[0])
+        else:
+            self.accept((None, chunk) for chunk in chunks)
         if queue.size:
             self.scope.set_real_timer(self.scope.now(), ("drain", name))
         else:

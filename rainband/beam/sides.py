@@ -17,12 +17,13 @@ from rainband import Tuple
 from rainband.beam.chunks import pack, unpack
 from rainband.beam.operator import StageOperator
 from rainband.beam.records import Name
-from rainband.beam.times import just_before
+from rainband.beam.times import MIN, just_before
 
 Need = tuple[tuple[str, bytes, int], ...]
 """What an element reads of the side inputs: for each its tag, a window, and the end of that window."""
 
 LOOK_S = 0.05
+REMOVED = ("", b"", b"")  # the entry of the state that has a time for a version, and no values
 
 
 class Sides:
@@ -60,10 +61,19 @@ class Sides:
     def remove_before(self, horizon: int) -> None:
         """Remove the windows that end before this time."""
         values = self.bolt.sides
+        values[REMOVED] = max(horizon, values.get(REMOVED, (MIN,))[0]), ()
         for tag, window, key in list(values):
-            if self.coders[tag].window_coder.decode(window).end.micros < horizon:
+            if tag and self.coders[tag].window_coder.decode(window).end.micros < horizon:
                 del values[tag, window, key]
                 self.changed(tag, window)
+
+    def is_removed(self, need: Need) -> bool:
+        return any(end < self.bolt.sides.get(REMOVED, (MIN,))[0] for _, _, end in need)
+
+    def clock(self) -> float:
+        """The lowest watermark of the side inputs for which elements may still have to wait."""
+        awaited = [side for side in self.sides.values() if not (side.is_eager and self.has_values(side.tag, b""))]
+        return min([self.scope.input_clock(side.source) for side in awaited])
 
     def changed(self, tag: str, window: bytes) -> None:
         self.present = None

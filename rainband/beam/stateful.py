@@ -148,6 +148,11 @@ class Stateful(ParDo):
                 self.records.delete(name)
         self.cells.clear()
 
+    def hold(self, name: Name, at: int | None) -> None:
+        super().hold(name, at)
+        if at is None:
+            self.agenda.resume()
+
     def wake(self, name: Name) -> None:
         if name[0] != AGENDA:
             super().wake(name)

@@ -1,13 +1,23 @@
 """Side inputs that change while the pipeline runs."""
 
+import math
+from itertools import count
+
 import apache_beam as beam
 import pytest
 from apache_beam.pvalue import AsDict, AsList, AsSingleton
 from apache_beam.testing.test_stream import TestStream as Stream
-from apache_beam.transforms import trigger
+from apache_beam.transforms import trigger, userstate
 from apache_beam.transforms.periodicsequence import PeriodicImpulse
 from apache_beam.transforms.window import FixedWindows, GlobalWindows
+from beam import pipelines
 from beam.pipelines import at, collect, late_count, pipeline
+
+from rainband import LocalCluster, ReliableSpout
+from rainband.beam import RainbandResult, ReadFromSpout, pardo
+from rainband.beam.agenda import Agenda
+from rainband.beam.sides import Sides
+from rainband.beam.stateful import Stateful
 
 
 def each_pane(mode):
@@ -61,3 +71,105 @@ def test_side_windows_stay_while_the_main_input_has_no_watermark(tmp_path):
         lines | beam.io.WriteToText(f"{tmp_path}/out", triggering_frequency=30, num_shards=2)
     written = [int(line) for file in tmp_path.glob("out*") for line in file.read_text().split()]
     assert sorted(written) == list(range(1000, 1100))
+
+
+def in_windows(main, side, do_fn):
+    view = AsList(side | "Side" >> beam.WindowInto(FixedWindows(10)))
+    return collect(main | beam.WindowInto(FixedWindows(10)) | beam.ParDo(do_fn, view))
+
+
+def with_side(element, side):
+    yield element, side
+
+
+def test_a_late_element_that_waits_for_its_side_window_gets_all_of_it():
+    stream = Stream().advance_watermark_to(100, "main").add_elements([at(1, "late")], "main")
+    stream.add_elements([at(1, 1)], "side").add_elements([at(2, 2)], "side")
+    with pipeline() as p:
+        both = p | stream
+        found = in_windows(both["main"], both["side"], with_side)
+    assert found == [("late", [1, 2])]
+
+
+class Remind(beam.DoFn):
+    LATER = userstate.TimerSpec("later", userstate.TimeDomain.WATERMARK)
+
+    def process(self, pair, side, later=beam.DoFn.TimerParam(LATER)):
+        later.set(pair[1])
+        yield pair[0], side
+
+    @userstate.on_timer(LATER)
+    def remind(self):
+        pass
+
+
+class Silent(ReliableSpout):
+    """Gives no watermark until the pipeline has a result."""
+
+    outputs, event_time = ("at",), "at"
+
+    def next_tuple(self):
+        if pipelines.COLLECTED[-1]:
+            self.finish()
+
+    def position(self):
+        return 0
+
+    def seek(self, position):
+        pass
+
+
+def test_the_first_watermark_removes_no_side_window_for_which_an_element_waits(monkeypatch):
+    calls = count()
+
+    def wake(operator, name, original=Stateful.wake):
+        original(operator, name)
+        if name[0] == "agenda" and next(calls) == 0:  # as if a side value had come just before the watermark
+            operator.scope.set_real_timer(0, ("horizon",))
+
+    monkeypatch.setattr(Stateful, "wake", wake)
+    monkeypatch.setattr(Sides, "clock", lambda sides: math.inf, raising=False)  # only the hold protects the window
+    side = Stream().add_elements([at(11, 1)]).advance_watermark_to(10)
+    for _ in range(5):
+        side.advance_processing_time(1)
+    with pipeline() as p:
+        rows = [(1, ("a", 30)), (1, ("b", 40)), (1, ("c", 50)), (11, ("waits", 19))]
+        main = (p | beam.Create(rows) | beam.MapTuple(at), p | ReadFromSpout(Silent())) | beam.Flatten()
+        pairs = main | beam.MapTuple(lambda key, time: (key, time))
+        found = in_windows(pairs, p | side.add_elements([at(12, 2)]), Remind())
+    assert found[-1] == ("waits", [1, 2])
+
+
+def test_timers_behind_a_waiting_element_do_not_poll(monkeypatch):
+    calls, original = [], Agenda.take
+    monkeypatch.setattr(Agenda, "take", lambda agenda, name: calls.append(name[2]) or original(agenda, name))
+    stream = Stream().advance_watermark_to(10, "side").add_elements([at(1, ("a", 30)), at(11, ("b", 19))], "main")
+    with pipeline() as p:
+        both = p | stream.advance_watermark_to(100, "main").advance_watermark_to(15, "side")
+        found = in_windows(both["main"], both["side"], Remind())
+    assert found == [("a", []), ("b", [])]
+    assert calls.count(30) == 2
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_the_side_window_of_an_element_in_any_task_outlives_an_update(is_kept, monkeypatch):
+    """All tasks get the side inputs of the first one. If a window is gone there, its elements count as late."""
+    started, submit = [], LocalCluster.submit
+    monkeypatch.setattr(LocalCluster, "submit", lambda *both: started.extend(both) or submit(*both))
+    monkeypatch.setattr(RainbandResult, "wait_until_finish", lambda result: None)
+    if not is_kept:
+        monkeypatch.setattr(Sides, "clock", lambda sides: math.inf, raising=False)
+        monkeypatch.setattr(pardo, "GRACE_S", 0, raising=False)
+    stream = Stream().advance_watermark_to(10, "side").add_elements([at(1, "a"), at(11, "b")], "main")
+    stream.advance_watermark_to(100, "main")
+    for number in range(30):
+        stream.add_elements([at(11, number)], "side")
+    p = pipeline("--rainband_workers=2")
+    both = p | stream
+    found = in_windows(both["main"], both["side"], with_side)
+    result, (cluster, topology) = p.run(), started
+    with cluster:
+        cluster.advance(3)
+        submit(cluster, topology, replace=True).wait_until(lambda statistics: statistics.drained, 600)
+        late = late_count(result)
+    assert (found[1:], late) == (([("b", list(range(30)))], 0) if is_kept else ([], 1))
