@@ -21,6 +21,7 @@ from rainband.beam.operator import StageOperator
 from rainband.beam.records import Name, Queue
 from rainband.beam.times import LAST_S, just_before
 
+PART_BYTES, PART_BYTES_WITH_BUDGET = 32 << 20, 1 << 20  # how much encoded input is decoded at once
 PARTS_MAX = 64
 MIXERS = (0x9E3779B97F4A7C15, 0xC2B2AE3D27D4EB4F, 0x165667B19E3779F9)
 DEPTH_MAX = len(MIXERS)  # a part that is still too large then has only a few large keys
@@ -31,6 +32,7 @@ class Grouping(StageOperator):
 
     def start(self) -> None:
         super().start()
+        self.part_bytes = PART_BYTES_WITH_BUDGET if self.has_budget else PART_BYTES
         self.coder = coder = self.bundles.coder_of(self.stage.input)
         self.windowing = self.bundles.windowing_of(self.stage.input)  # the output has the continuation trigger
         self.decode_key = coder.key_coder().get_impl().decode_nested
@@ -60,12 +62,12 @@ class Grouping(StageOperator):
     def wake(self, name: Name) -> None:
         queue, depth = Queue(self.records, name), len(name) - 2
         parts = self.records.note((name, "parts"))
-        if parts is None and (queue.size <= self.job.part_bytes or depth == DEPTH_MAX):
+        if parts is None and (queue.size <= self.part_bytes or depth == DEPTH_MAX):
             self.run(self.panes(group for chunk in queue.pop(math.inf) for group in unpack(chunk)))
             return
-        parts = parts or min(PARTS_MAX, math.ceil(1.25 * queue.size / self.job.part_bytes))
+        parts = parts or min(PARTS_MAX, math.ceil(1.25 * queue.size / self.part_bytes))
         divided = defaultdict(list)
-        for chunk in queue.pop(self.job.part_bytes):
+        for chunk in queue.pop(self.part_bytes):
             for group in unpack(chunk):
                 # The lanes use the low bits of this checksum. Each depth mixes it in another way.
                 divided[(crc32(group[0]) * MIXERS[depth] >> 32) % parts].append(group)

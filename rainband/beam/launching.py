@@ -23,7 +23,7 @@ from rainband import (
     UsageError,
 )
 from rainband.beam.names import name_of, readable
-from rainband.beam.stages import Stage
+from rainband.beam.stages import BUDGET, Stage
 from rainband.config.options import COMPONENT, TOPOLOGY
 from rainband.config.settings import select_scopes
 from rainband.config.sources import read_settings
@@ -31,8 +31,6 @@ from rainband.messaging.keys import cluster_keys
 from rainband.packaging.located import is_installed
 from rainband.packaging.requirements import as_uploaded, read_requirements
 from rainband.worker.worker import GC_THRESHOLDS
-
-BUDGET = "topology.state.memory.mb"
 
 
 def settings_of(texts: Sequence[str], workers: int | None) -> tuple[dict[str, Any], Config]:

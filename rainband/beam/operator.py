@@ -13,7 +13,7 @@ from rainband.beam.bundles import Bundles, log
 from rainband.beam.metrics import LATE, update_of
 from rainband.beam.records import Name, Records
 from rainband.beam.session import enter_session
-from rainband.beam.stages import METRICS, TEST_CLOCK, Job, Stage
+from rainband.beam.stages import BUDGET, METRICS, TEST_CLOCK, Job, Stage
 from rainband.beam.times import just_before, micros_of
 
 FINALIZE = "finalize"
@@ -41,6 +41,7 @@ class StageOperator(Operator):
     def start(self) -> None:
         """Load the stage's coders and windows. This runs user code, so it is part of the first call."""
         enter_session(self.job)
+        self.has_budget = self.bolt.context.config[BUDGET] is not None
         self.bundles = Bundles(self.stage, self.bolt.emit, self)
 
     def take(self, tups: list[Tuple]) -> None:

@@ -24,8 +24,6 @@ from rainband.beam.result import RainbandResult
 from rainband.beam.session import plain_options, save_session
 from rainband.beam.stages import Failures, Job, Kind
 
-PART_BYTES, PART_BYTES_WITH_BUDGET = 32 << 20, 1 << 20
-
 
 class RainbandOptions(PipelineOptions):  # type: ignore[misc]
     """The options of this runner. It also reads --job_name, --update, --transform_name_mapping, --requirements_file."""
@@ -68,7 +66,7 @@ class RainbandRunner(PipelineRunner):  # type: ignore[misc]
             return RainbandResult(None, ExitStack(), None, False)
         if nimbus and (file := options.view_as(SetupOptions).requirements_file):
             settings["topology.requirements"] = launching.pinned_requirements(file)
-        job = job_of(fused, options, settings)
+        job = job_of(fused, options)
         topology = topology_of(cloud.job_name or automatic_name(), fused, job, settings)
         is_endless = any(stage.emits_endlessly for stage in fused.stages)
         with ExitStack() as resources:
@@ -97,16 +95,13 @@ def check_options(options: Any) -> None:
         raise Refused(what, "The script's folder is uploaded anyway. List other packages in --requirements_file")
 
 
-def job_of(fused: Fused, options: Any, settings: dict[str, Any]) -> Job:
-    """What all stages need to know of the options, the settings and each other."""
+def job_of(fused: Fused, options: Any) -> Job:
+    """What all stages need to know of the options and of each other."""
     is_local = not options.view_as(RainbandOptions).rainband_nimbus
-    has_budget = settings.get(launching.BUDGET) is not None
     return Job(
         options=plain_options(options),
         session={} if is_local else save_session(options),
         failures=Failures() if is_local else None,
-        part_bytes=PART_BYTES_WITH_BUDGET if has_budget else PART_BYTES,
-        has_budget=has_budget,
         has_test_stream=any(stage.kind is Kind.TEST_STREAM for stage in fused.stages),
         reshuffle_keeps_panes=not options.is_compat_version_prior_to("2.65.0"),
         has_changing_sides=any(side.is_eager for stage in fused.stages for side in stage.sides),

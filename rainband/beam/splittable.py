@@ -39,7 +39,7 @@ class Splittable(ParDo):
                     for element in elements:
                         self.keep([element], element.timestamp_micros, 0.0, STREAM_SLICE_S)
                 elif elements:
-                    self.keep(elements, MIN, 0.0, STREAM_SLICE_S if self.job.has_budget else BATCH_SLICE_S)
+                    self.keep(elements, MIN, 0.0, STREAM_SLICE_S if self.has_budget else BATCH_SLICE_S)
 
     def keep(self, elements: list[Any], hold: int, delay_s: float, slice_s: float) -> None:
         name = (RESTRICTION, secrets.token_hex(8))

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Any
 
+BUDGET = "topology.state.memory.mb"
 METRICS = "metrics"
 """The name of the bolt that adds up Beam's metrics, and of the stream that leads to it."""
 TEST_CLOCK = ("processing-time", "clock")
@@ -123,10 +124,7 @@ class Job:
     options: dict[str, Any]
     session: dict[str, bytes]
     failures: Failures | None
-    part_bytes: int
-    """How much encoded input a GroupByKey decodes at once."""
     has_test_stream: bool
     has_changing_sides: bool
     reshuffle_keeps_panes: bool
     """It does, unless --update_compatibility_version asks for the behaviour of an older Beam."""
-    has_budget: bool = False

@@ -23,7 +23,7 @@ from apache_beam.utils.timestamp import MIN_TIMESTAMP, Timestamp
 from beam.pipelines import collect, pipeline
 
 from rainband import InvalidConfig, Refused, Spout, TopologyFailed, UsageError
-from rainband.beam import ReadFromSpout, WriteToSink, runner
+from rainband.beam import ReadFromSpout, WriteToSink, grouping
 from rainband.beam.names import names_of
 from rainband.sinks import SqlSink
 from rainband.sources import IterableSpout
@@ -83,8 +83,8 @@ def test_an_ordered_list_is_sorted_and_cleared_across_bundles():
 
 @pytest.mark.parametrize("flags", [[], ["--rainband_config=topology.state.memory.mb=1"], ["--rainband_workers=2"]])
 def test_a_large_input_is_grouped_part_by_part(flags, monkeypatch):
-    monkeypatch.setattr(runner, "PART_BYTES", 2000)
-    monkeypatch.setattr(runner, "PART_BYTES_WITH_BUDGET", 20_000)
+    monkeypatch.setattr(grouping, "PART_BYTES", 2000)
+    monkeypatch.setattr(grouping, "PART_BYTES_WITH_BUDGET", 20_000)
     numbers = range(30_000)
     with pipeline(*flags) as p:
         pairs = (
