@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from sqlglot import exp
+
 from rainband import UsageError
 from rainband.sql.connectors import is_debezium
 from rainband.sql.plan import (
@@ -26,10 +28,10 @@ from rainband.sql.plan import (
     side_name,
 )
 from rainband.sql.planning.binder import Binder
-from rainband.sql.planning.relations import Relation, Schedule, compacting, released, revised, staged
+from rainband.sql.planning.relations import Relation, Running, Schedule, compacting, released, revised, staged
 from rainband.sql.planning.times import Time
 from rainband.sql.planning.windows import ADD_WATERMARK, seconds
-from rainband.sql.syntax import column, listed, quote, spelling, verbatim
+from rainband.sql.syntax import Node, all_of, column, columns_in, listed, quote, spelling, verbatim
 from rainband.sql.types import SQL_TYPES
 from rainband.sql.weights import negated, netted, scan, together
 
@@ -113,7 +115,10 @@ def _at_the_end(rows: Relation, table: Table) -> Relation:
 
 
 def versions(binder: Binder, table: Table) -> Relation:
-    """All rows of a table with a key, for an ASOF JOIN. A deletion is no older than the newest time so far."""
+    """All rows of a table with a key, for an ASOF JOIN. A deletion is no older than the newest time so far.
+
+    Their `running` follows the key through views.
+    """
     rows = Relation.of(binder, table, table.columns, table.ends)
     if table.truncation or is_debezium(table):
         rows = _with_truncations_as_deletions(rows.keep(table.shown), table)
@@ -121,7 +126,28 @@ def versions(binder: Binder, table: Table) -> Relation:
     for name in table.times:
         newest = f"CAST(make_timestamp({WATERMARK} + {table.delay}) AS {table.columns[name]})"
         values[name] = verbatim(f"CASE WHEN {WEIGHT} < 0 THEN greatest({quote(name)}, {newest}) ELSE {quote(name)} END")
-    return replace(rows.select(values), times=dict.fromkeys(table.times, Time()))
+    running = Running(frozenset(table.key), frozenset(table.shown) - set(table.key))
+    return replace(rows.select(values), times=dict.fromkeys(table.times, Time()), running=running)
+
+
+def versions_where(rows: Relation, conditions: Sequence[Node]) -> Relation:
+    """Conditions on the key leave out whole keys. A row that fails another one becomes a deletion at its time."""
+    assert rows.running
+    keys, changing = rows.running.keys, rows.running.changing
+    on_key = [one for one in conditions if columns_in(one).isdisjoint(changing)]
+    pairs = [(one.left, one.right) for one in on_key if isinstance(one, exp.EQ)]
+    fixed = {a.name for pair in pairs for a, b in (pair, pair[::-1]) if isinstance(a, exp.Column) and not columns_in(b)}
+    rows = replace(rows.where(on_key), running=Running(keys - fixed, changing))
+    if others := [one for one in conditions if one not in on_key]:
+        weight = f"if({WEIGHT} < 0, -1, if({all_of(others)}, 1, -1)) AS {WEIGHT}"
+        rows = rows.wrapped(f"SELECT * REPLACE ({weight}) FROM", values=others)
+        # Later expressions may fail for the values that the filter is there to keep out.
+        blank = [
+            f"CASE WHEN {WEIGHT} > 0 THEN {name} END AS {name}"
+            for name in map(quote, sorted(changing - set(rows.times)))
+        ]
+        rows = rows.wrapped(f"SELECT * REPLACE ({', '.join(blank)}) FROM") if blank else rows
+    return rows
 
 
 def _with_truncations_as_deletions(rows: Relation, table: Table) -> Relation:

@@ -21,12 +21,12 @@ from rainband.sql.planning.clauses import Clauses, Item, keys_in, name_positions
 from rainband.sql.planning.expansion import window_of
 from rainband.sql.planning.grouping import Grouping
 from rainband.sql.planning.joins import joined, key_check
-from rainband.sql.planning.keyed import current_rows, versions
+from rainband.sql.planning.keyed import current_rows, versions, versions_where
 from rainband.sql.planning.lookups import looked_up, read_whole
 from rainband.sql.planning.ordering import check_unordered, in_order, with_window_functions
 from rainband.sql.planning.ranking import limit_ranks
 from rainband.sql.planning.relations import Relation, Schedule, released, staged, union
-from rainband.sql.planning.subqueries import USE_JOIN, Subqueries, has_one_row_at_most, in_order_of_keys
+from rainband.sql.planning.subqueries import USE_JOIN, Subqueries, has_one_row_at_most, in_order_of_keys, tested
 from rainband.sql.planning.times import Time
 from rainband.sql.planning.waiting import joined_as_of
 from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, with_sessions, with_windows
@@ -46,11 +46,12 @@ from rainband.sql.syntax import (
     quote,
     spelling,
     text,
+    unwrapped,
     verbatim,
 )
 
 QUERIES = (exp.Select, exp.SetOperation)
-PROJECTION = {"expressions", "from_"}
+ROW_BY_ROW = {"expressions", "from_", "where"}
 BY_BATCH = ("INNER", "LEFT", "SEMI", "ANTI", "ASOF", "ASOF LEFT")  # joins that need all rows of their right side only
 
 
@@ -251,11 +252,13 @@ class Planner:
         if item.kind.startswith("ASOF") and (right := self._versions(item.node)):
             return joined_as_of(left, right.renamed(item.names.values()), item, needed)
         right = self._final(item.node).renamed(item.names.values())
+        if item.is_test:
+            return tested(left, right, item, needed)
         is_temporal = item.kind.startswith("ASOF") and not (left.ends and right.ends)
         return (joined_as_of if is_temporal else joined)(left, right, item, needed)
 
     def _versions(self, node: Node) -> Relation | None:
-        """Those of a table with a key, also through views that only compute columns. None for anything else."""
+        """Those of a table with a key, also through views that only filter and compute. None for anything else."""
         if any(map(node.args.get, ("joins", "pivots", "sample"))):
             return None
         if isinstance(node, exp.Table):
@@ -263,7 +266,7 @@ class Planner:
             is_versioned = table and table.replaces and (table.times or not table.ends)
             return versions(self.binder, table) if table and is_versioned else None
         select = node.this if isinstance(node, exp.Subquery) and not self._ends(node) else None
-        if not isinstance(select, exp.Select) or any(select.args[key] for key in select.args.keys() - PROJECTION):
+        if not isinstance(select, exp.Select) or any(select.args[key] for key in select.args.keys() - ROW_BY_ROW):
             return None
         if any(isinstance(part, QUERIES) or _matches_columns(part) for part in _own_parts(select)):
             return None
@@ -272,7 +275,7 @@ class Planner:
             return None
         (source,), values = clauses.items, {f"__{place}": value for place, value in enumerate(clauses.values)}
         rows = self._versions(source.node)
-        return rows and rows.renamed(source.names.values()).select(values)
+        return rows and versions_where(rows.renamed(source.names.values()), clauses.where).select(values)
 
     def _with_static(self, rows: Relation, item: Item, conditions: list[Node]) -> Relation:
         if table := self._looked_up(item.node):
@@ -320,23 +323,33 @@ class Planner:
             node.replace(exp.Subquery(this=inner.select("*", *more), alias=name)).meta["qualified"] = qualified
 
     def _join_subqueries(self, select: exp.Select) -> None:
-        """`WHERE value IN (a query over a stream, or over a table with cache_s)` is a semi join."""
+        """`WHERE value IN (a query over a stream, or over a table with cache_s)` is a semi join.
+
+        NOT IN for several values is an anti join. `Subqueries` has the other forms.
+        """
         where = select.args.get("where")
-        for number, test in enumerate(conjuncts(where and where.this)):
+        for number, whole in enumerate(conjuncts(where and where.this)):
+            test = unwrapped(whole.this) if isinstance(whole, exp.Not) else whole
             query = test.args.get("query") if isinstance(test, exp.In) else None
-            if query and (self._looked_up(query) or not (self._is_static(query) or self._ends(select))):
-                values = test.this.expressions if isinstance(test.this, exp.Tuple) else [test.this]
+            if not query or not self._is_static(test.this):
+                continue
+            if (self._is_static(query) or self._ends(select)) and not (test is whole and self._looked_up(query)):
+                continue
+            count = len(self.binder.columns(text(query)))
+            values = unwrapped(test.this).expressions if count > 1 else [test.this]
+            if len(values) == count and (test is whole or count > 1):
                 names = [exp.to_identifier(f"__in{number}_{place}") for place in range(len(values))]
                 on = exp.and_(
                     *[exp.paren(value).eq(exp.column(name)) for value, name in zip(values, names, strict=True)]
                 )
                 query.set("alias", exp.TableAlias(this=exp.to_identifier(f"__in{number}"), columns=names))
-                test.replace(exp.true())
-                select.append("joins", exp.Join(this=query, kind="SEMI", on=on))
+                query.meta["is_test"] = True
+                whole.replace(exp.true())
+                select.append("joins", exp.Join(this=query, kind="SEMI" if test is whole else "ANTI", on=on))
 
     def _replace_subqueries(self, select: exp.Select) -> Subqueries:
         """Subqueries in expressions become static tables, or over an endless stream columns that are joined later."""
-        subqueries = Subqueries(self._final)
+        subqueries = Subqueries(self._final, self.binder)
         found = [part for part in _own_parts(select) if isinstance(part, QUERIES) and self._tables_in(part)]
         ends = self._ends(select)
         for query in sorted(found, key=lambda part: -part.depth):  # the left side of an IN before that IN

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any
 
 from sqlglot import exp
 
-from rainband.sql.planning.binder import aggregates_in
+from rainband.sql.planning.binder import Binder, aggregates_in
 from rainband.sql.planning.clauses import Clauses, Item
 from rainband.sql.planning.joins import joined
-from rainband.sql.planning.relations import Relation
-from rainband.sql.syntax import NeedsAllRows, Node, at, column, columns_in, function_name, parse
+from rainband.sql.planning.relations import Relation, union
+from rainband.sql.syntax import NeedsAllRows, Node, at, column, columns_in, function_name, parse, text
 
 USE_JOIN = "Write it as a JOIN, SEMI JOIN or ANTI JOIN"
 OPPOSITES: dict[type, type] = {exp.EQ: exp.NEQ, exp.LT: exp.GTE, exp.GT: exp.LTE}
@@ -21,8 +22,9 @@ OPPOSITES |= {other: one for one, other in OPPOSITES.items()}
 class Subqueries:
     """Those of one SELECT. A column takes the place of each, and is joined to the rows when it is first needed."""
 
-    def __init__(self, plan: Callable[[Node], Relation]) -> None:
+    def __init__(self, plan: Callable[[Node], Relation], binder: Binder) -> None:
         self.plan = plan
+        self.binder = binder
         self.values: dict[str, Node] = {}  # queries with one row at most, by their column
         self.sets: dict[str, Node] = {}  # queries whose distinct values are compared with something
 
@@ -35,7 +37,10 @@ class Subqueries:
         is_set = outer.arg_key == "query" or isinstance(test, exp.Any | exp.All | exp.Array)
         if isinstance(test, exp.Exists):
             test.replace(self._value(_select("count(*) > 0").from_(rows)))
-        elif isinstance(test, exp.In) and is_set and not isinstance(test.this, exp.Tuple):
+        elif is_set and len(self.binder.columns(text(query))) > 1:
+            problem = "several columns of an endless stream cannot be compared here"
+            raise NeedsAllRows(at(query, problem), "Write WHERE (a, b) [NOT] IN (SELECT ...), with no OR around it")
+        elif isinstance(test, exp.In) and is_set:
             test.replace(self._any(test.this, exp.EQ, rows))
         elif isinstance(test, exp.Any | exp.All) and (whole := test.parent) and type(whole) in OPPOSITES:
             is_all = isinstance(test, exp.All)  # which holds unless the opposite holds for any row
@@ -79,6 +84,24 @@ class Subqueries:
                 item.on = [one for one in clauses.where if {name} <= columns_in(one) <= {name, *rows.columns}]
             rows = joined(rows, self.plan(query).renamed([name]), item, needed)
         return rows
+
+
+def tested(left: Relation, right: Relation, item: Item, needed: set[str]) -> Relation:
+    """The rows for which [NOT] IN holds. For NOT IN, each right row must differ in a column in which neither is NULL.
+
+    So only the rows with a NULL are compared with all rows of the other side. The others are found by their key.
+    """
+    item = replace(item, is_single=True)  # constants give no key
+    if item.kind == "SEMI":
+        return joined(left, right, item, needed)
+    left, right = replace(left, times={}), replace(right, times={})
+    own, other = [
+        exp.or_(*[exp.paren(one.args[side]).is_(exp.null()) for one in item.on]) for side in ("this", "expression")
+    ]
+    may_equal = replace(item, on=[exp.paren(one).is_(exp.false()).not_() for one in item.on])
+    known = joined(left.where([own.not_()]), right, item, needed | columns_in(*item.on))
+    pairs = [(known, right.where([other])), (left.where([own]), right)]
+    return union([joined(rows, others, may_equal, needed) for rows, others in pairs])
 
 
 def _select(value: str) -> Any:

@@ -180,6 +180,11 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
         problem = f"the {which} side of this ASOF JOIN changes, so its rows have no order in time"
         raise QueryRefused(at(item.node, problem), fix)
     pairs, moments, comparison = _as_of_conditions(left, right, item)
+    if right.running and item.node.find(exp.Where):
+        compared = {other.name if isinstance(other, exp.Column) else None for _, other in pairs}
+        if right.running.keys - compared or right.running.changing & columns_in(*[other for _, other in pairs]):
+            problem = "this ASOF JOIN reads a table through a filter, so its equal keys must be the PRIMARY KEY"
+            raise QueryRefused(at(item.node, problem), "Join the table itself, and filter after the join")
     times = [_followed(rows, value) for rows, value in zip((left, right), moments, strict=True)]
     if times[0] is None or times[1] is None:
         problem = f"{label(moments[times[0] is not None])} has no watermark, so this ASOF JOIN would wait for ever"

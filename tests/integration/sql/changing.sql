@@ -32,3 +32,5 @@ SELECT id FROM (SELECT *, rank() OVER (ORDER BY id) AS v FROM a) WHERE v <= 2;
 SELECT id FROM (SELECT id, {'n': v} AS p, row_number() OVER (ORDER BY id) AS n FROM a) WHERE p.n <= 2;
 SELECT (SELECT max(v) FROM b), count(*) FROM a GROUP BY ALL;
 SELECT DISTINCT ON (id > 20) id FROM s ORDER BY if(id % 2 = 0, to_days(id::INT + 1), to_hours(500 - id));
+SELECT id FROM a WHERE (k, v) NOT IN (SELECT k, v FROM b WHERE id < 4);
+SELECT id, v + 1 AS w FROM a WHERE w IN (SELECT v FROM b) AND 3 IN (SELECT v FROM s) AND row(k, 1) IN (SELECT k, 1 FROM b);

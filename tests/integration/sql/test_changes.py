@@ -22,6 +22,7 @@ from kit.queries import (
     written,
 )
 from rainband import RainbandError
+from rainband.sql import QueryRefused
 
 QUERIES = Path(__file__).with_name("changing.sql").read_text().partition("\n")[2].split(";")[:-1]
 
@@ -271,6 +272,29 @@ def test_an_asof_join_reads_the_versions_through_a_view(tmp_path, cluster):
     cluster.submit(topology_of(script + query))
     cluster.advance(3)
     assert written() == [(10,), (20,)]
+
+
+def test_a_row_that_the_filter_of_a_view_drops_ends_the_version_of_its_key(tmp_path, cluster):
+    versions = [("x", 5, 0), ("y", 1, 1), ("x", 0, 10), ("x", 2, 20), ("x", None, 30), ("x", 1, 40)]
+    rows = [{"id": 1, "k": k, "v": v, "t": moment(second)} for k, v, second in versions]
+    script = keyed(tmp_path, rows, "id INT, k TEXT, v INT, t TIMESTAMPTZ, PRIMARY KEY (id, k)", delay_s=0)
+    script += table(tmp_path, "s", [{"id": 1, "t": moment(second)} for second in (5, 15, 25, 35)])
+    query = "SELECT w FROM s ASOF LEFT JOIN (SELECT t, id, 10 // v AS w FROM a WHERE {}) USING (id, t)"
+    with pytest.raises(QueryRefused, match="must be the PRIMARY KEY"):
+        topology_of(script + query.format("v <> 0"))
+    running = cluster.submit(topology_of(script + query.format("v <> 0 AND k = 'x'")))
+    cluster.advance(3)
+    assert (written(), outcome(running).dead) == ([(2,), (None,), (5,), (None,)], [])
+
+
+def test_not_in_with_several_values_needs_a_difference_that_is_not_null(tmp_path, cluster):
+    pairs = [("x", 1), ("x", 2), ("y", 2), ("x", None), ("y", None), (None, None)]
+    script = table(tmp_path, "s", [{"id": n, "k": k, "v": v} for n, (k, v) in enumerate(pairs)], delay_s=None)
+    cluster.submit(topology_of(script + keyed(tmp_path) + "SELECT id FROM s WHERE (k, v) NOT IN (SELECT k, v FROM a)"))
+    for row, left in [({"k": "x", "v": 1}, [1, 2, 4]), ({"k": "x"}, [2, 4]), ({}, []), (DELETE_IF, range(6))]:
+        append(tmp_path / "a.jsonl", [{"id": 1, **row}])
+        cluster.advance(3)
+        assert logged() == bag([[n] for n in left])
 
 
 @pytest.mark.parametrize("batch_rows", [1, 100])

@@ -63,6 +63,7 @@ REFUSED = {
     "CREATE TABLE x (k TEXT) WITH (connector = 'webhook', port = 1, delete_if = {'k': 1}); FROM ^x": "no PRIMARY KEY",
     "CREATE TABLE x (k TEXT) WITH (connector = 'webhook', port = 1, ttl_s = 5); FROM ^x": "no watermark",
     "SELECT DISTINCT ON (^k) unnest([v, 1]) FROM a": "Move one into a subquery",
+    "FROM a WHERE (k, v) = ANY (SELECT ^k, v FROM a)": "(a, b) [NOT] IN",
     "INSTALL ^httpfs": "not supported",
 }
 
