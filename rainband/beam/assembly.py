@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from rainband import (
     CustomGrouping,
+    InvalidTopology,
     ListState,
     MapState,
     State,
@@ -92,13 +94,24 @@ def topology_of(name: str, fused: Fused, job: Job, settings: Mapping[str, Any]) 
     """Raises InvalidTopology, for example if a sink needs a field that it does not get."""
     builder = TopologyBuilder(name, SETTINGS | dict(settings))
     metrics = builder.set_bolt(METRICS, MetricsBolt())
-    for stage in fused.stages:
-        add_stage(builder, stage, fused, job, settings["topology.workers"])
-        metrics.global_grouping(stage.name, stream=METRICS)
-        for edge in stage.edges:
-            if edge.route is Route.ROW:
-                add_sink(builder, fused.connectors[edge.stream], stage.name, edge.stream)
-    return builder.create_topology()
+    try:
+        for stage in fused.stages:
+            add_stage(builder, stage, fused, job, settings["topology.workers"])
+            metrics.global_grouping(stage.name, stream=METRICS)
+            for edge in stage.edges:
+                if edge.route is Route.ROW:
+                    add_sink(builder, fused.connectors[edge.stream], stage.name, edge.stream)
+        return builder.create_topology()
+    except InvalidTopology as error:
+        raise InvalidTopology(list({for_user(one, fused): None for one in error.problems}), error.fix) from None
+
+
+def for_user(problem: str, fused: Fused) -> str:
+    """A problem of the topology, with the steps and lines of the user instead of the components and lines here."""
+    text = re.sub(r"^(?:bolt|spout|sink) ('[^']*')(?:, \w+_grouping\('[^']*'\))?", r"\1", problem)
+    text = re.sub(r" \([^(]*assembly\.py:\d+\)$", "", text.replace(".spout'", "'"))
+    sites = [connector.site for name, connector in fused.connectors.items() if f"'{name}'" in text]
+    return f"{text} ({', '.join(dict.fromkeys(sites))})" if sites else text
 
 
 def add_stage(builder: TopologyBuilder, stage: Stage, fused: Fused, job: Job, workers: int) -> None:

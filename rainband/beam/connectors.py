@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+import traceback
 from collections.abc import Sequence
 from typing import Any
 from weakref import WeakValueDictionary
@@ -27,6 +28,8 @@ class Connector(beam.PTransform):  # type: ignore[misc]
         self.component, self.parallelism = component, parallelism
         self.token = secrets.token_bytes(16)
         _connectors[self.token] = self
+        frames = [(frame.f_code.co_filename, line) for frame, line in traceback.walk_stack(None)]
+        self.site = next((f"{file}:{line}" for file, line in frames if file != __file__), "")
 
     def default_label(self) -> str:
         return f"{type(self).__name__}({type(self.component).__name__})"
@@ -82,6 +85,8 @@ class WriteToSink(Connector):
         self.fields = tuple(fields)
 
     def expand(self, rows: Any) -> Any:
+        if not isinstance(rows, beam.PCollection):
+            raise UsageError("WriteToSink takes one collection", "Apply it to its rows: rows | WriteToSink(...)")
         self.check_runner(rows.pipeline)
         return beam.pvalue.PDone(rows.pipeline)
 

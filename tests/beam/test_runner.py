@@ -1,5 +1,6 @@
 """Connectors, options, failures and refusals, in one process."""
 
+import inspect
 import sqlite3
 import traceback
 from collections import Counter
@@ -22,7 +23,7 @@ from apache_beam.transforms.window import FixedWindows, IntervalWindow, Sessions
 from apache_beam.utils.timestamp import MIN_TIMESTAMP, Timestamp
 from beam.pipelines import collect, pipeline
 
-from rainband import InvalidConfig, Refused, Spout, TopologyFailed, UsageError
+from rainband import InvalidConfig, InvalidTopology, Refused, Spout, TopologyFailed, UsageError
 from rainband.beam import ReadFromSpout, WriteToSink, grouping
 from rainband.beam.names import names_of
 from rainband.sinks import SqlSink
@@ -164,6 +165,28 @@ def test_a_row_that_does_not_fit_the_sink_fails_the_job(row, text, tmp_path):
     rows | "Save" >> WriteToSink(SqlSink("t", url=f"sqlite:///{tmp_path}/db"), ["a", "b"])
     with pytest.raises(UsageError, match=f"'Save' {text}"):
         p.run()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "text"),
+    [
+        ({"lateness_s": -1}, "lateness_s is -1: write a number of seconds of at least 0"),
+        ({"parallelism": 0}, "parallelism must be a whole number from 1 to 10,000, not 0"),
+        ({"stream": "x"}, "'Read' has no stream 'x'. Its streams: 'dead_letters', 'default'"),
+    ],
+)
+def test_a_bad_argument_of_a_connector_is_shown_with_its_step_and_line(arguments, text):
+    p = pipeline()
+    read, line = ReadFromSpout(IterableSpout([0]), **arguments), inspect.currentframe().f_lineno
+    p | "Read" >> read
+    with pytest.raises(InvalidTopology) as caught:
+        p.run()
+    assert str(caught.value) == f"'Read': {text} ({__file__}:{line})"
+
+
+def test_a_sink_needs_a_collection():
+    with pytest.raises(UsageError, match="WriteToSink takes one collection"):
+        pipeline() | WriteToSink(SqlSink("t", url="sqlite:///unused"), ["a"])
 
 
 def test_a_spout_that_cannot_be_opened_fails_the_job():
