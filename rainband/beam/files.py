@@ -15,6 +15,8 @@ from apache_beam.io.filesystems import FileSystems
 from apache_beam.io.iobase import Write
 from apache_beam.options.value_provider import StaticValueProvider
 
+from rainband import UsageError
+
 
 def prepare_sink(transform: Any) -> None:
     """Adjust `transform` if it belongs to a file sink. Call this before the transform is expanded."""
@@ -28,6 +30,13 @@ def prepare_sink(transform: Any) -> None:
         for sink in transform.args:  # copies, with which this step opens only empty shards
             if isinstance(sink, FileBasedSink):
                 sink.open_writer = partial(open_last, sink.open_writer)
+
+
+def check_later_pane(step: str, window: Any) -> None:
+    """Raises UsageError if `step` would delete the files of the window's first pane, which have the same names."""
+    if step.endswith("/WriteImpl/PreFinalize"):
+        what = f"'{step.rsplit('/', 3)[0]}' got a second pane of the window {window}, which would replace its files"
+        raise UsageError(what, "Give it windows without early and late panes, or use WriteToSink")
 
 
 def absolute(path: Any) -> Any:

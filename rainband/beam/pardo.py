@@ -14,6 +14,7 @@ from typing import Any
 
 from rainband import Tuple
 from rainband.beam.chunks import Group, elements_of, in_each_window, pack, row_of, unpack
+from rainband.beam.files import check_later_pane
 from rainband.beam.operator import StageOperator
 from rainband.beam.records import Name, Queue
 from rainband.beam.sides import Need, Sides
@@ -126,6 +127,8 @@ class ParDo(StageOperator):
                 if self.sides.is_removed(need):
                     self.drop_late(element.value, window)
                     continue
+                if element.pane_info.index > 0:
+                    check_later_pane(self.stage.step, window)
                 rows[need][key].append(row_of(self.whole, element))
                 earliest[need] = min(element.timestamp_micros, earliest.get(need, element.timestamp_micros))
         return {need: ([(key, b"", found) for key, found in rows[need].items()], earliest[need]) for need in rows}

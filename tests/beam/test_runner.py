@@ -17,11 +17,11 @@ from apache_beam.io.gcp.pubsub import WriteToPubSub
 from apache_beam.io.kafka import ReadFromKafka
 from apache_beam.runners.runner import PipelineState
 from apache_beam.testing.test_stream import TestStream as Stream
-from apache_beam.transforms import userstate
+from apache_beam.transforms import trigger, userstate
 from apache_beam.transforms.sql import SqlTransform
 from apache_beam.transforms.window import FixedWindows, IntervalWindow, Sessions
 from apache_beam.utils.timestamp import MIN_TIMESTAMP, Timestamp
-from beam.pipelines import collect, pipeline
+from beam.pipelines import at, collect, pipeline
 
 from rainband import InvalidConfig, InvalidTopology, Refused, Spout, TopologyFailed, UsageError
 from rainband.beam import ReadFromSpout, WriteToSink, grouping
@@ -108,6 +108,27 @@ def test_a_small_output_becomes_one_file(tmp_path):
     with pipeline() as p:
         p | beam.Create(["a", "b", "c"]) | beam.io.WriteToText(str(tmp_path / "out"))
     assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {"out-00000-of-00001": "a\nb\nc\n"}
+
+
+def with_late_pane(p):
+    stream = Stream().add_elements([at(1, "on time")]).advance_watermark_to(10)
+    for _ in range(20):  # until the first files have their names
+        stream.advance_processing_time(1)
+    windows = beam.WindowInto(
+        FixedWindows(10),
+        trigger=trigger.AfterWatermark(late=trigger.AfterCount(1)),
+        accumulation_mode=trigger.AccumulationMode.DISCARDING,
+        allowed_lateness=60,
+    )
+    return p | stream.add_elements([at(2, "late")]) | windows
+
+
+def test_a_late_pane_does_not_replace_the_files_of_its_window(tmp_path):
+    p = pipeline()
+    with_late_pane(p) | "Save" >> beam.io.WriteToText(f"{tmp_path}/out")
+    with pytest.raises(UsageError, match=r"'Save' got a second pane of the window \[0.0, 10.0\)"):
+        p.run()
+    assert [file.read_text() for file in tmp_path.glob("out*")] == ["on time\n"]
 
 
 def test_a_cluster_writes_relative_paths_where_the_program_would(tmp_path, monkeypatch):
