@@ -340,7 +340,7 @@ class Planner:
             if len(values) == count and (test is whole or count > 1):
                 names = [exp.to_identifier(f"__in{number}_{place}") for place in range(len(values))]
                 on = exp.and_(
-                    *[exp.paren(value).eq(exp.column(name)) for value, name in zip(values, names, strict=True)]
+                    *[exp.paren(value).eq(column(name.name)) for value, name in zip(values, names, strict=True)]
                 )
                 query.set("alias", exp.TableAlias(this=exp.to_identifier(f"__in{number}"), columns=names))
                 query.meta["is_test"] = True

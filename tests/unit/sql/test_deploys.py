@@ -49,3 +49,9 @@ def test_a_renamed_table_keeps_its_position_and_state_under_its_state_name(deplo
     with pytest.raises(Refused, match="--drop-state"):
         deploy(table.format("u", marks) + COUNT.format("who", "u"))
     assert deploy(table.format("u", f"{marks}, state_name = 't'") + COUNT.format("who", "u")) == []
+
+
+def test_the_digest_that_the_state_of_a_semi_join_is_stored_with_stays():
+    source = "CREATE TABLE a (k TEXT PRIMARY KEY, v INT) WITH (connector = 'kafka', servers = '127.0.0.1:1');"
+    topology = Query(source + "SELECT k FROM a WHERE v IN (SELECT v + 1 FROM a)").topology()
+    assert topology.components["result-join"].digest == "expressions 4e355ee3"
