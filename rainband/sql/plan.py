@@ -210,7 +210,8 @@ class Revision:
     A join has only `output`, which also finds the kept rows that have the other side's hashes. For a side that it
     `rereads`, it finds those with that side's hashes as well.
 
-    `grows` says with what the state does. With `answers_empty` there is a result even without rows.
+    `grows` says with what the state does. With `answers_empty` there is a result even without rows. The user is
+    warned of its `caveat`.
     """
 
     kind: Literal["latest", "aggregate", "top", "recompute", "join", "tail", "computed", "keys", "versions"]
@@ -224,6 +225,7 @@ class Revision:
     rereads: tuple[bool, ...] = ()
     is_numbered: bool = False
     answers_empty: bool = False
+    caveat: str = ""
 
     def layout(self) -> dict[str, str]:
         """What must stay the same when a changed query takes over the state."""

@@ -226,6 +226,8 @@ class Assembly:
         self._describe(name, "state:", *[f"  {entry}: {text}" for entry, text in revision.layout().items()])
         if revision.grows:
             self._note_growth(name, revision.grows)
+        if revision.caveat:
+            self.builder.warn(f"'{name}' {revision.caveat}")
         statics, digest = self._statics([], revision.output), self.digest if step.deletes else "any"
         self.described[name][:0] = _asks(statics)
         keeper = KEEP_BOLTS.get(revision.kind, Keep)(revision, statics, script.functions, script.buckets, digest)

@@ -180,9 +180,10 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
         problem = f"the {which} side of this ASOF JOIN changes, so its rows have no order in time"
         raise QueryRefused(at(item.node, problem), fix)
     pairs, moments, comparison = _as_of_conditions(left, right, item)
+    beside_key = right.running and right.running.changing & columns_in(*[other for _, other in pairs])
     if right.running and item.node.find(exp.Where):
         compared = {other.name if isinstance(other, exp.Column) else None for _, other in pairs}
-        if right.running.keys - compared or right.running.changing & columns_in(*[other for _, other in pairs]):
+        if right.running.keys - compared or beside_key:
             problem = "this ASOF JOIN reads a table through a filter, so its equal keys must be the PRIMARY KEY"
             raise QueryRefused(at(item.node, problem), "Join the table itself, and filter after the join")
     times = [_followed(rows, value) for rows, value in zip((left, right), moments, strict=True)]
@@ -220,6 +221,9 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
     grows = f"every distinct {', '.join([label(other) for _, other in pairs])}" * bool(pairs)
     side = Side(rows.columns, tuple(keys))
     revision = Revision("tail", meaning, (side,), grows, columns, fold, output=output, is_numbered=True)
+    if beside_key:
+        problem = "joins by a column outside the PRIMARY KEY, so a deletion that has only that key ends no version"
+        revision = replace(revision, caveat=f"{problem}. Join by the key, or let deletions carry the whole row")
     waited = after_waiting(left.times, times[0], awaited.lag - times[0].lag)
     result = revised(revision, [rows], own[0] | own[1], deletes=False)
     return replace(result, times={name: time for name, time in waited.items() if name in own[0]})

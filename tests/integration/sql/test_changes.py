@@ -287,6 +287,14 @@ def test_a_row_that_the_filter_of_a_view_drops_ends_the_version_of_its_key(tmp_p
     assert (written(), outcome(running).dead) == ([(2,), (None,), (5,), (None,)], [])
 
 
+@pytest.mark.parametrize(("key", "warned"), [("id", False), ("k", True)])
+def test_an_asof_join_beside_the_key_warns_of_deletions_that_end_nothing(tmp_path, key, warned):
+    script = keyed(tmp_path, [], "id INT PRIMARY KEY, k TEXT, v INT, t TIMESTAMPTZ", delay_s=0)
+    script += table(tmp_path, "s", [])
+    warnings = topology_of(script + f"SELECT a.v FROM s ASOF JOIN a USING ({key}, t)").warnings
+    assert any("a deletion that has only that key ends no version" in warning for warning in warnings) == warned
+
+
 def test_not_in_with_several_values_needs_a_difference_that_is_not_null(tmp_path, cluster):
     pairs = [("x", 1), ("x", 2), ("y", 2), ("x", None), ("y", None), (None, None)]
     script = table(tmp_path, "s", [{"id": n, "k": k, "v": v} for n, (k, v) in enumerate(pairs)], delay_s=None)
