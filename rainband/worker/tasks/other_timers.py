@@ -88,7 +88,8 @@ class OtherTimersTask(StatefulTask):
 
     def run_other_timers(self, limit: int) -> int:
         done = 0
-        for timers in self.waits.timers:
+        kinds = self.waits.timers
+        for timers in kinds:
             while done < limit and self.gate.blocked == 0 and (due := timers.take_due(timers.clock)) is not None:
                 assert self.due_trees is not None
                 done += 1
@@ -101,6 +102,9 @@ class OtherTimersTask(StatefulTask):
                 self.transaction.active = True
                 self.run_or_wait(fired, key)
                 self.transaction.active = False
+        # The next turn begins with another kind, so that one which is always due does not keep the others waiting.
+        if done == limit > 0:
+            kinds.append(kinds.pop(0))
         return done
 
     def call_timer(self, timer: Fired) -> object:

@@ -249,6 +249,35 @@ def test_the_callback_comes_after_the_checkpoint_and_again_after_a_restart_from_
         assert CONFIRMED == ["row 0"] * 2
 
 
+def test_a_real_timer_that_is_always_due_leaves_turns_for_the_callbacks():
+    class Restless(StatefulBolt):
+        def prepare(self, context):
+            self.calls = []
+
+        def execute(self, tup):
+            for name in range(2000):
+                self.after_checkpoint(name)
+
+        def on_checkpoint(self, name):
+            self.calls.append("checkpoint")
+            self.set_real_timer(0)
+
+        def on_real_timer(self, at, name):
+            self.calls.append("real")
+            if len(self.calls) < 10_000:
+                self.set_real_timer(0)
+
+    builder = TopologyBuilder("restless")
+    builder.set_spout("events", Events(1, finishes=False))
+    builder.set_bolt("restless", Restless()).global_grouping("events")
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(builder.create_topology())
+        cluster.advance(5)
+        (bolt,) = running.instances("restless")
+        assert "real" in bolt.calls[:2000]
+        assert bolt.calls[:9000].count("checkpoint") == 2000
+
+
 def test_a_hold_that_nothing_can_release_does_not_keep_the_end_from_coming():
     class Forgetful(StatefulBolt):
         outputs = ("key",)
