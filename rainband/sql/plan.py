@@ -210,8 +210,8 @@ class Revision:
     A join has only `output`, which also finds the kept rows that have the other side's hashes. For a side that it
     `rereads`, it finds those with that side's hashes as well.
 
-    `grows` says with what the state does. With `answers_empty` there is a result even without rows. The user is
-    warned of its `caveat`.
+    `grows` says what the state grows with. With `answers_empty` there is a result even without rows. `caveat` is a
+    warning for the user, shown before the start.
     """
 
     kind: Literal["latest", "aggregate", "top", "recompute", "join", "tail", "computed", "keys", "versions"]

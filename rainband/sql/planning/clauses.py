@@ -22,7 +22,7 @@ class Item:
     """A table or subquery in FROM. `names` maps its columns to their names in the clauses.
 
     `kind` is the join with the items before it, such as "LEFT". A lateral item uses their columns. If one side
-    `is_single`, it has one row at most, and the join needs no key. If it `is_test`, it stands for [NOT] IN in WHERE.
+    `is_single`, it has one row at most, and the join needs no key.
     """
 
     node: Node
@@ -31,7 +31,11 @@ class Item:
     kind: str = "INNER"
     on: list[Node] = field(default_factory=list)
     is_single: bool = False
-    is_test: bool = False
+
+    @property
+    def is_in_subquery(self) -> bool:
+        """Whether it was the subquery of a [NOT] IN in WHERE, and has been turned into a join."""
+        return bool(self.node.meta.get("is_in_subquery"))
 
     @property
     def qualified(self) -> dict[str, tuple[str, str]]:
@@ -58,7 +62,7 @@ class Clauses:
             self._add(join.this, join)
         self.values = list(self._values())
         for item, join in zip(self.items[1:], select.args.get("joins") or (), strict=True):
-            if item.is_test:  # like all of WHERE, it may use the aliases
+            if item.is_in_subquery:  # like the rest of WHERE, it may use the aliases of the select list
                 item.on = conjuncts(self._resolved(join.args["on"]))
         self.where = self._conditions("where")
         self.groups = self._groups()
@@ -102,8 +106,7 @@ class Clauses:
             self._merge_shared(item, join, added)
         earlier = list(self.visible)
         self.visible += added.items()
-        item.is_test = bool(node.meta.get("is_test"))
-        if join is not None and join.args.get("on") and not item.is_test:
+        if join is not None and join.args.get("on") and not item.is_in_subquery:
             item.on += conjuncts(self._resolved(join.args["on"]))
         if item.kind in ("SEMI", "ANTI"):
             self.visible = earlier

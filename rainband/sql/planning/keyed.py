@@ -117,7 +117,7 @@ def _at_the_end(rows: Relation, table: Table) -> Relation:
 def versions(binder: Binder, table: Table) -> Relation:
     """All rows of a table with a key, for an ASOF JOIN. A deletion is no older than the newest time so far.
 
-    Their `running` follows the key through views.
+    `running` of the result says which columns are the key, also after a view has renamed them.
     """
     rows = Relation.of(binder, table, table.columns, table.ends)
     if table.truncation or is_debezium(table):
@@ -131,7 +131,7 @@ def versions(binder: Binder, table: Table) -> Relation:
 
 
 def versions_where(rows: Relation, conditions: Sequence[Node]) -> Relation:
-    """Conditions on the key leave out whole keys. A row that fails another one becomes a deletion at its time."""
+    """Filter versions. A condition on the key drops whole keys. A row that fails any other becomes a deletion."""
     assert rows.running
     keys, changing = rows.running.keys, rows.running.changing
     on_key = [one for one in conditions if columns_in(one).isdisjoint(changing)]

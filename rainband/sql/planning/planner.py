@@ -26,7 +26,7 @@ from rainband.sql.planning.lookups import looked_up, read_whole
 from rainband.sql.planning.ordering import check_unordered, in_order, with_window_functions
 from rainband.sql.planning.ranking import limit_ranks
 from rainband.sql.planning.relations import Relation, Schedule, released, staged, union
-from rainband.sql.planning.subqueries import USE_JOIN, Subqueries, has_one_row_at_most, in_order_of_keys, tested
+from rainband.sql.planning.subqueries import USE_JOIN, Subqueries, has_one_row_at_most, in_order_of_keys, where_in
 from rainband.sql.planning.times import Time
 from rainband.sql.planning.waiting import joined_as_of
 from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, with_sessions, with_windows
@@ -188,7 +188,8 @@ class Planner:
         if clauses.groups is None:
             return _filtered(self._ungrouped(clauses), clauses, subqueries)
         if (group := clauses.node.args.get("group")) and group.args.get("all"):
-            if columns_in(*clauses.groups) <= subqueries.values.keys():  # constants, so no rows are one group too
+            if columns_in(*clauses.groups) <= subqueries.values.keys():
+                # These are constants, so there is one group, even without rows.
                 clauses.groups = []
         groups, calls, window = clauses.groups, aggregates_in(*clauses.results), _deferred_window(clauses)
         if window and window.kind == "hop" and subqueries.values:  # rows that can be deleted share no panes
@@ -252,8 +253,8 @@ class Planner:
         if item.kind.startswith("ASOF") and (right := self._versions(item.node)):
             return joined_as_of(left, right.renamed(item.names.values()), item, needed)
         right = self._final(item.node).renamed(item.names.values())
-        if item.is_test:
-            return tested(left, right, item, needed)
+        if item.is_in_subquery:
+            return where_in(left, right, item, needed)
         is_temporal = item.kind.startswith("ASOF") and not (left.ends and right.ends)
         return (joined_as_of if is_temporal else joined)(left, right, item, needed)
 
@@ -343,7 +344,7 @@ class Planner:
                     *[exp.paren(value).eq(column(name.name)) for value, name in zip(values, names, strict=True)]
                 )
                 query.set("alias", exp.TableAlias(this=exp.to_identifier(f"__in{number}"), columns=names))
-                query.meta["is_test"] = True
+                query.meta["is_in_subquery"] = True
                 whole.replace(exp.true())
                 select.append("joins", exp.Join(this=query, kind="SEMI" if test is whole else "ANTI", on=on))
 

@@ -34,8 +34,8 @@ def highest(rank: Node, conditions: Iterable[Node]) -> int | None:
     return min([max([int(n.to_py()) for n in own]) for own in limits if all(n.is_int for n in own)], default=None)
 
 
-def function_in_order(call: Node) -> str:
-    """The name of the function before OVER. It is "" if that has its own ORDER BY, and so reads its whole frame."""
+def name_unless_ordered(call: Node) -> str:
+    """The name of the window function, or "" if it has its own ORDER BY and so reads its whole frame."""
     return "" if call.this.find(exp.Order) else function_name(call.this.find(exp.Anonymous))
 
 
@@ -67,14 +67,14 @@ def limit_ranks(select: exp.Select, binder: Binder) -> None:
 def without_ties(call: Node, names: Iterable[str]) -> Node:
     """If it depends on the order of equal rows, the whole row decides, and not the batches in which they came."""
     spec = call.args.get("spec")
-    if function_in_order(call) not in BY_POSITION and not (spec and spec.text("kind").upper() == "ROWS"):
+    if name_unless_ordered(call) not in BY_POSITION and not (spec and spec.text("kind").upper() == "ROWS"):
         return call
     call, given = call.copy(), order_of(call)
     alike = [*[ordered.this for ordered in given], *(call.args.get("partition_by") or ())]
     more = [name for name in sorted(names) if column(name) not in alike]
     order = [*[ordered.copy() for ordered in given], *[exp.Ordered(this=column(name)) for name in more]]
     call.set("order", exp.Order(expressions=order) if order else None)
-    if spec and spec.text("kind").upper() == "RANGE":  # which these functions ignore, and which allows only one order
+    if spec and spec.text("kind").upper() == "RANGE":  # they ignore it, and it forbids a second ORDER BY column
         call.set("spec", None)
     return call
 
@@ -99,7 +99,7 @@ def over_all_rows(rows: Relation, keys: Sequence[str], calls: Mapping[str, Node]
     """The rows with the columns of these `calls`. With `top`, only ranks up to that are needed."""
     if top is not None:
         ((name, call),) = calls.items()
-        if (function := function_in_order(call)) and not (rows.changes and function == "dense_rank"):
+        if (function := name_unless_ordered(call)) and not (rows.changes and function == "dense_rank"):
             return top_rows(rows, keys, name, call, top)
     items = [f"{text(without_ties(call, rows.columns))} AS {quote(name)}" for name, call in calls.items()]
     return recomputed(rows, keys, listed(rows.columns, *items), "", ", ".join(sorted(calls)))
@@ -117,8 +117,9 @@ def top_rows(rows: Relation, keys: Sequence[str], name: str, call: Node, top: in
     meaning, by = f"top {top} by {label(call)}", listed(keys, HASH)
     if not rows.changes:
         kinds = [rows.type_of(ordered.this) for ordered in order_of(exact)]
-        has_key = kinds and not any("INTERVAL" in kind for kind in kinds)  # sort keys put 1 day after 30 hours
-        if top == 1 and function_name(call.this) == "row_number" and has_key:  # which needs no sort
+        # A sort key would put 1 day after 30 hours.
+        has_sort_key = kinds and not any("INTERVAL" in kind for kind in kinds)
+        if top == 1 and function_name(call.this) == "row_number" and has_sort_key:  # which needs no sort
             first = f"arg_min(struct_pack({names}), {_sort_key(order_of(exact))})"
             groups = f"SELECT {first} AS __first FROM {together(summary(columns), batch)} GROUP BY {by}"
             new = f"(SELECT __first.*, 1 AS {quote(name)}, 1 AS {WEIGHT} FROM ({groups}))"

@@ -86,12 +86,12 @@ class Subqueries:
         return rows
 
 
-def tested(left: Relation, right: Relation, item: Item, needed: set[str]) -> Relation:
+def where_in(left: Relation, right: Relation, item: Item, needed: set[str]) -> Relation:
     """The rows for which [NOT] IN holds. For NOT IN, each right row must differ in a column in which neither is NULL.
 
     So only the rows with a NULL are compared with all rows of the other side. The others are found by their key.
     """
-    item = replace(item, is_single=True)  # constants give no key
+    item = replace(item, is_single=True)  # this allows a join without a key, as for `3 IN (SELECT ...)`
     if item.kind == "SEMI":
         return joined(left, right, item, needed)
     left, right = replace(left, times={}), replace(right, times={})

@@ -15,7 +15,7 @@ from sqlglot import exp
 from rainband.sql.plan import DUE, HASH, SEQUENCE, TIME, WEIGHT, Holding, Revision, Side, side_name
 from rainband.sql.planning.aggregates import simple
 from rainband.sql.planning.clauses import Item
-from rainband.sql.planning.ranking import RANKS, function_in_order, order_of, without_ties
+from rainband.sql.planning.ranking import RANKS, name_unless_ordered, order_of, without_ties
 from rainband.sql.planning.relations import Relation, Schedule, released, revised, staged, union
 from rainband.sql.planning.times import Time, after_waiting, either
 from rainband.sql.planning.windows import ADD_WATERMARK
@@ -48,7 +48,7 @@ def looks_back(call: Node, rows: Relation) -> bool:
     offsets = function.expressions[1:2] if function_name(function) == "lag" else []
     if not all(offset.is_int and int(offset.to_py()) >= 0 for offset in offsets):
         return False
-    has_frame = function_in_order(call) != "lag"
+    has_frame = name_unless_ordered(call) != "lag"
     sides = [spec.text(side).upper() for side in ("start_side", "end_side")] if spec and has_frame else []
     return function_name(function) not in LOOKS_AHEAD and "FOLLOWING" not in sides
 
@@ -87,7 +87,7 @@ class Tail:
     def value(self, call: Node) -> str:
         """SQL for the call, over the tail and the new rows."""
         function, spec = _function(call), call.args.get("spec") or exp.WindowSpec(start="UNBOUNDED")
-        name, start, exact = function_in_order(call), spec.args["start"], without_ties(call, self.rows.columns)
+        name, start, exact = name_unless_ordered(call), spec.args["start"], without_ties(call, self.rows.columns)
         is_unbounded = isinstance(start, str) and start.upper() == "UNBOUNDED"
         is_running = is_unbounded and not spec.args.get("end_side") and not spec.args.get("exclude")
         if name in RANKS:
@@ -180,10 +180,10 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
         problem = f"the {which} side of this ASOF JOIN changes, so its rows have no order in time"
         raise QueryRefused(at(item.node, problem), fix)
     pairs, moments, comparison = _as_of_conditions(left, right, item)
-    beside_key = right.running and right.running.changing & columns_in(*[other for _, other in pairs])
+    uses_other_columns = right.running and right.running.changing & columns_in(*[other for _, other in pairs])
     if right.running and item.node.find(exp.Where):
         compared = {other.name if isinstance(other, exp.Column) else None for _, other in pairs}
-        if right.running.keys - compared or beside_key:
+        if right.running.keys - compared or uses_other_columns:
             problem = "this ASOF JOIN reads a table through a filter, so its equal keys must be the PRIMARY KEY"
             raise QueryRefused(at(item.node, problem), "Join the table itself, and filter after the join")
     times = [_followed(rows, value) for rows, value in zip((left, right), moments, strict=True)]
@@ -221,7 +221,7 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
     grows = f"every distinct {', '.join([label(other) for _, other in pairs])}" * bool(pairs)
     side = Side(rows.columns, tuple(keys))
     revision = Revision("tail", meaning, (side,), grows, columns, fold, output=output, is_numbered=True)
-    if beside_key:
+    if uses_other_columns:
         problem = "joins by a column outside the PRIMARY KEY, so a deletion that has only that key ends no version"
         revision = replace(revision, caveat=f"{problem}. Join by the key, or let deletions carry the whole row")
     waited = after_waiting(left.times, times[0], awaited.lag - times[0].lag)
@@ -230,7 +230,7 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
 
 
 def _same_key(key: str, kind: str) -> str:
-    """DuckDB 2.0 crashes when it runs the plan of an ASOF JOIN by lists or structs again. Their sort keys are flat."""
+    """SQL that compares a key. Lists and structs use sort keys, or DuckDB 2.0 crashes when it reuses the plan."""
     is_nested = python_type(kind) in (list, dict, Any)
     flat = "if({0} IS NULL, NULL, create_sort_key({0}, 'ASC NULLS LAST'))" if is_nested else "{0}"
     return f"{flat.format(f'__l.{key}')} = {flat.format(f'__r.{key}')}"
