@@ -17,7 +17,7 @@ from rainband.beam.records import Name, Queue
 from rainband.beam.times import LAST_S, MAX, just_before, micros_of
 
 AGENDA = "agenda"
-PARKED = ("parked",)  # the timers that wait for elements of the lane, each after the watermark that it needs
+PARKED = ("parked",)  # timers that wait for the lane's elements, as pairs of the needed watermark and a name
 SLOT = 10**6
 BATCH_SLOT = 3600 * 10**6  # bounded input has no watermark before its end
 
@@ -83,7 +83,7 @@ class Agenda:
             yield Due(key, window, is_real, at, watermark, now)
 
     def resume(self) -> None:
-        """Fire the timers that no waiting element is before any more."""
+        """Fire the parked timers that no longer have an earlier element waiting."""
         parked, watermark = sorted(self.records.items(PARKED)), self.operator.watermark()
         self.records.delete(PARKED)
         for needed, name in parked:

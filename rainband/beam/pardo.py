@@ -27,7 +27,7 @@ Work = tuple[Tuple | None, list[Group]]
 WAITING = ("waiting",)
 BUNDLE_BYTES = 4 << 20
 FILE_BYTES = 32 << 20
-GRACE_S = 60.0
+GRACE_S = 60.0  # how long other tasks get to read a complete side window
 
 
 class ParDo(StageOperator):
@@ -50,7 +50,8 @@ class ParDo(StageOperator):
             try:
                 yield
             finally:
-                if self.removes_sides:  # for `move_horizon`
+                # Before any watermark, a real timer gets the last call's time, which must not move the horizon.
+                if self.removes_sides:
                     self.scope.time = MIN / 1e6
 
     def accept(self, work: Iterable[Work]) -> None:
@@ -81,9 +82,9 @@ class ParDo(StageOperator):
             self.scope.set_real_timer(self.scope.now(), ("horizon",))
 
     def move_horizon(self) -> None:
-        """A call in real time has the time of the lowest hold, but until the first watermark that of the last call.
+        """Advance the time before which side windows are removed. In a real timer, `scope.time` is the lowest hold.
 
-        After an update, all tasks get the side inputs of the first one, which does not know their holds. So it keeps
+        After an update, all tasks get the side inputs of the first task, which does not know their holds. So it keeps
         the windows that are not complete, and gives the other tasks time to read those that are.
         """
         horizon = micros_of(min(self.scope.time, self.scope.clock, self.sides.clock())) - self.lateness

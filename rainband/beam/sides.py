@@ -23,7 +23,7 @@ Need = tuple[tuple[str, bytes, int], ...]
 """What an element reads of the side inputs: for each its tag, a window, and the end of that window."""
 
 LOOK_S = 0.05
-REMOVED = ("", b"", b"")  # the entry of the state that has a time for a version, and no values
+REMOVED = ("", b"", b"")  # in place of a version, this entry has the time before which all windows were removed
 
 
 class Sides:

@@ -250,7 +250,7 @@ class Worker:
         may be responsible for them now.
         """
         for address in [known for known in self.outboxes if known not in addresses]:
-            # What waits for a fuller frame must be among the unconfirmed, or its trees would have to time out.
+            # `drop` returns only what the link has. Trees of tuples and acks left in the outbox would time out.
             self.flusher.send_now(address)
             for kept in self.links.drop(address):
                 if isinstance(kept, UnconfirmedAcks):

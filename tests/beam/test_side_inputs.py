@@ -128,7 +128,7 @@ def test_the_first_watermark_removes_no_side_window_for_which_an_element_waits(m
             operator.scope.set_real_timer(0, ("horizon",))
 
     monkeypatch.setattr(Stateful, "wake", wake)
-    monkeypatch.setattr(Sides, "clock", lambda sides: math.inf, raising=False)  # only the hold protects the window
+    monkeypatch.setattr(Sides, "clock", lambda sides: math.inf)  # only the hold protects the window
     side = Stream().add_elements([at(11, 1)]).advance_watermark_to(10)
     for _ in range(5):
         side.advance_processing_time(1)
@@ -158,8 +158,8 @@ def test_the_side_window_of_an_element_in_any_task_outlives_an_update(is_kept, m
     monkeypatch.setattr(LocalCluster, "submit", lambda *both: started.extend(both) or submit(*both))
     monkeypatch.setattr(RainbandResult, "wait_until_finish", lambda result: None)
     if not is_kept:
-        monkeypatch.setattr(Sides, "clock", lambda sides: math.inf, raising=False)
-        monkeypatch.setattr(pardo, "GRACE_S", 0, raising=False)
+        monkeypatch.setattr(Sides, "clock", lambda sides: math.inf)
+        monkeypatch.setattr(pardo, "GRACE_S", 0)
     stream = Stream().advance_watermark_to(10, "side").add_elements([at(1, "a"), at(11, "b")], "main")
     stream.advance_watermark_to(100, "main")
     for number in range(30):

@@ -6,8 +6,8 @@ DIRECTORY has `case.json`: {"end": numbers in the source, "sinks": [names], "tra
 where it is missing), "faults": [{"at", "until", "spout"}]}, and the journals `emitted`, `acked`, `relayed`, `sunk-NAME`
 with lines `number time`. One source emits 0, 1, 2 … in this order. A fault begins at the monotonic time `at` and is
 mended at `until`; `spout` says that it took the source's process with it, whose successor then goes back to what was
-stored up to STORED_S before, not counting stalls. A fault with "replays" may repeat a root so many times, not
-only once. A case that lets trees time out on purpose also has "timeout_s".
+stored up to STORED_S before, not counting stalls. A fault with "replays" may repeat a root that many times, not
+just once. A case that lets trees time out on purpose also has "timeout_s".
 
 lost          numbers that some sink never saw
 false_acks    acks of a number that some sink had not executed since it was last emitted: acked without full processing

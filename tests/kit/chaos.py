@@ -430,10 +430,10 @@ class Case:
         return at
 
     def fault_that_moves(self, staying: int) -> float:
-        """Note a fault after which the tasks of lost workers move, while so many other workers stay.
+        """Note a fault after which the tasks of lost workers move, while `staying` other workers survive.
 
-        Those hear of the move one after another, and each then fails what it has sent to the old place. That may be
-        the replay which another has caused.
+        The survivors hear of the move one after another, and each then fails the tuples that it has sent to the old
+        place. Those may be replays that an earlier survivor has caused.
         """
         at = self.fault()
         self.faults[-1]["replays"] = staying
