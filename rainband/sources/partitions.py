@@ -32,7 +32,7 @@ class Trouble:
         self.pause_s = 0.0
 
     def note(self, error: Exception, now: float) -> None:
-        self.pause_s = min(2 * self.pause_s, PAUSE_MAX_S) if self.why else PAUSE_MIN_S
+        self.pause_s = min(max(2 * self.pause_s, PAUSE_MIN_S), PAUSE_MAX_S) if self.why else PAUSE_MIN_S
         self.why, self.until = str(error) or type(error).__name__, now + self.pause_s
 
 
