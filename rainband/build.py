@@ -48,7 +48,7 @@ HOT = (
     "rainband/streams/links.py",
     "rainband/streams/operators.py",
     "rainband/streams/panes.py",
-    "rainband/state/clocks.py",
+    "rainband/watermarks/progress.py",
     "rainband/worker/trees/due_trees.py",
     "rainband/worker/tasks/outage.py",
     "rainband/worker/tasks/retries.py",

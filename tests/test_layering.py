@@ -26,8 +26,9 @@ LAYERS = (
     ("packaging",),
     ("acker",),
     ("messaging",),
-    ("state",),
     ("cluster",),
+    ("state", "watermarks"),
+    ("checkpoints",),
     ("host",),
     ("worker", "supervisor", "nimbus", "client"),
     ("local", "testing"),
@@ -53,7 +54,8 @@ LAUNCHERS = {"beam/launching.py"}  # it reads settings, keys and requirements, a
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary
 
 # Each folder of the worker may import those before it; "" are the files beside the folders.
-WORKER_FOLDERS = ("letters", "flow", "trees", "tasks", "offloop", "reporting", "storage", "", "process")
+WORKER_FOLDERS = ("letters", "flow", "trees", "tasks", "offloop", "reporting", "", "checkpointing", "process")
+ABOVE_CHECKPOINTING = {"worker.py", "probes.py"}  # the only files beside the folders that may import it
 
 HOMES = {
     "apache_beam": {"beam"},
@@ -63,9 +65,9 @@ HOMES = {
     "confluent_kafka": {"connections", "formats", "sinks", "sources"},
     "zmq": {"messaging", "host"},  # host: the channel between a supervisor and its workers
     "kazoo": {"cluster"},
-    "fsspec": {"cluster", "sinks", "sources"},
+    "fsspec": {"checkpoints", "cluster", "sinks", "sources"},
     "pathspec": {"packaging"},
-    "sqlite3": {"cluster", "demo"},  # demo: its bolts stand for a user's own, with the user's own database
+    "sqlite3": {"checkpoints", "cluster", "demo"},  # demo: its bolts stand for a user's, with their own database
     "psutil": {"supervisor", "storm", "editor"},
     "subprocess": {"supervisor", "storm", "editor"},
     "multiprocessing": {"supervisor"},
@@ -96,7 +98,7 @@ PURE = (
     "groupings/specs.py",
     "metrics/histogram.py",
     "metrics/summary.py",
-    "state/clocks.py",
+    "watermarks/progress.py",
     "state/collections.py",
     "state/rows.py",
     "state/tables.py",
@@ -203,6 +205,8 @@ def folder_faults(path: Path, tree: ast.Module) -> Iterator[str]:
     if room_of(path) != "worker" or path.name == "__main__.py":
         return
     own = WORKER_FOLDERS.index(path.relative_to(PACKAGE / "worker").parent.name)
+    if path.name in ABOVE_CHECKPOINTING:
+        own = WORKER_FOLDERS.index("checkpointing")
     for node in tree.body:
         if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("rainband.worker."):
             parts = (node.module or "").split(".")[2:]

@@ -7,13 +7,13 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from rainband.checkpoints.mapping import Claims, keeps_nothing, savepoint_of_positions
 from rainband.client.blobs import Control
 from rainband.client.running import Running
 from rainband.client.savepoints import Adjustments
 from rainband.errors import TopologyNotFound
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import Outcome
-from rainband.state.claims import Claims, keeps_nothing, savepoint_of_positions
 from rainband.topology.plan import ComponentPlan, Plan
 
 

@@ -16,6 +16,5 @@ Invariants
 Backends: `memory_store` (one process, tests), `sqlite_store` (one Nimbus, a file), `zookeeper_store` (several Nimbuses,
 with `zookeeper_connection` and `zookeeper_election`). `election` decides who leads, and how long a leader may rely on
 it. `positions` is a separate store for workers, with the positions of the spouts on this host. Used by nimbus/ (store,
-blobs, election), worker/ (positions) and local/ (memory). Apart from the demo, only this package opens SQLite files,
-and only this package uses kazoo.
+blobs, election), worker/ (positions) and local/ (memory). Only this package uses kazoo.
 """

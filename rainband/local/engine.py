@@ -16,6 +16,7 @@ from random import Random
 
 import msgspec
 
+from rainband.checkpoints.files import StateFiles
 from rainband.client.blobs import PIECE_BYTES
 from rainband.client.deploys import rollback_target
 from rainband.clock import Clock
@@ -52,15 +53,14 @@ from rainband.records.requests import (
 )
 from rainband.records.states import GetStates, States
 from rainband.records.statistics import TopologySummary
-from rainband.state.files import StateFiles
 from rainband.topology.graph import Topology
 from rainband.topology.plan import Plan
 from rainband.topology.secrets import Secrets
 from rainband.topology.sources import FixedRows
+from rainband.worker.checkpointing.savepoints import check_savepoint
 from rainband.worker.reporting.answers import answer_to
 from rainband.worker.reporting.diagnostics import SlowCalls, UnsettledTuples
 from rainband.worker.reporting.stacks import python_stacks
-from rainband.worker.savepoints import check_savepoint
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.worker import Worker

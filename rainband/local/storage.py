@@ -21,14 +21,17 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
+from rainband.checkpoints.database import move_database
+from rainband.checkpoints.files import LETTERS, MemoryStateFiles, StateFiles
+from rainband.checkpoints.mapping import Claims, savepoint_of_positions
+from rainband.checkpoints.positions import decode_position, pickle_types_of
+from rainband.checkpoints.storage import HostStateFiles
 from rainband.client.blobs import Control, upload
 from rainband.client.savepoints import Adjustments
 from rainband.cluster.blobs import Blobs, DirectoryBlobs, MemoryBlobs
 from rainband.cluster.memory_store import MemoryStore
 from rainband.cluster.positions import MemoryPositions, PositionStore
 from rainband.cluster.sqlite_store import sync_directory
-from rainband.cluster.state_database import move_database
-from rainband.cluster.state_files import HostStateFiles
 from rainband.cluster.store import Change, Put
 from rainband.errors import StoreError, state_not_writable
 from rainband.host.directories import database_path, write_file
@@ -37,11 +40,8 @@ from rainband.nimbus.handover import carried
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.letters import letters_key
 from rainband.records.placement import Assignment
-from rainband.state.claims import Claims, savepoint_of_positions
-from rainband.state.files import LETTERS, MemoryStateFiles, StateFiles
 from rainband.supervisor.disk import take_lock
 from rainband.topology.plan import Plan
-from rainband.worker.savepoints import decode_position, pickle_types_of
 
 PLAN, CHECKPOINT, POSITIONS, RUN = "plan", "checkpoint", "positions", "run"
 

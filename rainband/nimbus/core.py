@@ -14,6 +14,7 @@ from functools import partial
 
 import msgspec
 
+from rainband.checkpoints.mapping import Claims
 from rainband.cluster.blobs import Blobs
 from rainband.cluster.store import Put, Store
 from rainband.config.settings import Config
@@ -69,7 +70,6 @@ from rainband.records.requests import (
     Upload,
 )
 from rainband.records.statistics import NOT_REBALANCED, Statistics
-from rainband.state.claims import Claims
 from rainband.topology.plan import Plan
 
 TOPOLOGIES_MAX = 10_000

@@ -11,12 +11,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from rainband.checkpoints.mapping import Claims, savepoint_of_positions
 from rainband.errors import Refused
 from rainband.messaging.positions import is_by_partition, joined
 from rainband.nimbus.entries import Successor
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.letters import letters_key
-from rainband.state.claims import Claims, savepoint_of_positions
 from rainband.topology.plan import Plan
 
 

@@ -7,6 +7,8 @@ from typing import Any, NamedTuple
 from rainband.topology.plan import ComponentPlan
 
 KEPT_BY_KEY = frozenset(("_open", "_sessions", "_last_closed", "_since", "_lefts", "_rights"))
+TIMERS = "<timers>"
+TIMER_PARTS = "<timers"  # how the names of all parts begin whose rows are ((key, name), time): see waits.py
 
 
 class PairKey(NamedTuple):

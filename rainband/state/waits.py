@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 from rainband.clock import SystemClock, to_seconds
 from rainband.errors import StateRefused, UsageError, ValueRefused
-from rainband.state.files import TIMER_PARTS
+from rainband.state.keys import TIMER_PARTS
 from rainband.state.rows import ABSENT
 from rainband.state.tables import Call
 from rainband.state.timers import CheckpointTimers, OtherTimers

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 
-from rainband.cluster.state_files import RemoteStateFiles
+from rainband.checkpoints.storage import RemoteStateFiles
 from rainband.errors import RainbandError
 from rainband.host.directories import CONTROL, ENDED, WARM, read_plan
 from rainband.supervisor.disk import SupervisorDisk

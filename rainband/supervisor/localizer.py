@@ -17,7 +17,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from rainband.cluster.state_files import RemoteStateFiles
+from rainband.checkpoints.assignments import check_piece
+from rainband.checkpoints.storage import RemoteStateFiles
 from rainband.errors import InvalidTopology, RainbandError, Refused, StoreError
 from rainband.host.directories import BUNDLE, PLAN, STATE, home_of, read_plan, write_file
 from rainband.host.downloads import PIECE_BYTES, Call, download
@@ -25,7 +26,6 @@ from rainband.host.sent_files import note_sent
 from rainband.packaging.bundle import is_opened, open_again, open_bundle
 from rainband.records.requests import Download, GetTopology, StateCopied, Upload
 from rainband.records.statistics import TopologySummary
-from rainband.state.shares import check_piece
 from rainband.supervisor.environments import prepare_environment
 from rainband.topology.plan import Plan
 

@@ -9,7 +9,7 @@ there are no queues between threads and no locks. The folders follow the path of
     tasks/      the user's spouts and bolts, and the loops that call them
     offloop/    async and blocking components, whose calls run outside the worker's loop
     reporting/  the worker's reports about itself: heartbeats, errors, diagnostics
-    storage/    writes checkpoints, and keeps state on disk within a memory budget
+    checkpointing/  takes checkpoints, restores from them, and keeps state on disk within a memory budget
     process/    the operating system process around the worker: arguments, supervisor, log
 
 Each folder imports only those above it. `wiring.py` connects the tasks according to the assignment, and reconnects them

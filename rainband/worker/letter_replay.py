@@ -12,12 +12,12 @@ from rainband.errors import Refused, describe_error
 from rainband.records.letters import Replayed, ReplayLetters, ReplayProgress
 from rainband.topology.streams import DEAD_LETTERS
 from rainband.topology.tuples import make_tuple
-from rainband.worker.clocks import WorkerClocks
 from rainband.worker.flow.spout_turns import time_of
 from rainband.worker.letters.fitting import input_for, row_for
 from rainband.worker.letters.kept import KeptLetter, decode_letter
 from rainband.worker.letters.letter import Letter
 from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.watermarks import WorkerClocks
 from rainband.worker.wiring import Wiring
 
 AT_ONCE = 2000  # letters per question, so that a replay neither stalls the worker nor floods an inbox

@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable, Mapping
 from typing import Any, Protocol
 
+from rainband.checkpoints.files import LETTERS
+from rainband.checkpoints.positions import decode_position
 from rainband.errors import ValueRefused
 from rainband.host.heartbeat_budget import PositionTurns
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.records.letters import letters_key
-from rainband.state.files import LETTERS
 from rainband.worker.offloop.calls import OffLoopCalls
-from rainband.worker.savepoints import decode_position
 from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.local_task import LocalBolt, LocalTask
 from rainband.worker.tasks.turns import OnError

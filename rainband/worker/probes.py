@@ -16,7 +16,7 @@ import msgspec
 from rainband.errors import WireError, without_passwords
 from rainband.records.probes import AskProbe, MarkerPassed, ProbeProgress, TaskDelay
 from rainband.topology.probing import consumers_of
-from rainband.worker.checkpoints import MARKER
+from rainband.worker.checkpointing.protocol import MARKER
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.flow.targets import Target
 from rainband.worker.tasks.bolts import BoltTask

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from rainband.checkpoints.files import StateFiles
 from rainband.clock import Clock
 from rainband.errors import StoreError
 from rainband.groupings.specs import CustomGrouping
 from rainband.messaging.network import Network
-from rainband.state.files import StateFiles
 from rainband.topology.secrets import Secrets
 from rainband.worker.lifecycle import SpoutPositions
 from rainband.worker.tasks.instruments import Instruments

@@ -18,7 +18,6 @@ from rainband.groupings.choosers import Chooser, Keyed, LocalOrShuffle, make_cho
 from rainband.groupings.specs import ALL, CUSTOM, FIELDS, GLOBAL, KEYED_KINDS, LOCAL_OR_SHUFFLE, SPREADING_KINDS
 from rainband.metrics.histogram import Histogram
 from rainband.metrics.keys import HotKeys
-from rainband.state.clocks import SpoutClock
 from rainband.state.tables import Call
 from rainband.topology.components import (
     Bolt,
@@ -34,6 +33,7 @@ from rainband.topology.context import TopologyContext
 from rainband.topology.plan import ACKER, ComponentPlan, InputPlan, Plan
 from rainband.topology.stateful import FAILS, FAILS_WITHOUT_STATE
 from rainband.topology.tuples import Source
+from rainband.watermarks.progress import SpoutClock
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter, SpoutEmitter
 from rainband.worker.flow.outbox import Outbox
 from rainband.worker.flow.outputs import OutputStream, Route

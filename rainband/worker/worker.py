@@ -22,6 +22,7 @@ from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.topology.plan import Plan
 from rainband.topology.tuples import Tuple, make_tuple
+from rainband.worker.checkpointing.state_keeper import StateKeeper
 from rainband.worker.fencing import fencing_token
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.flow.inbound import Inbound
@@ -40,7 +41,6 @@ from rainband.worker.reporting.errors import ErrorReports
 from rainband.worker.reporting.heartbeat import held_errors, report_work, task_count
 from rainband.worker.reporting.state_answers import StateAnswers
 from rainband.worker.reporting.user_errors import UserErrors
-from rainband.worker.state_keeper import StateKeeper
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.loads import ShuffleLoads
 from rainband.worker.tasks.local_spout import LocalSpout

@@ -9,8 +9,8 @@ from moto.server import ThreadedMotoServer
 
 from kit.sinks import write_values
 from rainband import UsageError
+from rainband.checkpoints.storage import RemoteStateFiles
 from rainband.cluster.remote_bundles import RemoteBundles
-from rainband.cluster.state_files import RemoteStateFiles
 from rainband.errors import StoreError
 from rainband.sinks import FileSink
 from rainband.sources import FileSpout

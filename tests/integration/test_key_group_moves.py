@@ -7,11 +7,11 @@ import pytest
 from msgspec.structs import replace
 
 from rainband import LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
-from rainband.cluster.state_tables import DatabaseTable
+from rainband.checkpoints.assignments import needed_files, selected
+from rainband.checkpoints.database_tables import DatabaseTable
+from rainband.checkpoints.parts import part_records
+from rainband.checkpoints.preloading import preload
 from rainband.state.disk.stored import decode_row, encode_rows
-from rainband.state.parts import part_records
-from rainband.state.shares import needed_files, selected
-from rainband.worker.storage.preloading import preload
 
 KEYS = 600
 script = []
@@ -65,8 +65,8 @@ def job(bolt=None, tasks=2, name="sums", workers=1, memory_mb=1):
 
 @pytest.fixture
 def cluster(monkeypatch):
-    monkeypatch.setattr("rainband.worker.disk_state.ROWS_SHARE", 0.05)
-    monkeypatch.setattr("rainband.worker.storage.disk_tables.RECORD_BYTES", 20)
+    monkeypatch.setattr("rainband.worker.checkpointing.disk_state.ROWS_SHARE", 0.05)
+    monkeypatch.setattr("rainband.worker.checkpointing.disk_tables.RECORD_BYTES", 20)
     script.clear()
     with LocalCluster(virtual_clock=True, supervisors=1, slots=3, burst=50, check_values=False) as made:
         yield made
@@ -187,7 +187,7 @@ def test_keys_are_found_after_their_class_has_got_a_field(cluster, monkeypatch, 
 
 
 def test_the_checkpoint_of_a_restart_stays_whole_for_a_return_to_it(cluster, monkeypatch):
-    monkeypatch.setattr("rainband.worker.storage.file_chain.series", lambda number, length: number)
+    monkeypatch.setattr("rainband.checkpoints.file_chain.series", lambda number, length: number)
     deploy(cluster, job())
     add(cluster, range(20))
     cluster.kill_worker()

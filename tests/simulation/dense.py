@@ -18,13 +18,13 @@ from unittest.mock import patch
 
 import msgspec
 
+from rainband.checkpoints import file_chain
 from rainband.clock import VirtualClock
 from rainband.messaging.memory_network import MemoryHub
 from rainband.nimbus.checkpoints import TopologyCheckpoints
 from rainband.records.heartbeats import WorkerState
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
-from rainband.worker import disk_state
-from rainband.worker.storage import disk_chain, disk_tables, file_chain
+from rainband.worker.checkpointing import disk_chain, disk_state, disk_tables
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker

@@ -5,6 +5,7 @@ import shutil
 import threading
 from pathlib import Path
 
+from rainband.checkpoints.assignments import needed_files, selected
 from rainband.client.savepoints import UNCHANGED
 from rainband.client.submission import deliver
 from rainband.errors import ClusterUnavailable, RainbandError
@@ -12,11 +13,10 @@ from rainband.host.directories import database_path
 from rainband.messaging.rpc import error_of
 from rainband.records.deploys import LoadResult
 from rainband.records.requests import Failure, Piece
-from rainband.state.shares import needed_files, selected
 from rainband.topology.plan import Plan
+from rainband.worker.checkpointing.savepoints import check_savepoint
 from rainband.worker.process.savepoint_files import SavepointFiles
 from rainband.worker.process.warm_up import take_over, warm_up
-from rainband.worker.savepoints import check_savepoint
 from simulation.client import ASK_S
 
 LOAD_S = (0.1, 0.5, 4.0)  # the last is so long that another round follows

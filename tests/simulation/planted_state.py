@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
+from rainband.checkpoints.snapshot import Cut
 from rainband.messaging.topology_numbers import topology_number
 from rainband.state.rows import Row, Rows
 from rainband.worker import worker
-from rainband.worker.checkpoints import WorkerCheckpoints
+from rainband.worker.checkpointing.protocol import WorkerCheckpoints
 from rainband.worker.lifecycle import ComponentLifecycle
 from rainband.worker.offloop.bolts import OffLoopBoltTask
 from rainband.worker.offloop.sinks import SinkTask
 from rainband.worker.tasks.retries import RetryQueue
 from rainband.worker.tasks.retrying import RetryingTask
-from rainband.worker.tasks.saving import Cut
 from rainband.worker.tasks.transactions import TransactionEmitter
 from simulation.planted import SPREAD, bug, faulty, put
 from simulation.planted_bounds import BUGS

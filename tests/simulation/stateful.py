@@ -19,11 +19,11 @@ from typing import Any
 
 import msgspec
 
+from rainband.checkpoints.files import INPUTS, SINK, SPOUT, MemoryStateFiles
+from rainband.checkpoints.parts import part_records
 from rainband.errors import StoreError
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.placement import Assignment
-from rainband.state.files import INPUTS, SINK, SPOUT, MemoryStateFiles
-from rainband.state.parts import part_records
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt, ReliableSpout, Sink, StatefulBolt
 from rainband.topology.context import TopologyContext

@@ -20,9 +20,9 @@ from rainband.errors import ArgumentForgotten, EmitRefused, ValueRefused
 from rainband.messaging.columns import surely_sendable
 from rainband.messaging.packing import pack_row
 from rainband.messaging.values import PLAIN_TYPES, check_value
-from rainband.state.clocks import AHEAD_MAX_S, BEGINNING, SpoutClock
 from rainband.topology import advice
 from rainband.topology.tuples import CLOSED, Source, Tuple
+from rainband.watermarks.progress import AHEAD_MAX_S, BEGINNING, SpoutClock
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.flow.run_queue import Cause
 from rainband.worker.flow.spout_turns import Turn, position_of_time, time_of

@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterable, Iterator
 
+from rainband.checkpoints.files import LETTERS, SavedRows
+from rainband.checkpoints.mapping import Claims
 from rainband.errors import Refused
 from rainband.groupings.specs import FIELDS, GLOBAL
-from rainband.state.claims import Claims
-from rainband.state.files import LETTERS, SavedRows
 from rainband.topology.plan import InputPlan, Plan
 from rainband.worker.letters.kept import KeptLetter, decode_letter, encode_letter
 from rainband.worker.letters.letter import Letter

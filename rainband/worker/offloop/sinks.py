@@ -14,8 +14,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from rainband.checkpoints.files import SINK, encode_record
+from rainband.checkpoints.snapshot import Cut, Restoring
 from rainband.errors import FailTuple, UsageError, describe_error
-from rainband.state.files import SINK, encode_record
 from rainband.state.inputs import inputs_of
 from rainband.topology.batches import Batch
 from rainband.topology.tuples import Tuple
@@ -23,7 +24,6 @@ from rainband.worker.offloop.call import CallsInFlight, OffLoopCall
 from rainband.worker.offloop.gathering import Gathering, weight_of
 from rainband.worker.offloop.runners import CallRunner
 from rainband.worker.tasks.retries import RetryQueue, retry_delay_s
-from rainband.worker.tasks.saving import Cut, Restoring
 from rainband.worker.tasks.status import TaskStatus
 from rainband.worker.tasks.transactions import TransactionEmitter, TransactionTask
 

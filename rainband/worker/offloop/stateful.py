@@ -15,10 +15,10 @@ from typing import Any
 
 from rainband.acker.tree import Tree, anchor_of_all
 from rainband.errors import Refused, describe_error
-from rainband.state.clocks import END
 from rainband.state.disk.cached_rows import CachedRows
 from rainband.state.rows import ABSENT
 from rainband.topology.tuples import Tuple
+from rainband.watermarks.progress import END
 from rainband.worker.letters.letter import Letter
 from rainband.worker.offloop.call import CURRENT_CALL, CallsInFlight, OffLoopCall
 from rainband.worker.offloop.runners import CallRunner

@@ -20,10 +20,10 @@ from rainband.host.directories import LOAD_CHECK, LOAD_RESULT, write_file
 from rainband.packaging.bundle import load_component
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.topology.plan import Plan
+from rainband.worker.checkpointing.savepoints import check_savepoint
 from rainband.worker.process.code import enter_code, new_instance
 from rainband.worker.process.savepoint_files import NimbusConnection, SavepointFiles
 from rainband.worker.process.warm_up import warm_up
-from rainband.worker.savepoints import check_savepoint
 
 LOOK_S = 0.1
 NICENESS = 5  # the workers that still run come first

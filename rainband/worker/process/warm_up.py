@@ -16,15 +16,15 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from rainband.cluster.state_database import move_database
+from rainband.checkpoints.assignments import needed_files
+from rainband.checkpoints.database import move_database
+from rainband.checkpoints.preloading import preload
 from rainband.host.directories import database_path, home_of, is_id, warm_directory
 from rainband.host.downloads import Call
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import WarmUp
-from rainband.state.shares import needed_files
 from rainband.topology.plan import Plan
 from rainband.worker.process.savepoint_files import SavepointFiles
-from rainband.worker.storage.preloading import preload
 
 
 def warm_up(topologies: Path, savepoint: Checkpoint, plan: Plan, future: WarmUp, call: Call) -> None:

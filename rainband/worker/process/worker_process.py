@@ -30,9 +30,11 @@ from typing import NoReturn
 import msgspec
 
 from rainband.build import compiled
+from rainband.checkpoints.assignments import needed_files
+from rainband.checkpoints.files import StateFiles
+from rainband.checkpoints.storage import HostStateFiles, RemoteStateFiles
 from rainband.clock import SystemClock
 from rainband.cluster.positions import PositionStore
-from rainband.cluster.state_files import HostStateFiles, RemoteStateFiles
 from rainband.errors import RainbandError, Refused, describe_error
 from rainband.groupings.specs import CustomGrouping
 from rainband.host.directories import (
@@ -60,8 +62,6 @@ from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerStat
 from rainband.records.placement import Assignment
 from rainband.records.questions import AskProfile, AskStacks, SetLogLevel, StacksText
 from rainband.records.requests import Request, Response
-from rainband.state.files import StateFiles
-from rainband.state.shares import needed_files
 from rainband.topology.plan import Plan
 from rainband.topology.secrets import Secrets
 from rainband.worker.offloop.runners import AsyncCallRunner

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rainband.records.heartbeats import EventClock, StateSize
-from rainband.state.clocks import BEGINNING, END, BoltClock
 from rainband.topology.stateful import named
+from rainband.watermarks.progress import BEGINNING, END, BoltClock
 from rainband.worker.tasks.side_inputs import SideInputTask
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.tasks.stateful import StatefulTask
 
 if TYPE_CHECKING:
-    from rainband.worker.clocks import WorkerClocks
+    from rainband.worker.watermarks import WorkerClocks
 
 SLOW_ROW_S = 1.0
 ROWS = "rows in flight"

@@ -13,6 +13,7 @@ from typing import Any, Final
 from mypy_extensions import i64, mypyc_attr
 
 from rainband.acker.tree import Tree, anchor_of_all
+from rainband.checkpoints.snapshot import Cut, Restoring
 from rainband.errors import EmitRefused, FailTuple, Refused, describe_error
 from rainband.metrics.histogram import CallTimes, Histogram
 from rainband.metrics.keys import SAMPLE_S, HotKeys
@@ -24,7 +25,6 @@ from rainband.worker.flow.run_queue import Cause
 from rainband.worker.flow.task_runner import TaskRunner
 from rainband.worker.letters.letter import Letter
 from rainband.worker.tasks.return_check import check_returned
-from rainband.worker.tasks.saving import Cut, Restoring
 from rainband.worker.tasks.single_tries import SingleTries
 from rainband.worker.tasks.status import TaskStatus
 from rainband.worker.tasks.turns import PIECE_MAX, PIECES, SLOW_CALL_S, TURN_S, OnError, OnFailedTry, adapted_budget

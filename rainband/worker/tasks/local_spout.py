@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from rainband.state.files import SPOUT
+from rainband.checkpoints.files import SPOUT
+from rainband.checkpoints.snapshot import Cut, Restoring
 from rainband.worker.tasks.feeding import SpoutFeed, without_notes
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.replay import ReplayingSpout
-from rainband.worker.tasks.saving import Cut, Restoring
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.trees.pending_limit import PendingLimit
 

@@ -8,14 +8,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from rainband.checkpoints.files import LETTERS, UNREAD
+from rainband.checkpoints.snapshot import Cut, Restoring
 from rainband.records.heartbeats import TaskCount
-from rainband.state.files import LETTERS, UNREAD
 from rainband.topology.context import TopologyContext
 from rainband.topology.mailbox import Mailbox
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.letters.store import LetterStore
 from rainband.worker.tasks.bolts import BoltTask
-from rainband.worker.tasks.saving import Cut, Restoring
 from rainband.worker.tasks.spouts import SpoutTask
 
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 from math import isfinite, nextafter
 from typing import Any, NamedTuple
 
+from rainband.checkpoints.snapshot import Cut
 from rainband.errors import Refused
-from rainband.state.clocks import BEGINNING, END
 from rainband.state.timers import OtherTimers
+from rainband.watermarks.progress import BEGINNING, END
 from rainband.worker.letters.letter import Letter
-from rainband.worker.tasks.saving import Cut
 from rainband.worker.tasks.stateful import Fired, StatefulTask
 
 ROUNDING_S = 1e-6  # so that a timer is due when the worker wakes for it

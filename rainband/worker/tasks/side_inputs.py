@@ -13,12 +13,12 @@ from __future__ import annotations
 from typing import Any
 
 from rainband.acker.tree import Tree
-from rainband.state.clocks import BEGINNING
-from rainband.state.files import CAUGHT_UP, ORDERED
+from rainband.checkpoints.files import CAUGHT_UP, ORDERED
+from rainband.checkpoints.snapshot import Cut, Restoring
 from rainband.state.rows import ABSENT
 from rainband.topology.tuples import Tuple
+from rainband.watermarks.progress import BEGINNING
 from rainband.worker.tasks.other_timers import OtherTimersTask
-from rainband.worker.tasks.saving import Cut, Restoring
 from rainband.worker.tasks.transactions import TransactionTask
 
 KEPT_MAX = 50_000  # with so many tuples in one task, the spouts that feed no side input pause

@@ -21,11 +21,12 @@ from typing import Any, Final
 from mypy_extensions import i64, mypyc_attr
 
 from rainband.acker.tree import Tree, TreeGroup
+from rainband.checkpoints.files import CLOCK, ORDERED
+from rainband.checkpoints.snapshot import Cut, Restoring
 from rainband.errors import StateRefused
 from rainband.groupings.hashing import plain_key
-from rainband.state.clocks import BEGINNING, END
-from rainband.state.files import CLOCK, ORDERED, TIMERS
 from rainband.state.inputs import inputs_of
+from rainband.state.keys import TIMERS
 from rainband.state.misspelling import Misspellings
 from rainband.state.operator import Operator
 from rainband.state.reading import state_of
@@ -35,11 +36,11 @@ from rainband.state.tables import SavedPart, Table
 from rainband.state.timers import Timers, items_below
 from rainband.state.waits import HOLDS, Waits
 from rainband.topology.tuples import Source, Tuple
+from rainband.watermarks.progress import BEGINNING, END
 from rainband.worker.letters.letter import Letter, letter_of
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.retries import EXECUTE, NO_KEY, FailedWork, RetryQueue
 from rainband.worker.tasks.return_check import check_returned
-from rainband.worker.tasks.saving import Cut, Restoring
 from rainband.worker.tasks.transactions import TransactionEmitter, TransactionTask
 from rainband.worker.trees.due_trees import DueTrees
 

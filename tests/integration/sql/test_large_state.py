@@ -43,7 +43,7 @@ def has_evicted_records(engine):
     ids=["totals", "window", "join"],
 )
 def test_state_leaves_memory_and_survives_a_kill_and_other_tasks(tmp_path, monkeypatch, query):
-    monkeypatch.setattr("rainband.worker.disk_state.ROWS_SHARE", 0.02)
+    monkeypatch.setattr("rainband.worker.checkpointing.disk_state.ROWS_SHARE", 0.02)
     monkeypatch.setattr("rainband.sql.running.hold.INLINE_BYTES", 0)
     monkeypatch.setattr("rainband.sql.running.hold.MERGE_BYTES", 2000)
     script = table(tmp_path, "a", rows(0, 600), follow=True, batch_rows=60)

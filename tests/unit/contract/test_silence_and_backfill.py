@@ -3,8 +3,8 @@
 import pytest
 
 from rainband import JoinBolt, LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder, Tumbling, WindowedBolt
-from rainband.state import clocks
 from rainband.state.tables import Call, ValueTable
+from rainband.watermarks import progress as clocks
 
 
 class Fed(ReliableSpout):

@@ -3,6 +3,7 @@
 import pytest
 
 from rainband import Bolt, LocalCluster, Refused, State, StatefulBolt, TopologyBuilder
+from rainband.checkpoints.identity import difference
 from rainband.client import deploys, verification
 from rainband.client.previews import expected_savepoint, outcomes
 from rainband.client.savepoints import Adjustments
@@ -18,7 +19,6 @@ from rainband.sources import (
     SqlSpout,
     WebhookSpout,
 )
-from rainband.state.identity import difference
 from rainband.streams import StreamBuilder
 
 ORDER = {"user": "ann", "shop": "a", "cents": 100}

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from kit.clusters import WALL, heartbeat, word_count
 from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder
+from rainband.checkpoints.files import MemoryStateFiles
 from rainband.client import drains
 from rainband.cluster.blobs import MemoryBlobs
 from rainband.cluster.memory_store import MemoryStore
@@ -15,7 +16,6 @@ from rainband.nimbus.core import NimbusCore
 from rainband.records.drains import Drain
 from rainband.records.requests import GetCluster, GetTopology, Rebalance, Submit, Upload
 from rainband.sources import IterableSpout
-from rainband.state.files import MemoryStateFiles
 
 
 class Count(StatefulBolt):

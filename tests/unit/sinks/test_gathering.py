@@ -9,11 +9,11 @@ import pytest
 from msgspec import UNSET
 
 from rainband import LocalCluster, TopologyBuilder, Tuple
+from rainband.checkpoints.files import INPUTS, decode_records, encode_record
+from rainband.checkpoints.pieces import END
 from rainband.sinks import SqlSink
 from rainband.sources import IterableSpout
-from rainband.state.files import INPUTS, decode_records, encode_record
 from rainband.state.inputs import inputs_of
-from rainband.state.pieces import END
 from rainband.topology.tuples import Source
 from rainband.worker.offloop.gathering import PACK_AT_ONCE, Gathering
 

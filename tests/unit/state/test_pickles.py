@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rainband.state.files import decode_records, encode_record, read_chain
+from rainband.checkpoints.files import decode_records, encode_record, read_chain
+from rainband.checkpoints.pieces import END, MORE, DamagedFile
 from rainband.state.pickles import ClassChanged, dumps
-from rainband.state.pieces import END, MORE, DamagedFile
 from rainband.state.values import copied, problem_of, same
 
 IMPORTS = "import attrs, msgspec, pydantic, typing\nfrom dataclasses import *\nfrom enum import *\n"

@@ -11,15 +11,15 @@ import msgspec
 import pytest
 
 from rainband import LocalCluster, ReliableSpout, Spout, State, StatefulBolt, TopologyBuilder, Tuple
+from rainband.checkpoints.files import MemoryStateFiles
+from rainband.checkpoints.pieces import END
 from rainband.clock import VirtualClock
 from rainband.errors import StoreError
 from rainband.messaging.memory_network import MemoryHub
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
-from rainband.state.files import MemoryStateFiles
-from rainband.state.pieces import END
 from rainband.topology.graph import Topology
+from rainband.worker.checkpointing.savepoints import saved_records
 from rainband.worker.offloop import calls
-from rainband.worker.savepoints import saved_records
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker

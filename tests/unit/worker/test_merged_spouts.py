@@ -1,6 +1,6 @@
 """What the tasks of a spout continue with when their number changes."""
 
-from rainband.worker.savepoints import merged
+from rainband.worker.checkpointing.savepoints import merged
 
 
 def test_a_partition_keeps_the_position_and_the_time_of_the_task_that_read_it():

@@ -3,10 +3,10 @@
 import pytest
 
 from rainband import ReliableSpout, State, StatefulBolt, TopologyBuilder
+from rainband.checkpoints.files import MemoryStateFiles
 from rainband.clock import VirtualClock
 from rainband.messaging.memory_network import MemoryHub
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
-from rainband.state.files import MemoryStateFiles
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.worker import Worker
 

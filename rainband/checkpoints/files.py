@@ -19,16 +19,14 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
+from rainband.checkpoints.pieces import BLOCK, COLUMNS, Head, bodies_in, framed, head_of, headed
+from rainband.checkpoints.salvage import Salvage
 from rainband.errors import StoreError
 from rainband.messaging.columns import has_only_types
 from rainband.state.disk.stored import GROUP_SHIFT, Block, decode_rows, rows_in
 from rainband.state.inputs import unpacked_inputs
 from rainband.state.pickles import dumps
-from rainband.state.pieces import BLOCK, COLUMNS, Head, bodies_in, framed, head_of, headed
-from rainband.state.pieces import TIMER_PARTS as TIMER_PARTS
-from rainband.state.pieces import TIMERS as TIMERS
 from rainband.state.rows import rows_of
-from rainband.state.salvage import Salvage
 
 BASIC_TYPES: Final = frozenset((str, int, float))
 

@@ -22,9 +22,6 @@ NEXT: Final = HEAD.pack(0, 0x6E657874)
 TABLE_HEAD: Final = Struct("<cIIIH")  # the kind, the task, the first and last key group, and the length of the name
 COLUMNS, BLOCK = b"C", b"B"  # a record without a head begins as every pickle does
 
-TIMERS = "<timers>"
-TIMER_PARTS = "<timers"  # how the names of all parts begin whose rows are ((key, name), time): see waits.py
-
 
 class Head(NamedTuple):
     """Whose rows a record has. Those of a block are in the key groups from `first` to `last`. They begin at `size`."""

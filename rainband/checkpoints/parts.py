@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterator
 
+from rainband.checkpoints.files import WHOLE, SavedRows, decode_block, decode_stored, read_chain
+from rainband.checkpoints.pieces import bodies_in, head_of
 from rainband.records.checkpoints import CheckpointPart, Inherited
 from rainband.state.disk.stored import only_groups, rows_in
-from rainband.state.files import WHOLE, SavedRows, decode_block, decode_stored, read_chain
 from rainband.state.groups import flags_of, unpacked
-from rainband.state.pieces import bodies_in, head_of
 
 
 def part_records(

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from rainband.checkpoints.files import INPUTS, SavedRows
+from rainband.checkpoints.mapping import Claims
+from rainband.checkpoints.pieces import DamagedFile
+from rainband.checkpoints.snapshot import Restoring
 from rainband.errors import StoreError
 from rainband.records.checkpoints import Checkpoint
-from rainband.state.claims import Claims
-from rainband.state.files import INPUTS, SavedRows
 from rainband.state.inputs import Input
-from rainband.state.pieces import DamagedFile
 from rainband.topology.plan import Plan
-from rainband.worker.checkpoints import WorkerCheckpoints
-from rainband.worker.clocks import WorkerClocks
-from rainband.worker.disk_state import DiskState
-from rainband.worker.start import Start
+from rainband.worker.checkpointing.disk_state import DiskState
+from rainband.worker.checkpointing.protocol import WorkerCheckpoints
+from rainband.worker.checkpointing.restore_point import Start
 from rainband.worker.surroundings import Surroundings
-from rainband.worker.tasks.saving import Restoring
+from rainband.worker.watermarks import WorkerClocks
 from rainband.worker.wiring import Wiring
 
 

@@ -15,15 +15,15 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from rainband.cluster.state_database import BUSY_S, Holding, StateDatabase
-from rainband.cluster.state_tables import DatabaseTable, create_table, delete_groups
+from rainband.checkpoints.assignments import PartShares, runs_of_files
+from rainband.checkpoints.database import BUSY_S, Holding, StateDatabase
+from rainband.checkpoints.database_tables import DatabaseTable, create_table, delete_groups
+from rainband.checkpoints.files import decode_block
+from rainband.checkpoints.pieces import bodies_in, head_of
 from rainband.errors import StoreError
 from rainband.records.checkpoints import CheckpointPart, DiskPart, Share
 from rainband.state.disk.stored import only_groups
-from rainband.state.files import decode_block
 from rainband.state.groups import flags_of, from_to, packed, unpacked
-from rainband.state.pieces import bodies_in, head_of
-from rainband.state.shares import PartShares, runs_of_files
 
 TRANSACTION_BYTES = 16 << 20
 GUEST_BYTES = 1 << 20  # a running worker waits for each of these transactions

@@ -9,9 +9,9 @@ from collections.abc import Generator, Iterable, Iterator
 from itertools import chain
 from typing import NamedTuple
 
+from rainband.checkpoints.pieces import LAST, MORE, NEXT
+from rainband.checkpoints.snapshot import Cut
 from rainband.records.checkpoints import FILES_MAX, Checkpoint, DiskPart, series
-from rainband.state.pieces import LAST, MORE, NEXT
-from rainband.worker.tasks.saving import Cut
 
 PIECE_BYTES = 8 << 20
 SMALL_FILES = 16

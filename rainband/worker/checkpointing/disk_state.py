@@ -8,19 +8,20 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from math import inf
 from pathlib import Path
 
-from rainband.cluster.state_database import StateDatabase
-from rainband.cluster.state_tables import delete_unheld
+from rainband.checkpoints.assignments import PartShares
+from rainband.checkpoints.database import StateDatabase
+from rainband.checkpoints.database_tables import delete_unheld
+from rainband.checkpoints.files import SavedRows
+from rainband.checkpoints.loading import Loading
 from rainband.errors import StoreError
 from rainband.records.checkpoints import CheckpointPart, Share
 from rainband.records.placement import TopologyStatus
-from rainband.state.files import TIMERS, SavedRows
-from rainband.state.shares import PartShares
-from rainband.worker.checkpoints import WorkerCheckpoints
-from rainband.worker.start import Start
-from rainband.worker.storage.budget import MemoryBudget
-from rainband.worker.storage.disk_chain import DiskChain
-from rainband.worker.storage.disk_tables import DiskTables, Writes
-from rainband.worker.storage.loading import Loading
+from rainband.state.keys import TIMERS
+from rainband.worker.checkpointing.budget import MemoryBudget
+from rainband.worker.checkpointing.disk_chain import DiskChain
+from rainband.worker.checkpointing.disk_tables import DiskTables, Writes
+from rainband.worker.checkpointing.protocol import WorkerCheckpoints
+from rainband.worker.checkpointing.restore_point import Start
 from rainband.worker.tasks.stateful import StatefulTask
 
 ROWS_SHARE = 0.65  # the rest is for SQLite's pages, and for the changes while they are written

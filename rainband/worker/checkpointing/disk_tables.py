@@ -7,19 +7,20 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
-from rainband.cluster.state_database import Holding, StateDatabase
-from rainband.cluster.state_tables import DatabaseTable
+from rainband.checkpoints.database import Holding, StateDatabase
+from rainband.checkpoints.database_tables import DatabaseTable
+from rainband.checkpoints.files import SavedRows, encode_block
+from rainband.checkpoints.loading import Place, Target
+from rainband.checkpoints.snapshot import rows_at_once
 from rainband.state.disk.cached_rows import CachedRows
 from rainband.state.disk.changes import Changes
 from rainband.state.disk.due_rows import Expiry, StoredTimerQueue
 from rainband.state.disk.stored import Block, RowIds, rows_in
-from rainband.state.files import TIMERS, SavedRows, encode_block
 from rainband.state.groups import flags_of, group_count, groups_by_task, packed
+from rainband.state.keys import TIMERS
 from rainband.state.tables import FOREVER, SavedPart
 from rainband.state.timers import Timers
 from rainband.topology.plan import Plan
-from rainband.worker.storage.loading import Place, Target
-from rainband.worker.tasks.saving import rows_at_once
 from rainband.worker.tasks.stateful import StatefulTask
 
 RECORD_BYTES = 256 << 10

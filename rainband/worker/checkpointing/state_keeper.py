@@ -8,18 +8,18 @@ from typing import Any
 
 import msgspec
 
+from rainband.checkpoints.snapshot import Restoring
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import TaskCount
 from rainband.records.placement import Assignment, Slot, TopologyStatus
-from rainband.worker.checkpoints import MARKER, WorkerCheckpoints
-from rainband.worker.clocks import WorkerClocks
-from rainband.worker.disk_state import DiskState
+from rainband.worker.checkpointing.disk_state import DiskState
+from rainband.worker.checkpointing.protocol import MARKER, WorkerCheckpoints
+from rainband.worker.checkpointing.restoring import restore_tasks, saved_state
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.lifecycle import ComponentLifecycle
 from rainband.worker.reporting.state_and_time import event_clock_of, state_size_of
-from rainband.worker.restoring import restore_tasks, saved_state
 from rainband.worker.surroundings import Surroundings
-from rainband.worker.tasks.saving import Restoring
+from rainband.worker.watermarks import WorkerClocks
 from rainband.worker.wiring import Wiring
 
 WRITING_LOOK_S = 0.005  # how often a worker without work checks whether its state file is written

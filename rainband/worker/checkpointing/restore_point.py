@@ -8,13 +8,13 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from rainband.checkpoints.assignments import PartShares, shares_of
+from rainband.checkpoints.files import SavedRows
+from rainband.checkpoints.losses import Losses
 from rainband.records.checkpoints import CheckpointPart
-from rainband.state.files import SavedRows
-from rainband.state.losses import Losses
-from rainband.state.shares import PartShares, shares_of
 from rainband.topology.plan import Plan
-from rainband.worker.checkpoints import WorkerCheckpoints
-from rainband.worker.savepoints import records_of
+from rainband.worker.checkpointing.protocol import WorkerCheckpoints
+from rainband.worker.checkpointing.savepoints import records_of
 from rainband.worker.surroundings import Surroundings
 
 

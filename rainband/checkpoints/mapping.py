@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from rainband.checkpoints.identity import difference, is_other_key, reads_the_same, same_spout
 from rainband.errors import Refused, did_you_mean
 from rainband.groupings.specs import FIELDS, GLOBAL
 from rainband.messaging.positions import is_by_partition
 from rainband.records.checkpoints import FORMAT, Checkpoint, CheckpointPart
-from rainband.state.identity import difference, is_other_key, reads_the_same, same_spout
 from rainband.topology.plan import ComponentPlan, Plan
 
 Place = tuple[str, str]

@@ -16,20 +16,20 @@ from struct import Struct
 from typing import Final
 
 from rainband.acker.tree import Tree
+from rainband.checkpoints.file_chain import FileChain, Step
+from rainband.checkpoints.files import UNREAD, StateFiles
+from rainband.checkpoints.snapshot import Cut
 from rainband.errors import RainbandError, StoreError, WireError, describe_error
 from rainband.records.checkpoints import FILES_MAX, FORMAT, CheckpointPart
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.records.tallies import Tally, summed, tallies_of
-from rainband.state.files import UNREAD, StateFiles
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.giving_up import announce
 from rainband.worker.letters.letter import Letter, letter_of
-from rainband.worker.storage.file_chain import FileChain, Step
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.feeding import SpoutFeed
 from rainband.worker.tasks.local_task import LocalTask
-from rainband.worker.tasks.saving import Cut
 from rainband.worker.wiring import Wiring
 
 MARKER: Final = b"\xc1"  # MessagePack never uses this byte, so no message with tuples starts with it

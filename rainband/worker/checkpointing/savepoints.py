@@ -13,38 +13,24 @@ from collections import Counter
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from typing import Any
 
-from rainband.config.settings import Config
+from rainband.checkpoints.assignments import MAP, needed_files, selected, shares_of
+from rainband.checkpoints.files import CAUGHT_UP, CLOCK, INPUTS, LETTERS, ORDERED, SINK, SPOUT, UNREAD, WHOLE, SavedRows
+from rainband.checkpoints.losses import Losses
+from rainband.checkpoints.mapping import Claims, Place, how_to_fix, key_width
+from rainband.checkpoints.parts import part_records
+from rainband.checkpoints.positions import decode_position, merged_positions, pickle_types_of
 from rainband.errors import Refused, StoreError
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
-from rainband.messaging.positions import parts_of
-from rainband.messaging.values import decode_rows
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.letters import letters_key
-from rainband.state.claims import Claims, Place, how_to_fix, key_width
-from rainband.state.clocks import BEGINNING, END, SavedClock
 from rainband.state.disk.stored import group_of
-from rainband.state.files import (
-    CAUGHT_UP,
-    CLOCK,
-    INPUTS,
-    LETTERS,
-    ORDERED,
-    SINK,
-    SPOUT,
-    TIMER_PARTS,
-    UNREAD,
-    WHOLE,
-    SavedRows,
-)
 from rainband.state.groups import groups_by_task
-from rainband.state.keys import key_of_row, lacks_pair_keys, with_pair_key
-from rainband.state.losses import Losses
-from rainband.state.parts import part_records
+from rainband.state.keys import TIMER_PARTS, key_of_row, lacks_pair_keys, with_pair_key
 from rainband.state.pickles import ClassChanged
 from rainband.state.rows import Saved
-from rainband.state.shares import MAP, needed_files, selected, shares_of
 from rainband.state.values import copied
 from rainband.topology.plan import Plan
+from rainband.watermarks.progress import BEGINNING, END, SavedClock
 from rainband.worker.letters.fitting import LetterMoves
 from rainband.worker.letters.store import LetterStore
 from rainband.worker.offloop.sinks import MOVED
@@ -107,16 +93,6 @@ def records_of_positions(positions: Mapping[int, bytes], plan: Plan) -> Iterator
             letters = LetterStore()
             letters.unpack(positions[letters_key(task)])
             yield task, LETTERS, letters.cut(0, whole=True)
-
-
-def pickle_types_of(plan: Plan) -> frozenset[str]:
-    return frozenset(Config.layer(plan.config)["topology.pickle.types"])
-
-
-def decode_position(data: bytes, pickle_types: frozenset[str]) -> Any:
-    """A position that Nimbus has handed on. It may have joined those of several tasks."""
-    parts = [decode_rows(part, pickle_types)[0][0] for part in parts_of(data)]
-    return parts[0] if len(parts) == 1 else merged_positions(parts)
 
 
 def check_savepoint(
@@ -350,26 +326,6 @@ def merged(states: list[tuple[Any, SavedClock]]) -> tuple[Any, SavedClock]:
     clocks = [clock for _, clock in states]
     partitions = merged_positions([known for _, known, _ in clocks])
     return positions, (min(clock[0] for clock in clocks), partitions, max(clock[2] for clock in clocks))
-
-
-def merged_positions(of_tasks: list[Any]) -> dict[Any, Any]:
-    positions: dict[Any, Any] = {}
-    for position in of_tasks:
-        for partition, at in position.items():
-            positions[partition] = later(positions[partition], at) if partition in positions else at
-    return positions
-
-
-def later(one: Any, other: Any) -> Any:
-    """The later of two positions in one partition.
-
-    A task may have kept the positions of other tasks, which `seek` has given to it. These are not read on, so they are
-    older than those of the task that reads the partition.
-    """
-    try:
-        return max(one, other)
-    except TypeError:  # they have no order
-        return other
 
 
 def spread(table: str, rows: list[Any], tasks_of: Callable[[Any], range | list[int]]) -> Iterator[SavedRows]:

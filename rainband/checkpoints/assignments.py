@@ -12,11 +12,11 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import product
 from typing import NamedTuple
 
+from rainband.checkpoints.mapping import Claims
+from rainband.checkpoints.pieces import check_chain, head_of, is_self_contained, only_records
 from rainband.records.checkpoints import Checkpoint, CheckpointPart, Inherited, Selection, Share
-from rainband.state.claims import Claims
 from rainband.state.groups import from_to, group_count, groups_by_task, packed, unpacked
-from rainband.state.keys import lacks_pair_keys
-from rainband.state.pieces import TIMER_PARTS, TIMERS, check_chain, head_of, is_self_contained, only_records
+from rainband.state.keys import TIMER_PARTS, TIMERS, lacks_pair_keys
 from rainband.topology.plan import ComponentPlan, Plan
 
 MAP = "MapState"

@@ -7,8 +7,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
+from rainband.checkpoints.files import SINK, SPOUT, SalvagedRows, SavedRows
 from rainband.errors import StoreError
-from rainband.state.files import SINK, SPOUT, TIMER_PARTS, SalvagedRows, SavedRows
+from rainband.state.keys import TIMER_PARTS
 from rainband.state.pickles import ClassChanged
 from rainband.topology.plan import Plan
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from rainband.state.files import INPUTS, WHOLE, SavedRows, encode_record
+from rainband.checkpoints.files import INPUTS, WHOLE, SavedRows, encode_record
 from rainband.state.inputs import Input, inputs_of
 from rainband.state.rows import Rows
 from rainband.topology.tuples import Source, Tuple, make_tuple

@@ -7,14 +7,14 @@ import secrets
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-from rainband.cluster.state_database import StateDatabase
-from rainband.cluster.state_tables import DatabaseTable
+from rainband.checkpoints.assignments import shares_of
+from rainband.checkpoints.database import StateDatabase
+from rainband.checkpoints.database_tables import DatabaseTable
+from rainband.checkpoints.loading import Loading, Target
 from rainband.config.settings import Config
 from rainband.records.checkpoints import Checkpoint
 from rainband.state.groups import groups_by_task
-from rainband.state.shares import shares_of
 from rainband.topology.plan import Plan
-from rainband.worker.storage.loading import Loading, Target
 
 CACHE_BYTES = 8 << 20
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rainband.state.clocks import BEGINNING, END, BoltClock, Reading, SourceReadings, SpoutClock, combine
+from rainband.watermarks.progress import BEGINNING, END, BoltClock, Reading, SourceReadings, SpoutClock, combine
 
 
 def sources(**readings: Reading | None) -> dict[str, SourceReadings]:

@@ -14,7 +14,7 @@ from math import inf
 from operator import itemgetter
 from typing import Any
 
-from rainband.cluster.state_database import StateDatabase, TableContents
+from rainband.checkpoints.database import StateDatabase, TableContents
 from rainband.state.disk.stored import DATED, GROUP_SHIFT, HASH_BITS, PLAIN, Block, id_of
 from rainband.state.groups import flags_of, runs_of, unpacked
 

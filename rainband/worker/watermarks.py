@@ -9,14 +9,7 @@ from rainband.errors import ValueRefused
 from rainband.messaging.frames import CONTROL
 from rainband.metrics.summary import LAG
 from rainband.metrics.user import Gauge
-from rainband.state.clocks import AHEAD_MAX_S, SpoutClock
-from rainband.worker.flow.flush import Flusher
-from rainband.worker.tasks.local_spout import LocalSpout
-from rainband.worker.tasks.side_inputs import SideInputTask
-from rainband.worker.tasks.spouts import PAUSE_MIN_S, SpoutTask
-from rainband.worker.tasks.stateful import StatefulTask
-from rainband.worker.trees.due_trees import DueTrees
-from rainband.worker.trees.event_time import (
+from rainband.watermarks.exchange import (
     BEGINNING,
     CAUGHT_UP,
     END,
@@ -27,6 +20,13 @@ from rainband.worker.trees.event_time import (
     Reading,
     side_name,
 )
+from rainband.watermarks.progress import AHEAD_MAX_S, SpoutClock
+from rainband.worker.flow.flush import Flusher
+from rainband.worker.tasks.local_spout import LocalSpout
+from rainband.worker.tasks.side_inputs import SideInputTask
+from rainband.worker.tasks.spouts import PAUSE_MIN_S, SpoutTask
+from rainband.worker.tasks.stateful import StatefulTask
+from rainband.worker.trees.due_trees import DueTrees
 from rainband.worker.wiring import Wiring
 
 ZONES_S = 15 * 3600.0  # no local time is further ahead of UTC

@@ -17,13 +17,13 @@ from dataclasses import dataclass, field, replace
 from itertools import chain, dropwhile
 from pathlib import PurePath
 
+from rainband.checkpoints.assignments import PartShares, runs_of_files
+from rainband.checkpoints.file_chain import FileChain, SmallFile, Step
+from rainband.checkpoints.pieces import check_chain
+from rainband.checkpoints.snapshot import Cut
 from rainband.errors import StoreError
 from rainband.records.checkpoints import Checkpoint, CheckpointPart, DiskPart, Inherited
-from rainband.state.pieces import check_chain
-from rainband.state.shares import PartShares, runs_of_files
-from rainband.worker.storage.disk_tables import DiskTables, Sweep, Writes
-from rainband.worker.storage.file_chain import FileChain, SmallFile, Step
-from rainband.worker.tasks.saving import Cut
+from rainband.worker.checkpointing.disk_tables import DiskTables, Sweep, Writes
 
 SWEEP_ABOVE = 1.5  # times the size of the database
 SWEEP_PACE = 4  # times the size of the changes

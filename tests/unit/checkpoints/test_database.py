@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from rainband.cluster.state_database import Holding, StateDatabase
-from rainband.cluster.state_tables import DatabaseTable, create_table, delete_unheld
+from rainband.checkpoints.database import Holding, StateDatabase
+from rainband.checkpoints.database_tables import DatabaseTable, create_table, delete_unheld
 from rainband.state.disk.stored import DATED, HASH_BITS, HASH_MASK, PLAIN, Block, id_of, rows_in
 from rainband.state.groups import packed
 

@@ -13,8 +13,8 @@ from typing import Final
 import msgspec
 
 from rainband.errors import WireError
-from rainband.state.clocks import BEGINNING, END, BoltClock, Reading, SourceReadings, combine
 from rainband.topology.plan import InputPlan, Plan
+from rainband.watermarks.progress import BEGINNING, END, BoltClock, Reading, SourceReadings, combine
 
 SEND_S: Final = 0.002
 RESTORED: Final = ""  # the tuples restored from a checkpoint: all clocks wait until they have been executed

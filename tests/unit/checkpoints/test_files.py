@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from rainband.state.files import decode_records, encode_record
-from rainband.state.pieces import END
+from rainband.checkpoints.files import decode_records, encode_record
+from rainband.checkpoints.pieces import END
 
 basic = st.one_of(st.text(), st.integers(), st.floats(allow_nan=False))
 other = st.one_of(basic, st.booleans(), st.none(), st.binary(), st.tuples(basic), st.lists(basic, max_size=2))
