@@ -29,11 +29,11 @@ RESTART_TRIES = 250
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
-class Holding(msgspec.Struct, frozen=True):
+class LoadedRange(msgspec.Struct, frozen=True):
     """The rows of some key `groups` are those that a `table` of a `task` had at checkpoint `number`.
 
     `database` is the name in the `DiskPart` of that task. While later files are applied, some rows are already those of
-    checkpoint `up_to`. The number is -1 until the first load has ended. `loader` is set for rows that are loaded ahead.
+    checkpoint `up_to`. The number is -1 until the first load has ended. `loader` is set for rows that are preloaded.
     """
 
     database: str
@@ -49,7 +49,7 @@ class TableContents(msgspec.Struct):
     """What one table holds for the task with this `index` in its component. Its other rows are about to be deleted."""
 
     index: int
-    holdings: list[Holding] = []
+    loaded_ranges: list[LoadedRange] = msgspec.field(default_factory=list, name="holdings")
     has_dated: bool = False  # some rows may have a time at which they are due
     has_undated: bool = False
     last_rank: float = 0.0
@@ -65,13 +65,13 @@ class Contents(msgspec.Struct):
 class StateDatabase:
     """Raises StoreError. Call `reuse` or `rebuild` before anything else. Each connection caches `cache_bytes`.
 
-    With `is_guest`, a worker may be using the file.
+    With `is_preloading`, a worker may be using the file.
     """
 
-    def __init__(self, path: Path, cache_bytes: int, is_guest: bool = False) -> None:
+    def __init__(self, path: Path, cache_bytes: int, is_preloading: bool = False) -> None:
         self.path = path
         self.cache_bytes = cache_bytes
-        self.is_guest = is_guest
+        self.is_preloading = is_preloading
         self.boot = BOOT_ID.read_text() if BOOT_ID.exists() else None
         self.contents = Contents({}, self.boot)
         self.read_error: StoreError | None = None
@@ -129,7 +129,7 @@ class StateDatabase:
 
     def restart_log(self) -> None:
         """Copy the log into the file. By itself SQLite would not wait for the reader, and the log would grow."""
-        statement = f"PRAGMA wal_checkpoint({'PASSIVE' if self.is_guest else 'RESTART'})"
+        statement = f"PRAGMA wal_checkpoint({'PASSIVE' if self.is_preloading else 'RESTART'})"
         with self.errors():
             for _ in range(RESTART_TRIES):
                 ((is_busy, _, _),) = self.writer.execute(statement)

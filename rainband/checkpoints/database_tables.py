@@ -61,18 +61,18 @@ def delete_groups(database: StateDatabase, number: int, groups: int, limit: int)
     return deleted
 
 
-def delete_unheld(database: StateDatabase, limit: int) -> bool:
-    """Delete up to `limit` rows that no holding covers, and tables without any. Returns whether more may be left."""
+def delete_stray_rows(database: StateDatabase, limit: int) -> bool:
+    """Delete up to `limit` rows outside the loaded ranges, and tables without any. Returns whether more may be left."""
     with database.transaction():
         for number, contents in list(database.contents.tables.items()):
             found = database.writer.execute("SELECT key_group FROM sizes WHERE number = ? AND size > 0", (number,))
-            unheld = sum([1 << group for (group,) in found])
-            for holding in contents.holdings:
-                unheld &= ~unpacked(holding.groups)
-            limit -= delete_groups(database, number, unheld, limit)
+            stray = sum([1 << group for (group,) in found])
+            for loaded in contents.loaded_ranges:
+                stray &= ~unpacked(loaded.groups)
+            limit -= delete_groups(database, number, stray, limit)
             if limit == 0:
                 return True
-            if not contents.holdings:
+            if not contents.loaded_ranges:
                 database.writer.execute(f"DROP TABLE rows_{number}")
                 database.writer.execute("DELETE FROM sizes WHERE number = ?", (number,))
                 del database.contents.tables[number]

@@ -10,8 +10,8 @@ from itertools import chain
 from typing import NamedTuple
 
 from rainband.checkpoints.pieces import LAST, MORE, NEXT
-from rainband.checkpoints.snapshot import Cut
-from rainband.records.checkpoints import FILES_MAX, Checkpoint, DiskPart, series
+from rainband.checkpoints.snapshot import Snapshot
+from rainband.records.checkpoints import FILES_MAX, Checkpoint, DiskPart, chain_number
 
 PIECE_BYTES = 8 << 20
 SMALL_FILES = 16
@@ -52,16 +52,16 @@ def unmerged(sizes: list[int]) -> int:
 class FileChain:
     """`names` are the pieces of its files, oldest first. They begin with `prefix`. `size` is that of the last part."""
 
-    def __init__(self, prefix: str, generation: int, start: Checkpoint | None, series_length: int = FILES_MAX) -> None:
+    def __init__(self, prefix: str, generation: int, start: Checkpoint | None, chain_length: int = FILES_MAX) -> None:
         self.prefix = prefix
         self.generation = generation
-        self.series_length = series_length
+        self.chain_length = chain_length
         self.number = start.number if start is not None else 0
         self.names: list[str] = []
         self.newest_pieces = 0
         self.small: list[SmallFile] = []
         self.confirmed: list[str] = []
-        self.last_series: list[str] = []  # becomes `spare` once a checkpoint of the new series is complete
+        self.last_chain: list[str] = []  # becomes `spare` once a checkpoint of the new chain is complete
         parts = start.parts if start is not None else ()
         self.spare = [name for part in parts for name in part.files]  # read if a newer file is damaged
         self.disk: DiskPart | None = None
@@ -84,22 +84,22 @@ class FileChain:
 
     def begin(self, number: int) -> bool:
         """Begin the file of checkpoint `number`. Returns whether it must have all rows."""
-        is_new_series = series(number, self.series_length) != series(self.number, self.series_length)
-        if is_new_series:
-            self.last_series = [*self.confirmed, *self.files] if self.confirmed or self.names else []
-        if self.starts_over(is_new_series):
+        is_new_chain = chain_number(number, self.chain_length) != chain_number(self.number, self.chain_length)
+        if is_new_chain:
+            self.last_chain = [*self.confirmed, *self.files] if self.confirmed or self.names else []
+        if self.starts_over(is_new_chain):
             self.names = []
         self.number, self.size = number, 0
         return not self.names
 
-    def starts_over(self, is_new_series: bool) -> bool:
+    def starts_over(self, is_new_chain: bool) -> bool:
         # Files with changes save writing, but a restart must read them all, and a damaged one spoils its whole chain.
-        return is_new_series or self.bytes_since > self.bytes_whole
+        return is_new_chain or self.bytes_since > self.bytes_whole
 
-    def steps(self, cut: Cut) -> Iterator[Step]:
-        """Write the file of `cut`. After the last step it belongs to the chain."""
-        small = self.small if self.names and self.series_length > FILES_MAX else []  # or the series ends soon enough
-        added = yield from self.extension(self.name, small, cut.changed_records(), cut.other_records())
+    def steps(self, snapshot: Snapshot) -> Iterator[Step]:
+        """Write the file of `snapshot`. After the last step it belongs to the chain."""
+        small = self.small if self.names and self.chain_length > FILES_MAX else []  # or the chain ends soon enough
+        added = yield from self.extension(self.name, small, snapshot.changed_records(), snapshot.other_records())
         if self.names:
             self.bytes_since, self.small = self.bytes_since + added.size, added.small
         else:
@@ -163,7 +163,7 @@ class FileChain:
 
     def confirm(self) -> frozenset[str]:
         """The last checkpoint is complete. Returns the files to keep."""
-        if self.last_series:
-            self.spare, self.last_series = self.last_series, []
+        if self.last_chain:
+            self.spare, self.last_chain = self.last_chain, []
         self.confirmed = self.files
         return frozenset([*self.confirmed, *self.spare])

@@ -36,11 +36,11 @@ SavedRows = tuple[int, str, list[Any]]
 SavedColumns = tuple[int, str, list[object], list[object], list[object]]
 """The same for a table with many rows: see `Columns`."""
 
-INPUTS, ORDERED, CLOCK, SPOUT, SINK = "<inputs>", "<ordered>", "<clock>", "<spout>", "<sink>"
+INPUTS, ORDERED, WATERMARK, SPOUT, SINK = "<inputs>", "<ordered>", "<clock>", "<spout>", "<sink>"
 CAUGHT_UP = "<caught up>"  # the side inputs that have caught up, which all tasks of a bolt share
 LETTERS = "<letters>"
 UNREAD = "<unread>"  # the letters of tuples that were in flight, but could not be read
-WHOLE: Final = frozenset((INPUTS, UNREAD, ORDERED, CLOCK, SPOUT, SINK))
+WHOLE: Final = frozenset((INPUTS, UNREAD, ORDERED, WATERMARK, SPOUT, SINK))
 """Parts that are complete in each file. Of other parts, a file has only what changed since the previous file."""
 
 
@@ -105,9 +105,7 @@ def decode_block(body: bytes, head: Head) -> Block:
     return Block(*msgspec.msgpack.decode(memoryview(body)[head.size :]))
 
 
-def read_chain(
-    names: Iterable[str], read: Callable[[str], bytes], skipped: Container[str] = ()
-) -> Iterator[SavedRows]:
+def read_chain(names: Iterable[str], read: Callable[[str], bytes], skipped: Container[str] = ()) -> Iterator[SavedRows]:
     """The records of a worker's files, oldest first. Those of the WHOLE parts come last. Raises StoreError."""
     wholes: list[SavedRows] = []
     newest: list[SavedRows] = []

@@ -4,7 +4,7 @@
     a group that it holds at an earlier one             gets the changes since then
     any other group                                     gets all its rows from the files
 
-A restart, a deploy, a rescaling and the loading ahead of one are all the same to it. It may be killed at any moment.
+A restart, a deploy, a rescaling and the preloading for one are all the same to it. It may be killed at any moment.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from rainband.checkpoints.assignments import PartShares, runs_of_files
-from rainband.checkpoints.database import BUSY_S, Holding, StateDatabase
+from rainband.checkpoints.assignments import PartAssignments, runs_of_files
+from rainband.checkpoints.database import BUSY_S, LoadedRange, StateDatabase
 from rainband.checkpoints.database_tables import DatabaseTable, create_table, delete_groups
 from rainband.checkpoints.files import decode_block
 from rainband.checkpoints.pieces import bodies_in, head_of
 from rainband.errors import StoreError
-from rainband.records.checkpoints import CheckpointPart, DiskPart, Share
+from rainband.records.checkpoints import CheckpointPart, DiskPart, GroupAssignment
 from rainband.state.disk.stored import only_groups
 from rainband.state.groups import flags_of, from_to, packed, unpacked
 
 TRANSACTION_BYTES = 16 << 20
-GUEST_BYTES = 1 << 20  # a running worker waits for each of these transactions
+PRELOAD_BYTES = 1 << 20  # a running worker waits for each of these transactions
 NOTHING = -1
 
 Place = tuple[int, str]
@@ -43,36 +43,36 @@ class Target(NamedTuple):
 class Source(NamedTuple):
     part: CheckpointPart
     disk: DiskPart
-    share: Share
+    assignment: GroupAssignment
 
-    def is_origin_of(self, holding: Holding) -> bool:
-        return (holding.database, holding.task, holding.table) == (
+    def is_origin_of(self, loaded: LoadedRange) -> bool:
+        return (loaded.database, loaded.task, loaded.table) == (
             self.disk.database,
-            self.share.task,
-            self.share.table,
+            self.assignment.task,
+            self.assignment.table,
         )
 
-    def continues(self, holding: Holding) -> bool:
+    def continues(self, loaded: LoadedRange) -> bool:
         """Whether the files of the part have all changes that these rows lack, and the rows have no later ones."""
-        return self.is_origin_of(holding) and self.disk.base <= holding.number and holding.up_to <= self.part.number
+        return self.is_origin_of(loaded) and self.disk.base <= loaded.number and loaded.up_to <= self.part.number
 
 
 class Loading:
     """Fills the `targets` with what they take. With a `loader`, it leaves the rows of the running worker alone."""
 
     def __init__(
-        self, database: StateDatabase, taken: list[PartShares], targets: Mapping[Place, Target], loader: str = ""
+        self, database: StateDatabase, taken: list[PartAssignments], targets: Mapping[Place, Target], loader: str = ""
     ) -> None:
         self.database = database
         self.targets = targets
         self.loader = loader
         self.sources: dict[Place, list[Source]] = {place: [] for place in targets}
-        for part, shares in taken:
+        for part, assignments in taken:
             assert part.disk is not None
-            for share in shares:
-                self.sources[share.to_task, share.to_table].append(Source(part, part.disk, share))
-        self.missing: dict[tuple[str, int], PartShares] = {}  # by database, and the checkpoint that the rows have
-        self.holdings: dict[int, list[Holding]] = {}  # what it adds to each table
+            for assignment in assignments:
+                self.sources[assignment.to_task, assignment.to_table].append(Source(part, part.disk, assignment))
+        self.missing: dict[tuple[str, int], PartAssignments] = {}  # by database, and the checkpoint that the rows have
+        self.loaded_ranges: dict[int, list[LoadedRange]] = {}  # what it adds to each table
 
     def finds_tables(self) -> bool:
         """Whether the open database has anything of use."""
@@ -87,69 +87,73 @@ class Loading:
                 target.stored.open(create_table(tables, target.task_index) if number is None else number)
                 self._prepare(target.stored, self.sources[place])
             for number, contents in tables.contents.tables.items():
-                others = [holding for holding in contents.holdings if self.loader and not holding.loader]
-                contents.holdings = others + self.holdings.get(number, [])
-        for (_, number), (part, shares) in self.missing.items():
-            for indexes, found in runs_of_files(part, shares):
+                others = [loaded for loaded in contents.loaded_ranges if self.loader and not loaded.loader]
+                contents.loaded_ranges = others + self.loaded_ranges.get(number, [])
+        for (_, number), (part, assignments) in self.missing.items():
+            for indexes, found in runs_of_files(part, assignments):
                 names = [part.files[index] for index in indexes if changes_in(part, index) > number]
                 self._apply(bodies_in(names, read), found)
         with tables.transaction():
-            self._check_holdings()
+            self._check_ranges()
             for contents in tables.contents.tables.values():
-                contents.holdings = [
-                    replace(holding, number=holding.up_to) if holding.loader == self.loader else holding
-                    for holding in contents.holdings
+                contents.loaded_ranges = [
+                    replace(loaded, number=loaded.up_to) if loaded.loader == self.loader else loaded
+                    for loaded in contents.loaded_ranges
                 ]
 
     def _table_for(self, place: Place) -> int | None:
         """The table in which a task with the same index has had this state."""
         for number, contents in self.database.contents.tables.items():
-            is_free = contents.index == self.targets[place].task_index and number not in self.holdings
-            if is_free and any(one.is_origin_of(held) for one in self.sources[place] for held in contents.holdings):
+            is_free = contents.index == self.targets[place].task_index and number not in self.loaded_ranges
+            if is_free and any(
+                one.is_origin_of(held) for one in self.sources[place] for held in contents.loaded_ranges
+            ):
                 return number
         return None
 
     def _prepare(self, stored: DatabaseTable, sources: list[Source]) -> None:
         """Decide what each group of a table lacks, and empty the groups whose rows are of no use."""
-        before, self.holdings[stored.number] = stored.contents.holdings, []
+        before, self.loaded_ranges[stored.number] = stored.contents.loaded_ranges, []
         lacking = stored.groups
-        for holding in before if self.loader else ():
-            lacking &= -1 if holding.loader else ~unpacked(holding.groups)
+        for loaded in before if self.loader else ():
+            lacking &= -1 if loaded.loader else ~unpacked(loaded.groups)
         for source in sources:
-            for holding in filter(source.continues, before):
-                lacking &= ~self._add(stored, source, lacking & unpacked(holding.groups), holding.number)
+            for loaded in filter(source.continues, before):
+                lacking &= ~self._add(stored, source, lacking & unpacked(loaded.groups), loaded.number)
         delete_groups(self.database, stored.number, lacking, -1)
         for source in sources:
             self._add(stored, source, lacking, NOTHING)
 
     def _add(self, stored: DatabaseTable, source: Source, groups: int, number: int) -> int:
         """Take those of the `groups` that the source has. They are at checkpoint `number`. Returns them."""
-        part, disk, share = source
-        groups &= unpacked(share.groups)
+        part, disk, assignment = source
+        groups &= unpacked(assignment.groups)
         if groups:
-            holding = Holding(disk.database, share.task, share.table, packed(groups), number, part.number, self.loader)
-            self.holdings[stored.number].append(holding)
-            missing = self.missing.setdefault((disk.database, number), PartShares(part, []))
-            missing.shares.append(replace(share, groups=holding.groups))
+            loaded = LoadedRange(
+                disk.database, assignment.task, assignment.table, packed(groups), number, part.number, self.loader
+            )
+            self.loaded_ranges[stored.number].append(loaded)
+            missing = self.missing.setdefault((disk.database, number), PartAssignments(part, []))
+            missing.assignments.append(replace(assignment, groups=loaded.groups))
         return groups
 
-    def _apply(self, bodies: Iterable[bytes], shares: Iterable[Share]) -> None:
+    def _apply(self, bodies: Iterable[bytes], assignments: Iterable[GroupAssignment]) -> None:
         receivers: dict[Place, list[tuple[DatabaseTable, int]]] = {}
-        for share in shares:
-            stored = self.targets[share.to_task, share.to_table].stored
-            receivers.setdefault((share.task, share.table), []).append((stored, unpacked(share.groups)))
-        for batch in batches(bodies, GUEST_BYTES if self.loader else TRANSACTION_BYTES):
+        for assignment in assignments:
+            stored = self.targets[assignment.to_task, assignment.to_table].stored
+            receivers.setdefault((assignment.task, assignment.table), []).append((stored, unpacked(assignment.groups)))
+        for batch in batches(bodies, PRELOAD_BYTES if self.loader else TRANSACTION_BYTES):
             with self.database.transaction():
-                self._check_holdings()
+                self._check_ranges()
                 for body in batch:
                     load_record(body, receivers)
             if self.loader:
                 threading.Event().wait(BUSY_S)  # the worker's turn
 
-    def _check_holdings(self) -> None:
+    def _check_ranges(self) -> None:
         tables = self.database.contents.tables
-        for number, holdings in self.holdings.items():
-            if holdings and (number not in tables or holdings[0] not in tables[number].holdings):
+        for number, loaded_ranges in self.loaded_ranges.items():
+            if loaded_ranges and (number not in tables or loaded_ranges[0] not in tables[number].loaded_ranges):
                 raise StoreError(f"another process has taken over {self.database.path}")
 
 

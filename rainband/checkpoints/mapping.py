@@ -28,9 +28,8 @@ NO_STATE = "the savepoint has state, but this topology has none"
 WITHOUT_SAVEPOINT = "Start without it: submit without --from, kill the topology first, or use rollback --with-state"
 
 
-class Claims:
-    """What the topology `new` takes over from a savepoint. Raises Refused if a name to drop or rename does not exist.
-    """
+class StateMapping:
+    """What the topology `new` takes over from a savepoint. Raises Refused for an unknown name to drop or rename."""
 
     def __init__(self, savepoint: Checkpoint, new: Plan) -> None:
         self.old = Plan.decode(savepoint.plan)
@@ -76,13 +75,13 @@ class Claims:
         """The problems, each with its old component before it and its fix after it."""
         if self.old.has_state and not self.new.has_state:
             yield "", NO_STATE, WITHOUT_SAVEPOINT
-        claimed: dict[Place, str] = {}
+        mapped: dict[Place, str] = {}
         for name, component in sorted(self.old.components.items()):
             if (name, "") not in self.dropped and not keeps_nothing(component):
                 find = self._problems_of_spout if component.kind == "spout" else self._problems_of_bolt
-                yield from ((name, *found) for found in find(component, claimed))
+                yield from ((name, *found) for found in find(component, mapped))
 
-    def _problems_of_spout(self, old: ComponentPlan, claimed: dict[Place, str]) -> Iterator[tuple[str, str]]:
+    def _problems_of_spout(self, old: ComponentPlan, mapped: dict[Place, str]) -> Iterator[tuple[str, str]]:
         name, follower = old.id, self.component(old.id)
         # Without state, positions are known from heartbeats, which a new leader may not have had yet.
         if name not in self.positioned and (self.old.has_state or not old.seeks):
@@ -95,7 +94,7 @@ class Claims:
         if self._has_shifted(name):
             change = difference(old, new) or f"it seems to be called '{self._same_spout(name)}' now"
             yield f"the automatic name '{name}' stands for another source than before: {change}", self._how_to_match()
-        elif (other := claimed.setdefault((follower, ""), name)) != name:
+        elif (other := mapped.setdefault((follower, ""), name)) != name:
             both = f"the positions of '{other}' and '{name}' would both go to '{follower}'"
             yield both, f"Leave one of them out, for example with --drop-state {follower}"
         elif new.tasks != old.tasks and not all(self.by_partition.get(task, True) for task in self.old.tasks[name]):
@@ -136,7 +135,7 @@ class Claims:
                     self.renamed[name, ""] = (now, "")
                     free.remove(now)
 
-    def _problems_of_bolt(self, component: ComponentPlan, claimed: dict[Place, str]) -> Iterator[tuple[str, str]]:
+    def _problems_of_bolt(self, component: ComponentPlan, mapped: dict[Place, str]) -> Iterator[tuple[str, str]]:
         name, follower = component.id, self.component(component.id)
         if follower and component.stateful and component.has_records != self.new.components[follower].has_records:
             when = "was" if component.has_records else "is now"
@@ -160,11 +159,11 @@ class Claims:
             elif place != NOWHERE and key_width(self.old, name) != key_width(self.new, place[0]):
                 widths = f"{key_width(self.old, name)} field(s), but now has {key_width(self.new, place[0])}"
                 yield f"the key of '{name}.{attribute}' had {widths}", how_to_fix(name, attribute)
-            elif place in claimed:
-                both = f"'{claimed[place]}' and '{name}.{attribute}' would both become '{'.'.join(place)}'"
+            elif place in mapped:
+                both = f"'{mapped[place]}' and '{name}.{attribute}' would both become '{'.'.join(place)}'"
                 yield both, f"Leave one of them out, for example with --drop-state {name}.{attribute}"
             elif place != NOWHERE:
-                claimed[place] = f"{name}.{attribute}"
+                mapped[place] = f"{name}.{attribute}"
                 new = self.new.components[place[0]]
                 if not fits(component, attribute, new, place[1]):
                     kinds = f"was a {described(component, attribute)}, but is now a {described(new, place[1])}"

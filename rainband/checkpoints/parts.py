@@ -31,8 +31,8 @@ def part_records(
 def inherited_records(body: bytes, inherited: Inherited) -> Iterator[SavedRows]:
     head = head_of(body)
     assert head is not None
-    for share in inherited.shares:
-        if (share.task, share.table) == (head.task, head.table):
-            block = only_groups(decode_block(body, head), flags_of(unpacked(share.groups)))
+    for assignment in inherited.shares:
+        if (assignment.task, assignment.table) == (head.task, head.table):
+            block = only_groups(decode_block(body, head), flags_of(unpacked(assignment.groups)))
             if block.values:
-                yield decode_stored(share.to_task, share.to_table, rows_in(block))
+                yield decode_stored(assignment.to_task, assignment.to_table, rows_in(block))

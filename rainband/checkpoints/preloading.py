@@ -7,7 +7,7 @@ import secrets
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-from rainband.checkpoints.assignments import shares_of
+from rainband.checkpoints.assignments import assignments_of
 from rainband.checkpoints.database import StateDatabase
 from rainband.checkpoints.database_tables import DatabaseTable
 from rainband.checkpoints.loading import Loading, Target
@@ -27,17 +27,21 @@ def preload(
     A worker may be using that database. A later call, and the worker that starts with it, apply only later changes.
     """
     is_on_disk = Config.layer(plan.config)["topology.state.memory.mb"] is not None
-    taken = shares_of(checkpoint, plan, tasks) if is_on_disk and all(part.disk for part in checkpoint.parts) else None
+    taken = (
+        assignments_of(checkpoint, plan, tasks) if is_on_disk and all(part.disk for part in checkpoint.parts) else None
+    )
     if not taken:
         return
-    with contextlib.closing(StateDatabase(database_path, CACHE_BYTES, is_guest=True)) as database:
+    with contextlib.closing(StateDatabase(database_path, CACHE_BYTES, is_preloading=True)) as database:
         if not database_path.exists():
             with database.rebuild(CACHE_BYTES):
                 pass
         elif not database.reuse():
             return
         targets = {}
-        for task, table in sorted({(share.to_task, share.to_table) for _, shares in taken for share in shares}):
+        for task, table in sorted(
+            {(assignment.to_task, assignment.to_table) for _, assignments in taken for assignment in assignments}
+        ):
             name = plan.component_of[task]
             index = task - plan.tasks[name].start
             targets[task, table] = Target(index, DatabaseTable(database, groups_by_task(plan.components[name])[index]))

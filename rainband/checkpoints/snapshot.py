@@ -1,9 +1,11 @@
-"""What a task gets to save itself in a checkpoint, and to restore itself from one.
+"""What a task gets to save itself in a checkpoint, and to restore itself from one. A task has these methods:
 
-    cut(Cut)                           save this moment
+    take_snapshot(Snapshot)            save this moment
     confirm(number)                    that checkpoint is complete in all workers
     restore(part, rows, Restoring)     take back one record
     resume()                           all records are back
+
+A snapshot is one worker's state at one moment. It becomes that worker's part of the checkpoint once it is written.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ FIRST_ROWS = 32  # while the size of a row is unknown
 RECORD_BYTES = 1 << 20
 
 
-class Cut:
+class Snapshot:
     """Collects one worker's part of checkpoint `number`. Unless it is `whole`, tables save only their changes."""
 
     def __init__(self, number: int, whole: bool, now: float, wall: float) -> None:
@@ -35,7 +37,7 @@ class Cut:
         self.input_count = 0
         self.positions: dict[int, bool] = {}  # see CheckpointPart.positions
         self.tables: list[tuple[int, str, Rows]] = []
-        self.unmarked: set[str] = set()  # the workers from which more tuples in flight may arrive
+        self.awaited_barriers: set[str] = set()  # the workers from which more tuples in flight may arrive
 
     def save(self, task: int, part: str, rows: list[Any]) -> None:
         if part in WHOLE:
@@ -51,7 +53,7 @@ class Cut:
 
     def save_table(self, task: int, name: str, rows: Rows) -> None:
         """Save `rows` as they are now. They are copied later, so that tuples do not have to wait for it."""
-        rows.cut(self.whole)
+        rows.take_snapshot(self.whole)
         self.tables.append((task, name, rows))
 
     def changed_records(self) -> Iterator[bytes | None]:
@@ -67,7 +69,7 @@ class Cut:
 
     def other_records(self) -> Iterator[bytes | None]:
         """The parts that are complete in each file."""
-        while self.unmarked:
+        while self.awaited_barriers:
             yield None
         for task, inputs in self.inputs.items():
             self.save(task, INPUTS, inputs)

@@ -378,12 +378,12 @@ def stopped_at(client: Client, name: str) -> tuple[str, ...] | None:
 
 def followers(old: Plan, new: Plan, dropped: Sequence[str], renamed: dict[str, str]) -> dict[str, str]:
     """The renames, with those of the spouts whose positions have followed their sources from an automatic name."""
-    from rainband.checkpoints.mapping import Claims, savepoint_of_positions
+    from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
     from rainband.errors import Refused
 
     with contextlib.suppress(Refused):  # they may name what an even earlier version had
-        claims = Claims(savepoint_of_positions(old, {}, dropped, renamed), new)
-        return {name: now for (name, state), (now, _) in claims.renamed.items() if not state} | renamed
+        mapping = StateMapping(savepoint_of_positions(old, {}, dropped, renamed), new)
+        return {name: now for (name, state), (now, _) in mapping.renamed.items() if not state} | renamed
     return renamed
 
 

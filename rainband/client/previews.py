@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from rainband.checkpoints.mapping import Claims, keeps_nothing, savepoint_of_positions
+from rainband.checkpoints.mapping import StateMapping, keeps_nothing, savepoint_of_positions
 from rainband.client.blobs import Control
 from rainband.client.running import Running
 from rainband.client.savepoints import Adjustments
@@ -40,21 +40,21 @@ def outcomes(savepoint: Checkpoint | None, plan: Plan, adjustments: Adjustments)
     components = [one for _, one in sorted(plan.components.items()) if one.kind != "system"]
     if savepoint is None:
         return [without_predecessor(one) for one in components]
-    claims = Claims(adjustments.apply(savepoint), plan)
-    refused = [Outcome(name, "refused", problem, fix) for name, problem, fix in claims.problems()]
-    found = [outcome_of(one, claims) for one in components] + list(dropped(claims))
+    mapping = StateMapping(adjustments.apply(savepoint), plan)
+    refused = [Outcome(name, "refused", problem, fix) for name, problem, fix in mapping.problems()]
+    found = [outcome_of(one, mapping) for one in components] + list(dropped(mapping))
     return [one for one in found if all(one.component != other.component for other in refused)] + refused
 
 
-def outcome_of(new: ComponentPlan, claims: Claims) -> Outcome:
+def outcome_of(new: ComponentPlan, mapping: StateMapping) -> Outcome:
     taken = []
-    for name, old in sorted(claims.old.components.items()):
+    for name, old in sorted(mapping.old.components.items()):
         origin = f" of '{name}'" * (name != new.id)
-        if claims.component(name) == new.id and name in claims.positioned:
+        if mapping.component(name) == new.id and name in mapping.positioned:
             taken.append(f"the position{origin}")
-        elif claims.component(name) == new.id and old.stateful and not (old.states or keeps_nothing(old)):
+        elif mapping.component(name) == new.id and old.stateful and not (old.states or keeps_nothing(old)):
             taken.append(f"what waits{origin}")
-        taken += [f"the state {name}.{state}" for state in old.states if claims.state(name, state)[0] == new.id]
+        taken += [f"the state {name}.{state}" for state in old.states if mapping.state(name, state)[0] == new.id]
     return Outcome(new.id, "continues", f"with {', '.join(taken)}") if taken else without_predecessor(new)
 
 
@@ -68,10 +68,10 @@ def without_predecessor(new: ComponentPlan) -> Outcome:
     return Outcome(new.id, "keeps nothing")
 
 
-def dropped(claims: Claims) -> Iterator[Outcome]:
-    for name, old in sorted(claims.old.components.items()):
-        lost = [f"the state {name}.{state}" for state in old.states if not claims.state(name, state)[0]]
-        if not claims.component(name) and name in claims.positioned:
+def dropped(mapping: StateMapping) -> Iterator[Outcome]:
+    for name, old in sorted(mapping.old.components.items()):
+        lost = [f"the state {name}.{state}" for state in old.states if not mapping.state(name, state)[0]]
+        if not mapping.component(name) and name in mapping.positioned:
             lost.append("its position")
         if lost:
             yield Outcome(name, "dropped", f"it loses {', '.join(lost)}")

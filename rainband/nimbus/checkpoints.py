@@ -12,7 +12,7 @@ from collections import deque
 
 import msgspec
 
-from rainband.records.checkpoints import FILES_MAX, Checkpoint, CheckpointPart, CheckpointSummary, series
+from rainband.records.checkpoints import FILES_MAX, Checkpoint, CheckpointPart, CheckpointSummary, chain_number
 from rainband.records.placement import Assignment, Slot
 from rainband.records.tallies import summed
 
@@ -86,7 +86,7 @@ class TopologyCheckpoints:
             spare = assignment.checkpoint
         else:
             length = last.parts[0].series_length if last.parts else FILES_MAX
-            spare = last.before if series(last.number, length) == series(number, length) else last
+            spare = last.before if chain_number(last.number, length) == chain_number(number, length) else last
         return None if spare is None else msgspec.structs.replace(spare, before=None)
 
     def before_damage(self) -> Checkpoint | None:

@@ -14,7 +14,7 @@ from functools import partial
 
 import msgspec
 
-from rainband.checkpoints.mapping import Claims
+from rainband.checkpoints.mapping import StateMapping
 from rainband.cluster.blobs import Blobs
 from rainband.cluster.store import Put, Store
 from rainband.config.settings import Config
@@ -288,7 +288,7 @@ class NimbusCore:
         kept = [one.plan for entry in self._entries.values() if entry.name == plan.name for one in entry.row.earlier]
         admission.check_versions(plan, self._registry.alive_heartbeats(), kept)
         if start is not None:
-            Claims(start, plan).check_start()
+            StateMapping(start, plan).check_start()
             if not all(map(self._bundles.has, start.blobs)):
                 raise NotUploaded("files of the savepoint were not uploaded", "Upload them, then submit")
 
@@ -314,7 +314,7 @@ class NimbusCore:
         plan = admission.admit_topology(request.name, request.plan, {})
         if not request.state_of:
             saved = Checkpoint(0, 0, last.parts, 0.0, entry.plan.encode(), request.dropped, request.renamed)
-            Claims(saved, plan).check_start()
+            StateMapping(saved, plan).check_start()
         row = TopologyRow(plan.name, "", 0, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, wall)
         return self._copies.ask(entry, TopologyEntry(row, plan), request, now)
 

@@ -3,15 +3,16 @@
     old: 'clicks' with tasks 3 and 4, at positions 70 and 80      new: 'clicks' with tasks 5 and 6
     -> task 5 continues at 70, task 6 at 80
 
-`Claims` matches the spouts. Their tasks are matched by their order, because the new plan may have other task numbers.
-Positions are encoded by the workers, and opaque to Nimbus. A successor that has state gets them as a savepoint.
+`StateMapping` matches the spouts. Their tasks are matched by their order, because the new plan may have other task
+numbers. Positions are encoded by the workers, and opaque to Nimbus. A successor that has state gets them as a
+savepoint.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
-from rainband.checkpoints.mapping import Claims, savepoint_of_positions
+from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
 from rainband.errors import Refused
 from rainband.messaging.positions import is_by_partition, joined
 from rainband.nimbus.entries import Successor
@@ -25,7 +26,7 @@ def check_can_follow(old: Plan, following: Successor, positions: Mapping[int, by
     if old.has_state:
         raise Refused(f"{old.name} cannot be replaced: it has state", "Replace it with a savepoint, as submit does")
     savepoint = savepoint_of_positions(old, positions, following.dropped, following.renamed)
-    Claims(savepoint, Plan.decode(following.plan)).check()
+    StateMapping(savepoint, Plan.decode(following.plan)).check()
 
 
 def handed_on(
@@ -36,14 +37,14 @@ def handed_on(
     if old.has_state or start is not None:
         return start, {}
     savepoint = savepoint_of_positions(old, positions, following.dropped, following.renamed)
-    return (savepoint, {}) if new.has_state else (None, carried(Claims(savepoint, new), positions))
+    return (savepoint, {}) if new.has_state else (None, carried(StateMapping(savepoint, new), positions))
 
 
-def carried(claims: Claims, positions: Mapping[int, bytes]) -> dict[int, bytes]:
+def carried(mapping: StateMapping, positions: Mapping[int, bytes]) -> dict[int, bytes]:
     """The `positions` of the old plan's tasks, by the matching tasks of the new plan. Skips spouts that are gone."""
-    old, new, found = claims.old, claims.new, {}
-    for name in claims.positioned:
-        spout = new.components.get(claims.component(name))
+    old, new, found = mapping.old, mapping.new, {}
+    for name in mapping.positioned:
+        spout = new.components.get(mapping.component(name))
         if spout is None or spout.kind != "spout":
             continue
         reached = [positions[task] for task in old.tasks[name] if task in positions]
@@ -55,17 +56,17 @@ def carried(claims: Claims, positions: Mapping[int, bytes]) -> dict[int, bytes]:
             found.update({after: positions[before] for before, after in pairs if before in positions})
         elif can_share:
             found.update(dict.fromkeys(new.tasks[spout.id], joined(reached)))
-    return found | carried_letters(claims, positions)
+    return found | carried_letters(mapping, positions)
 
 
-def carried_letters(claims: Claims, positions: Mapping[int, bytes]) -> dict[int, bytes]:
+def carried_letters(mapping: StateMapping, positions: Mapping[int, bytes]) -> dict[int, bytes]:
     """The dead letters of each spout task. Those of a spout that is gone go to another one, which only keeps them."""
-    old, new = claims.old, claims.new
+    old, new = mapping.old, mapping.new
     found: dict[int, bytes] = {}
     for task in old.spout_tasks:
         if (pack := positions.get(letters_key(task))) is not None:
             name = old.component_of[task]
-            follower = claims.component(name)
+            follower = mapping.component(name)
             tasks = [one for one in new.spout_tasks if new.component_of[one] == follower] or new.spout_tasks
             key = letters_key(tasks[(task - old.tasks[name].start) % len(tasks)])
             found[key] = found.get(key, b"") + pack

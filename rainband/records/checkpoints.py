@@ -14,7 +14,7 @@ HASH_VERSION, because keys then belong to other tasks. From format 3 on, rows ca
 OLDEST_FORMAT: Final = 2  # no release has written an earlier one
 
 
-class Share(Record, frozen=True):
+class GroupAssignment(Record, frozen=True):
     """The rows of some key groups of a table, and the table that gets them. See `state/groups.py` for `groups`."""
 
     task: int
@@ -27,14 +27,14 @@ class Share(Record, frozen=True):
 class Selection(Record, frozen=True):
     """The records of a file that one worker needs."""
 
-    shares: tuple[Share, ...] = ()
+    shares: tuple[GroupAssignment, ...] = ()
 
 
 class Inherited(Record, frozen=True):
     """A run of so many `files` that were written for other tasks. Of their rows, only the `shares` count."""
 
     files: int
-    shares: tuple[Share, ...]
+    shares: tuple[GroupAssignment, ...]
 
 
 class DiskPart(Record, frozen=True):
@@ -58,10 +58,11 @@ class DiskPart(Record, frozen=True):
 class CheckpointPart(Record, frozen=True):
     """The state of one worker's tasks. Each of the `files` contains what has changed since the one before it.
 
-    `under_way` counts the in-flight tuples that were saved with the state. `took_s` is the time from the cut to the
-    last file. `paused`: after the cut, the spouts here emitted nothing until they were told to continue. `positions`
-    contains the spout tasks with a position, and whether it is stored by partition, so that other tasks can share it.
-    `format` is the `FORMAT` of the version that wrote the files. `tallies` count from the start of the generation.
+    `under_way` counts the in-flight tuples that were saved with the state. `took_s` is the time from the snapshot to
+    the last file. `paused`: after the snapshot, the spouts here emitted nothing until they were told to continue.
+    `positions` contains the spout tasks with a position, and whether it is stored by partition, so that other tasks can
+    share it. `format` is the `FORMAT` of the version that wrote the files. `tallies` count from the start of the
+    generation.
     """
 
     number: int
@@ -80,7 +81,7 @@ class CheckpointPart(Record, frozen=True):
     total_bytes: int = 0  # about the size of all its files
     newest_from: int = 0  # the index of the first piece of the newest file
     has_class_keys: bool = False  # some keys are instances of users' classes, so other code may hash them differently
-    series_length: int = FILES_MAX
+    series_length: int = FILES_MAX  # so many checkpoints share one chain of files: see `chain_number`
 
     @property
     def has_groups(self) -> bool:
@@ -151,6 +152,6 @@ class Checkpoint(Record, frozen=True):
         return frozenset(name for part in self.parts for name in part.files) if self.plan else frozenset()
 
 
-def series(number: int, length: int = FILES_MAX) -> int:
-    """Checkpoints of one generation share files if their numbers are of one series. The first series are short."""
+def chain_number(number: int, length: int = FILES_MAX) -> int:
+    """Checkpoints of one generation share files if they have one chain number. The first chains are short."""
     return number.bit_length() if number < length else length + number // length

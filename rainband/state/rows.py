@@ -1,10 +1,10 @@
 """The rows of one part of the state, and their copies for checkpoints.
 
-A checkpoint needs all rows as they were at one moment, the cut. They are copied bit by bit after it, while calls keep
-changing them. If a call is about to change a row that was not copied yet, the row is copied first. So the copy shows
-the moment of the cut, and no call ever waits for it.
+A checkpoint needs all rows as they were at one moment, the snapshot. They are copied bit by bit after it, while calls
+keep changing them. If a call is about to change a row that was not copied yet, the row is copied first. So the copy
+shows the moment of the snapshot, and no call ever waits for it.
 
-    cut | ann = 5 is copied | ann = 6 | ben = 2 is copied, then ben = 3
+    snapshot | ann = 5 is copied | ann = 6 | ben = 2 is copied, then ben = 3
 """
 
 from __future__ import annotations
@@ -81,9 +81,9 @@ class Row:
 class Rows:
     """Rows by key. Call `will_change` before changing a value in place, and `put` to replace it.
 
-    After each cut, `copied_mark` is a new even number. It marks the rows that need not be copied any more, and the odd
-    number after it marks those that have changed since, which are also in `changed`. So a call sees from the mark alone
-    whether it has to copy the row.
+    After each snapshot, `copied_mark` is a new even number. It marks the rows that need not be copied any more, and the
+    odd number after it marks those that have changed since, which are also in `changed`. So a call sees from the mark
+    alone whether it has to copy the row.
 
     `content` returns the value of a row in a form that later calls do not change. Without it, values are only ever
     replaced. `is_dated`: checkpoints also have `changed_at`.
@@ -178,7 +178,7 @@ class Rows:
         row.value = value
 
     def will_change(self, row: Row) -> None:
-        """Copy the row now if the last cut still needs it, and remember it for the next."""
+        """Copy the row now if the last snapshot still needs it, and remember it for the next."""
         if row.mark > self.copied_mark:
             return
         if row.mark == self.copied_mark - 1 or (self.is_whole and row.mark < self.copied_mark):
@@ -232,7 +232,7 @@ class Rows:
 
     # Checkpoints
 
-    def cut(self, whole: bool) -> None:
+    def take_snapshot(self, whole: bool) -> None:
         """Start a copy of all rows, or of those that are in no confirmed checkpoint.
 
         If a whole copy fails, the next one must be whole, too.
@@ -275,7 +275,7 @@ class Rows:
         return taken
 
     def confirm(self) -> None:
-        """The checkpoint of the last cut is complete."""
+        """The checkpoint of the last snapshot is complete."""
         self.to_copy = []
         self.position = 0
 

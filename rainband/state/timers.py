@@ -249,14 +249,14 @@ class OtherTimers(Timers):
 
 
 class CheckpointTimers(OtherTimers):
-    """Their time is the number of the last cut before the call, and their clock that of the last complete checkpoint.
+    """Their time is the number of the last snapshot before the call. They fire once that checkpoint is complete.
 
-    That number is also part of their name, so that asking again after a cut does not put the earlier answer off.
+    That number is also part of their name, so that asking again after a snapshot does not put the earlier answer off.
     """
 
     def __init__(self, call: Call, part: str, callback: str) -> None:
         OtherTimers.__init__(self, call, part, callback)
-        self.last_cut = 0
+        self.last_snapshot = 0
         self.has_new = False
         self.asked: list[tuple[object, object]] = []
 
@@ -264,13 +264,13 @@ class CheckpointTimers(OtherTimers):
         self.take_part()
         self.asked.append((key, name))
 
-    def cut(self, number: int) -> None:
-        self.last_cut = number
+    def take_snapshot(self, number: int) -> None:
+        self.last_snapshot = number
         self.has_new = False
 
     def keep(self) -> None:
         for key, name in self.asked:
-            self.written[key, (name, self.last_cut)] = float(self.last_cut)
+            self.written[key, (name, self.last_snapshot)] = float(self.last_snapshot)
             self.has_new = True
         Timers.keep(self)
 

@@ -87,7 +87,7 @@ def is_worker_quiet(worker: Worker) -> bool:
             return False
         if spout.runner.emitter.pending or spout.runner.acked_ids:
             return False
-    if any(bolt.due_trees is not None and bolt.due_trees.clocks for bolt in wiring.stateful.values()):
+    if any(bolt.due_trees is not None and bolt.due_trees.watermarks for bolt in wiring.stateful.values()):
         return False
     if not all(bolt.idle for bolt in wiring.bolts()):
         return False

@@ -1,7 +1,7 @@
-"""Shares event time between workers. Each reports how far its spouts and waiting bolts have come.
+"""Exchanges watermarks between workers. Each reports how far its spouts and waiting bolts have come.
 
-A worker sends its clocks when they have changed, at most every few milliseconds. These messages may arrive in any
-order, and those to a peer that died may be lost, because a clock means that everything up to that time *has been
+A worker sends its watermarks when they have changed, at most every few milliseconds. These messages may arrive in any
+order, and those to a peer that died may be lost, because a watermark means that everything up to that time *has been
 executed*.
 """
 
@@ -14,23 +14,23 @@ import msgspec
 
 from rainband.errors import WireError
 from rainband.topology.plan import InputPlan, Plan
-from rainband.watermarks.progress import BEGINNING, END, BoltClock, Reading, SourceReadings, combine
+from rainband.watermarks.progress import BEGINNING, END, BoltProgress, Reading, SourceReadings, combine
 
 SEND_S: Final = 0.002
-RESTORED: Final = ""  # the tuples restored from a checkpoint: all clocks wait until they have been executed
+RESTORED: Final = ""  # the tuples restored from a checkpoint: all watermarks wait until they have been executed
 NOTE: Final = "\0"
 # A component's name and one of these is a source that says yes by END, and no by BEGINNING.
 CAUGHT_UP: Final = f"{NOTE}caught up"  # a spout that feeds a side input has caught up
 FULL: Final = f"{NOTE}full"  # a bolt keeps as many rows as it should while it waits for its side inputs
 
 Message = tuple[list[tuple[int, float, bool, float, float]], dict[str, float]]
-"""Readings after the numbers of their sources, and how far bolts want their clocks to go."""
+"""Readings after the numbers of their sources, and how far bolts want their watermarks to go."""
 encode: Final = msgspec.msgpack.Encoder().encode
 decode: Final = msgspec.msgpack.Decoder(Message).decode
 
 
 def side_name(component: str, index: int) -> str:
-    """The name of the clock of a side input, among those of the bolts."""
+    """The name of the watermark of a side input, among those of the bolts."""
     return f"{component}{NOTE}{index}"
 
 
@@ -46,8 +46,8 @@ def sources_above(plan: Plan, inputs: Iterable[InputPlan]) -> set[str]:
     return found
 
 
-class EventTime:
-    """The clocks of one topology, as known to one worker. `here` is the address of this worker.
+class WatermarkExchange:
+    """The watermarks of one topology, as known to one worker. `here` is the address of this worker.
 
     `rivals` has, for each spout with event times, all spouts that feed a waiting bolt together with it, and itself.
     `keepers` has, for each spout that feeds no side input, the bolts that may keep its rows until they have theirs.
@@ -55,14 +55,14 @@ class EventTime:
 
     def __init__(self, plan: Plan, here: str, send_s: float = SEND_S) -> None:
         self.here = here
-        self.bolts: dict[str, BoltClock] = {}
+        self.bolts: dict[str, BoltProgress] = {}
         self.rivals: dict[str, set[str]] = {}
         self.keepers: dict[str, list[str]] = {}
         notes: list[str] = []
         for name, component in sorted(plan.components.items(), key=lambda item: -item[1].level):
             if component.stateful:
                 main = [source for source in component.inputs if not source.is_side]
-                spouts = self.add_clock(plan, name, sources_above(plan, main) - {name}, component.lateness_s)
+                spouts = self.add_watermark(plan, name, sources_above(plan, main) - {name}, component.lateness_s)
                 for spout in spouts:
                     if component.waits and plan.components[spout].dated:
                         self.rivals.setdefault(spout, set()).update(spouts)
@@ -72,7 +72,9 @@ class EventTime:
                         self.keepers.setdefault(spout, []).append(name)
                 for index, side in enumerate(component.inputs):
                     if side.is_side:
-                        spouts = self.add_clock(plan, side_name(name, index), sources_above(plan, [side]) - {name}, 0.0)
+                        spouts = self.add_watermark(
+                            plan, side_name(name, index), sources_above(plan, [side]) - {name}, 0.0
+                        )
                         notes += [spout + CAUGHT_UP for spout in spouts]
         self.keepers = {spout: bolts for spout, bolts in self.keepers.items() if spout + CAUGHT_UP not in notes}
         self.names = [*plan.time_sources, RESTORED, *sorted(set(notes))]
@@ -87,16 +89,16 @@ class EventTime:
         self.send_s = send_s
         self.send_at = 0.0
 
-    def add_clock(self, plan: Plan, name: str, above: set[str], lateness_s: float) -> list[str]:
-        """Add a clock that follows the sources of time among `above`. Returns its spouts."""
+    def add_watermark(self, plan: Plan, name: str, above: set[str], lateness_s: float) -> list[str]:
+        """Add a watermark that follows the sources of time among `above`. Returns its spouts."""
         sources = [source for source in plan.time_sources if source in above]
         spouts = [source for source in sources if plan.components[source].kind == "spout"]
         bolts = [source for source in sources if plan.components[source].kind != "spout"]
-        self.bolts[name] = BoltClock(spouts, [*bolts, RESTORED], lateness_s)
+        self.bolts[name] = BoltProgress(spouts, [*bolts, RESTORED], lateness_s)
         return spouts
 
     def place(self, workers_of: Callable[[str], frozenset[str]], workers: Iterable[str]) -> None:
-        """Adapt to tasks that have moved. Send all clocks again, because new workers need them too."""
+        """Adapt to tasks that have moved. Send all watermarks again, because new workers need them too."""
         for name, source in self.sources.items():
             source.expect(workers if name == RESTORED else workers_of(name.partition(NOTE)[0]))
         self.is_outdated = True
@@ -110,20 +112,19 @@ class EventTime:
             for name, wanted in wants.items():
                 self.bolts[name].wanted = max(self.bolts[name].wanted, wanted)
                 self.is_outdated = True
-            for number, clock, is_idle, last, silent_at in readings:
-                if self.sources[self.names[number]].hear(worker, Reading(clock, is_idle, last, silent_at)):
+            for number, watermark, is_idle, last, silent_at in readings:
+                if self.sources[self.names[number]].hear(worker, Reading(watermark, is_idle, last, silent_at)):
                     self.is_outdated = True
         except (msgspec.DecodeError, ValueError, LookupError) as error:
-            raise WireError(f"bad clocks: {error}") from None
+            raise WireError(f"bad watermarks: {error}") from None
 
     def say(self, readings: Mapping[str, list[Reading]], now: float) -> bytes:
-        """Store the clocks of the tasks here. Returns a message for the other workers, or b'' if nothing has changed.
-        """
+        """Store the watermarks of the tasks here. Returns a message for the other workers, or b'' if none is due."""
         for name, found in readings.items():
             if self.sources[name].hear(self.here, combine(found)):
                 self.is_outdated = True
                 if self.has_woken(name):
-                    self.send_at = now  # before its rows, whose windows must not be closed by the provisional clock
+                    self.send_at = now  # before its rows, whose windows must not be closed by the provisional watermark
         if now < self.send_at:
             return b""
         news = [
@@ -141,40 +142,39 @@ class EventTime:
     def has_woken(self, source: str) -> bool:
         """Whether a task here has rows again, while the other workers still take it for silent."""
         sent, reading = self.sent.get(source), self.sources[source].heard[self.here]
-        return sent is not None and (reading.clock < sent.clock or sent.is_idle > reading.is_idle)
+        return sent is not None and (reading.watermark < sent.watermark or sent.is_idle > reading.is_idle)
 
-    def want(self, component: str, clock: float) -> None:
-        """A task here has work to do when its clock follows the provisional one this far."""
-        self.bolts[component].wanted = self.unsent_wants[component] = clock
+    def want(self, component: str, watermark: float) -> None:
+        """A task here has work to do when its watermark follows the provisional one this far."""
+        self.bolts[component].wanted = self.unsent_wants[component] = watermark
         self.is_outdated = True
 
     def advance(self, now: float) -> None:
-        """Update the clocks of all bolts. In most passes of a worker nothing has changed."""
+        """Update the watermarks of all bolts. In most passes of a worker nothing has changed."""
         if self.is_outdated or any(bolt.moves_by_itself for bolt in self.bolts.values()):
             self.is_outdated = False
             for bolt in self.bolts.values():
                 bolt.advance(self.sources, now)
 
-    def has_caught_up(self, side: BoltClock) -> bool:
+    def has_caught_up(self, side: BoltProgress) -> bool:
         """Whether the spouts of a side input have caught up, and the rows that they had by then have arrived."""
         sources = self.sources
-        if all(sources[spout].combined.clock == END for spout in side.spouts):
-            return side.clock == END  # bolts between may still have results
-        return all(sources[name].combined.clock == END for name in [RESTORED, *[s + CAUGHT_UP for s in side.spouts]])
+        if all(sources[spout].combined.watermark == END for spout in side.spouts):
+            return side.watermark == END  # bolts between may still have results
+        return all(
+            sources[name].combined.watermark == END for name in [RESTORED, *[s + CAUGHT_UP for s in side.spouts]]
+        )
 
     def is_kept_waiting(self, spout: str) -> bool:
         """Whether a bolt has enough rows of this spout that wait for its side inputs."""
         readings = [self.sources[bolt + FULL].heard.values() for bolt in self.keepers.get(spout, ())]
-        return any(reading.clock == END for heard in readings for reading in heard)
+        return any(reading.watermark == END for heard in readings for reading in heard)
 
     def slowest_rival(self, spout: str, own: Reading, readings: Mapping[str, list[Reading]]) -> float:
-        """The lowest clock of the other tasks that feed its bolts and are not silent. `readings` are those here."""
+        """The lowest watermark of the other tasks that feed its bolts and are not silent. `readings` are those here."""
         others: list[Reading] = []
         for name in self.rivals[spout]:
             source = self.sources[name]
             others += [source.heard.get(worker, Reading(BEGINNING)) for worker in source.workers if worker != self.here]
             others += [reading for reading in readings.get(name, ()) if reading is not own]
-        return min([reading.clock for reading in others if not reading.is_idle], default=END)
-
-
-__all__ = ["BEGINNING", "END", "EventTime", "Reading"]
+        return min([reading.watermark for reading in others if not reading.is_idle], default=END)

@@ -1,16 +1,17 @@
 """Event time: how far the spouts and bolts of a topology have come. Pure: the caller passes all times.
 
-A *source of time* is a spout, or a bolt that waits for its event clock before it emits. Each reports the time up to
-which everything it emitted has been processed. The clock of a bolt follows from the sources upstream:
+A *source of time* is a spout, or a bolt that waits for its watermark before it emits. Each reports the time up to
+which everything it emitted has been processed. The watermark of a bolt follows from the sources upstream:
 
-    spout 'clicks' at 75, spout 'orders' at 130, lateness_s = 10   ->   the clock of the bolt is at 65
+    spout 'clicks' at 75, spout 'orders' at 130, lateness_s = 10   ->   the watermark of the bolt is at 65
 
-A source holds all clocks back until its workers have reported: after a restart, no window closes too early.
+A source holds all watermarks back until its workers have reported: after a restart, no window closes too early.
 
-Silence moves only a *provisional* clock, which falls back when rows return. The clock itself follows it as far as this
-bolt, or one below it, has something to fire. So it never goes back, and a backlog is late only for what has closed:
+Silence moves only a *provisional* watermark, which falls back when rows return. The watermark itself follows it as far
+as this bolt, or one below it, has something to fire. So it never goes back, and a backlog is late only for what has
+closed:
 
-    last row at 10, windows of 100, 15 minutes of silence   ->   provisionally 880, but the clock stays at 100
+    last row at 10, windows of 100, 15 minutes of silence   ->   provisionally 880, but the watermark stays at 100
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ from typing import Final, NamedTuple
 
 BEGINNING: Final = float("-inf")
 END: Final = float("inf")
-SavedClock = tuple[float, dict[str, float], float]
-"""The clock of a spout, that of each partition, and the wall time of its last row."""
+SavedWatermark = tuple[float, dict[str, float], float]
+"""The watermark of a spout, that of each partition, and the wall time of its last row."""
 
 AHEAD_MAX_S: Final = 300.0
 LOOK_S: Final = 0.1  # how long it may take to notice that a partition is silent
@@ -33,13 +34,13 @@ MARK_ROWS: Final = 1000
 
 
 class Reading(NamedTuple):
-    """How far a source of time has come. `clock` is END when it has finished. `is_idle` says that it has no rows now.
+    """How far a source of time has come. `watermark` is END when it has finished. `is_idle`: it has no rows now.
 
     `last` is set when a spout has finished, and is the latest time that it emitted. `silent_at` is the earliest time at
     which a spout with event times went silent, and so where its backlog may begin.
     """
 
-    clock: float
+    watermark: float
     is_idle: bool = False
     last: float = BEGINNING
     silent_at: float = END
@@ -49,14 +50,14 @@ class Lead:
     """Counts the rows of a source that are ahead of the slowest source, and so wait in the memory of some bolt."""
 
     def __init__(self) -> None:
-        self.marks: deque[tuple[float, int]] = deque()  # the clock after each group of rows, and their number
+        self.marks: deque[tuple[float, int]] = deque()  # the watermark after each group of rows, and their number
         self.marked = 0
         self.unmarked = 0
 
-    def add(self, clock: float, rows: int) -> None:
+    def add(self, watermark: float, rows: int) -> None:
         self.unmarked += rows
         if self.unmarked >= MARK_ROWS:
-            self.marks.append((clock, self.unmarked))
+            self.marks.append((watermark, self.unmarked))
             self.marked += self.unmarked
             self.unmarked = 0
 
@@ -67,23 +68,23 @@ class Lead:
         return self.marked > LEAD_ROWS_MAX
 
 
-class SpoutClock:
+class SpoutProgress:
     """The highest event time that a spout task has emitted. With partitions, the partition furthest behind counts:
 
-        it reads partitions a and b, and emits a row of a at 100    the clock stands still, because b may be behind
-        a row of b at 50                                            the clock is at 50
-        a row of a at 130, when b has been silent for `idle_s`      the clock is at 130
+        it reads partitions a and b, and emits a row of a at 100    the watermark stands still, because b may be behind
+        a row of b at 50                                            the watermark is at 50
+        a row of a at 130, when b has been silent for `idle_s`      the watermark is at 130
 
-    A partition without rows holds the clock back until it has been silent for `idle_s`. Partitions in `unread` always
-    count, because they have rows that only wait to be read.
+    A partition without rows holds the watermark back until it has been silent for `idle_s`. Partitions in `unread`
+    always count, because they have rows that only wait to be read.
 
-    Times more than five minutes ahead of the real clock do not move this one. They are counted in `ahead`. With
+    Times more than five minutes ahead of the real clock do not move the watermark. They are counted in `ahead`. With
     `wall=None`, as in tests, every time is accepted. `disorder_s` is the most that a row was behind the earlier ones.
     """
 
     def __init__(self, idle_s: float) -> None:
         self.idle_s = idle_s
-        self.clock = BEGINNING
+        self.watermark = BEGINNING
         self.emitted_at = 0.0
         self.restored_at = 0.0
         self.disorder_s = 0.0
@@ -105,13 +106,13 @@ class SpoutClock:
     def wait_for(self, lost: Collection[object], now: float) -> None:
         """Stand still until the spout has emitted these message ids again, but no longer than `idle_s`.
 
-        A restart has lost these rows. If the clock followed newer rows now, they would be late when they come back.
+        A restart has lost these rows. If the watermark followed newer rows now, they would be late when they come back.
         """
         self.awaited = set(lost)
         self.wait_until = now + self.idle_s
 
     def emitted_again(self, message_id: object, now: float) -> None:
-        """One of the `awaited` rows may have come back. After the last one, the clock catches up."""
+        """One of the `awaited` rows may have come back. After the last one, the watermark catches up."""
         self.awaited.discard(message_id)
         if not self.awaited or now >= self.wait_until:
             self.awaited = set()
@@ -126,14 +127,14 @@ class SpoutClock:
 
     def forget(self, partition: str) -> None:
         """The partition has ended, so it holds nothing back any more."""
-        clock, _ = self.partitions.pop(partition, (BEGINNING, 0.0))
+        watermark, _ = self.partitions.pop(partition, (BEGINNING, 0.0))
         self.partition_leads.pop(partition, None)
-        self.ended_at = max(self.ended_at, clock)
-        self.clock = max(self.clock, self._behind(self.emitted_at))
+        self.ended_at = max(self.ended_at, watermark)
+        self.watermark = max(self.watermark, self._behind(self.emitted_at))
 
     def await_partitions(self, now: float) -> None:
         """None of the partitions counts as silent yet, because they may have got rows while nobody read them."""
-        self.partitions = {name: (clock, now) for name, (clock, _) in self.partitions.items()}
+        self.partitions = {name: (watermark, now) for name, (watermark, _) in self.partitions.items()}
 
     def emitted(self, time: float, partition: str, now: float, wall: float | None, rows: int = 1) -> None:
         """The task has emitted a row with this event time, or several `rows` up to it."""
@@ -144,21 +145,21 @@ class SpoutClock:
         if self.was_silent:
             self.was_silent, self.woke_at = False, now
             since = min(now, now - self.idle_s + WAKING_S)
-            self.partitions = {name: (clock, max(at, since)) for name, (clock, at) in self.partitions.items()}
+            self.partitions = {name: (watermark, max(at, since)) for name, (watermark, at) in self.partitions.items()}
         self.emitted_at = now
         if self.awaited:
             self.meanwhile[partition] = max(time, self.meanwhile.get(partition, BEGINNING))
             return
         if partition:
             self._advance_partition(time, partition, now, rows)
-        elif time > self.clock:
-            self.clock = time
+        elif time > self.watermark:
+            self.watermark = time
         if self.lead is not None:
-            self.lead.add(self.clock, rows)
+            self.lead.add(self.watermark, rows)
 
     def newest(self, partition: str) -> float:
-        """How far the clock may have come before the next row of the partition, however fast the others are read."""
-        return max(self.clock, self.partitions[partition][0]) if partition in self.partitions else self.clock
+        """How far the watermark may have come before the partition's next row, however fast the others are read."""
+        return max(self.watermark, self.partitions[partition][0]) if partition in self.partitions else self.watermark
 
     def note_disorder(self, behind_s: float) -> None:
         if behind_s > self.disorder_s:
@@ -167,9 +168,9 @@ class SpoutClock:
     def _advance_partition(self, time: float, partition: str, now: float, rows: int) -> None:
         known = self.partitions.get(partition, (BEGINNING, now))
         self.partitions[partition] = (max(known[0], time), now)
-        if known[0] <= self.clock or now >= self.look_at:  # a partition that was ahead held nothing back
+        if known[0] <= self.watermark or now >= self.look_at:  # a partition that was ahead held nothing back
             self.look_at = now + LOOK_S
-            self.clock = max(self.clock, self._behind(now))
+            self.watermark = max(self.watermark, self._behind(now))
         if self.lead is not None:
             if partition not in self.partition_leads:
                 self.partition_leads[partition] = Lead()
@@ -178,7 +179,7 @@ class SpoutClock:
     def count_ahead(self, partition: str, rows: int) -> None:
         """The last tuples of the partition carried tables, with so many more rows."""
         if self.lead is not None:
-            self.lead.add(self.clock, rows)
+            self.lead.add(self.watermark, rows)
         if partition in self.partition_leads:
             self.partition_leads[partition].add(self.partitions[partition][0], rows)
 
@@ -192,8 +193,8 @@ class SpoutClock:
         # No row may come that would make it notice which partitions are silent.
         if not self.awaited and (now > self.woke_at + WAKING_S or (self.partitions_ahead and now >= self.look_at)):
             self.look_at, self.woke_at = now + LOOK_S, END
-            self.clock = max(self.clock, self._behind(now))
-        own = END if self.clock >= present else self.clock
+            self.watermark = max(self.watermark, self._behind(now))
+        own = END if self.watermark >= present else self.watermark
         self.partitions_ahead = {name for name, lead in self.partition_leads.items() if lead.is_too_far(own)}
         for name in self.partitions_ahead:
             self.partitions[name] = (self.partitions[name][0], now)  # it waits, and is not silent
@@ -206,7 +207,7 @@ class SpoutClock:
     @property
     def last(self) -> float:
         """The latest time of all."""
-        return max([self.clock, self.ended_at, *[clock for clock, _ in self.partitions.values()]])
+        return max([self.watermark, self.ended_at, *[watermark for watermark, _ in self.partitions.values()]])
 
     def latest(self, wall: float) -> float:
         """The latest time of all, or `wall` before the first row."""
@@ -214,34 +215,43 @@ class SpoutClock:
         return last if isfinite(last) else wall
 
     def when_silent(self) -> float:
-        """The clock when all partitions are silent: that of the one furthest ahead, plus silence before a restart."""
+        """The watermark once all partitions are silent: that of the furthest, plus silence before a restart."""
         self.was_silent = True
         return self.last + max(0.0, self.restored_at - self.emitted_at)
 
-    def saved(self, now: float, wall: float) -> SavedClock:
+    def saved(self, now: float, wall: float) -> SavedWatermark:
         """The data for a checkpoint."""
-        return self.clock, {name: clock for name, (clock, _) in self.partitions.items()}, wall - now + self.emitted_at
+        return (
+            self.watermark,
+            {name: watermark for name, (watermark, _) in self.partitions.items()},
+            wall - now + self.emitted_at,
+        )
 
-    def restore(self, saved: SavedClock, now: float, wall: float, position: object = None) -> None:
+    def restore(self, saved: SavedWatermark, now: float, wall: float, position: object = None) -> None:
         """Continue from there. A `position` by partition says which partitions are read here now."""
-        self.clock, partitions, last_row_at = saved
+        self.watermark, partitions, last_row_at = saved
         self.restored_at = now
         self.emitted_at = now - wall + min(last_row_at, wall)
         read_here = {str(name) for name in position} if isinstance(position, dict) else partitions.keys()
         # None of them counts as silent yet: see `await_partitions`.
-        self.partitions = {name: (clock, now) for name, clock in partitions.items() if name in read_here}
+        self.partitions = {name: (watermark, now) for name, watermark in partitions.items() if name in read_here}
 
     def _behind(self, now: float) -> float:
-        """The clock of the partition furthest behind, not counting those that are silent."""
+        """The watermark of the partition furthest behind, not counting those that are silent."""
         late = [name for name, (_, at) in self.partitions.items() if now - at >= self.idle_s]
         silent = {name for name in late if name not in self.unread_now()} if late else set()
-        return min([clock for name, (clock, _) in self.partitions.items() if name not in silent], default=self.clock)
+        return min(
+            [watermark for name, (watermark, _) in self.partitions.items() if name not in silent],
+            default=self.watermark,
+        )
 
     def furthest_behind(self, now: float) -> str:
-        """The partition that holds the clock back, for people to read, or '' if there are no partitions."""
+        """The partition that holds the watermark back, for people to read, or '' if there are no partitions."""
         unread = self.unread_now()
         counting = {
-            name: clock for name, (clock, at) in self.partitions.items() if now - at < self.idle_s or name in unread
+            name: watermark
+            for name, (watermark, at) in self.partitions.items()
+            if now - at < self.idle_s or name in unread
         }
         return min(counting, key=lambda name: counting[name], default="")
 
@@ -283,23 +293,23 @@ def combine(readings: Sequence[Reading]) -> Reading:
     """
     if len(readings) == 1:
         return readings[0]
-    unfinished = [reading for reading in readings if reading.clock != END]
+    unfinished = [reading for reading in readings if reading.watermark != END]
     if not unfinished:
         last = max([reading.last for reading in readings], default=BEGINNING)
         return Reading(END if readings else BEGINNING, last=last)
-    busy = [reading.clock for reading in unfinished if not reading.is_idle]
+    busy = [reading.watermark for reading in unfinished if not reading.is_idle]
     silent_at = min([reading.silent_at for reading in unfinished])
     if busy:
         return Reading(min(busy), silent_at=silent_at)
-    return Reading(max([reading.clock for reading in unfinished]), True, silent_at=silent_at)
+    return Reading(max([reading.watermark for reading in unfinished]), True, silent_at=silent_at)
 
 
-class BoltClock:
-    """The event clock of a component that waits for it. It never goes back.
+class BoltProgress:
+    """The watermark of a component that waits for it. It never goes back.
 
     `last` is set when all spouts upstream have finished, and is the latest time that one of them emitted. `wanted`
-    is the latest provisional time at which one of its tasks had work. `above` are the clocks of `bolts`, and `below`
-    those that have this one among theirs.
+    is the latest provisional time at which one of its tasks had work. `above` are the watermarks of `bolts`, and
+    `below` those that have this one among theirs.
     """
 
     def __init__(self, spouts: Sequence[str], bolts: Sequence[str], lateness_s: float) -> None:
@@ -307,7 +317,7 @@ class BoltClock:
         self.spouts = spouts
         self.bolts = bolts
         self.lateness_s = lateness_s
-        self.clock = BEGINNING
+        self.watermark = BEGINNING
         self.last = BEGINNING
         self.idle_since: float | None = None
         self.idle_from = BEGINNING
@@ -315,9 +325,9 @@ class BoltClock:
         self.provisional = BEGINNING
         self.has_silence = False
         self.wanted = BEGINNING
-        self.shown = BEGINNING  # for people: the provisional clock, unless a bolt above holds this one back
-        self.above: dict[str, BoltClock] = {}
-        self.below: list[BoltClock] = []
+        self.shown = BEGINNING  # for people: the provisional watermark, unless a bolt above holds this one back
+        self.above: dict[str, BoltProgress] = {}
+        self.below: list[BoltProgress] = []
         self.held_by = ""
 
     @property
@@ -325,20 +335,20 @@ class BoltClock:
         return self.idle_since is not None or self.waking_until is not None
 
     def advance(self, sources: Mapping[str, SourceReadings], now: float) -> float:
-        """Update and return the clock. Those `above` come first."""
+        """Update and return the watermark. Those `above` come first."""
         reading = combine([sources[name].combined for name in self.spouts])
         time = self._time_of_spouts(reading, now)
         self.last = reading.last
         self.has_silence = reading.silent_at != END
         # A bolt above may have come further than this worker has heard of its spouts.
-        above = [max(bolt.provisional, sources[name].combined.clock) for name, bolt in self.above.items()]
-        self.provisional = max(self.clock, min([time - self.lateness_s, *above]))
+        above = [max(bolt.provisional, sources[name].combined.watermark) for name, bolt in self.above.items()]
+        self.provisional = max(self.watermark, min([time - self.lateness_s, *above]))
         wanted = max([self.wanted, *[bolt.wanted for bolt in self.below]])
         goal = min(self.provisional, max(reading.silent_at - self.lateness_s, wanted))
-        self.clock = max(self.clock, min([goal, *[sources[name].combined.clock for name in self.bolts]]))
-        self.shown = self.provisional if self.clock >= goal else self.clock
+        self.watermark = max(self.watermark, min([goal, *[sources[name].combined.watermark for name in self.bolts]]))
+        self.shown = self.provisional if self.watermark >= goal else self.watermark
         self.held_by = self._furthest_behind(sources, time)
-        return self.clock
+        return self.watermark
 
     def _time_of_spouts(self, reading: Reading, now: float) -> float:
         """Their provisional time. While all are idle, it advances with `now`."""
@@ -346,18 +356,18 @@ class BoltClock:
             if self.idle_since is None:
                 self.idle_since = now
                 self.idle_from = self.provisional + self.lateness_s
-            return max(reading.clock, self.idle_from) + now - self.idle_since
+            return max(reading.watermark, self.idle_from) + now - self.idle_since
         if self.idle_since is not None:
             self.idle_since, self.waking_until = None, now + WAKING_S
         if self.waking_until is not None and now < self.waking_until:
-            return min(reading.clock, reading.silent_at)
+            return min(reading.watermark, reading.silent_at)
         self.waking_until = None
-        return reading.clock
+        return reading.watermark
 
     def _furthest_behind(self, sources: Mapping[str, SourceReadings], time: float) -> str:
-        """The source that holds the clock back, for people to read."""
-        behind = {name: sources[name].combined.clock for name in self.bolts}
+        """The source that holds the watermark back, for people to read."""
+        behind = {name: sources[name].combined.watermark for name in self.bolts}
         for name in self.spouts:
             reading = sources[name].combined
-            behind[name] = (time if reading.is_idle else reading.clock) - self.lateness_s
+            behind[name] = (time if reading.is_idle else reading.watermark) - self.lateness_s
         return min(behind, key=lambda name: behind[name], default="")

@@ -17,7 +17,7 @@ from rainband.worker.letters.fitting import input_for, row_for
 from rainband.worker.letters.kept import KeptLetter, decode_letter
 from rainband.worker.letters.letter import Letter
 from rainband.worker.tasks.local_task import LocalTask
-from rainband.worker.watermarks import WorkerClocks
+from rainband.worker.watermarks import WorkerWatermarks
 from rainband.worker.wiring import Wiring
 
 AT_ONCE = 2000  # letters per question, so that a replay neither stalls the worker nor floods an inbox
@@ -43,9 +43,9 @@ class Replay:
 class LetterReplays:
     """The replays that clients have asked this worker for."""
 
-    def __init__(self, wiring: Wiring, clocks: WorkerClocks | None) -> None:
+    def __init__(self, wiring: Wiring, watermarks: WorkerWatermarks | None) -> None:
         self.wiring = wiring
-        self.clocks = clocks
+        self.watermarks = watermarks
         self.replays: dict[str, Replay] = {}
 
     def answer(self, question: ReplayLetters) -> ReplayProgress:
@@ -102,14 +102,14 @@ class LetterReplays:
             raise Refused("the spout is not open", "Activate the topology")
         letter = kept.opened()
         spout, bolt = self.wiring.local_spouts.get(local_task.task), self.wiring.local_bolts.get(local_task.task)
-        if self.clocks is None:
+        if self.watermarks is None:
             if spout is None or spout.reliable is None:
                 raise Refused("it is no ReliableSpout any more")
             fields = local_task.runner.emitter.plain_output(letter.stream).source.fields
             spout.reliable.letters.replay(kept.id, rows_of(local_task, letter, fields), letter.stream)
             return
         if bolt is None or letter.consumer:
-            self.send(local_task, letter, self.clocks)
+            self.send(local_task, letter, self.watermarks)
         elif letter.timer is not None:
             bolt.runner.replay_timer(letter)
         else:
@@ -118,10 +118,10 @@ class LetterReplays:
             source = self.wiring.source(number, self.wiring.plan.tasks[subscription.component][0])
             time = ((kept.at if letter.time is None else letter.time),) * source.timed
             tups = [make_tuple((*row, *time), source, None) for row in rows_of(local_task, letter, fields)]
-            bolt.runner.take_back(tups, self.clocks.hold_back(local_task.task))
+            bolt.runner.take_back(tups, self.watermarks.hold_back(local_task.task))
         local_task.letters.remove(kept.id)
 
-    def send(self, local_task: LocalTask, letter: Letter, clocks: WorkerClocks) -> None:
+    def send(self, local_task: LocalTask, letter: Letter, watermarks: WorkerWatermarks) -> None:
         """Send a row that has never left its task: to all subscribers, or to the one that it has not reached."""
         emitter, wall = local_task.runner.emitter, self.wiring.wall()
         out = emitter.plain_output(letter.stream)
@@ -137,7 +137,7 @@ class LetterReplays:
                 if len(picked) != 1:
                     raise Refused(f"the row was for one task of '{letter.consumer}', but would go to {len(picked)}")
             ready.append((row, picked))
-        tree = clocks.hold_back(local_task.task) if spout is None else None
+        tree = watermarks.hold_back(local_task.task) if spout is None else None
         for row, picked in ready:
             emitter.deliver(out, row, picked, tree)
         if tree is not None:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from rainband.worker.worker import Worker
 
 TURN: Final = 256  # calls that a spout may make in one turn
-TURN_WITH_STATE: Final = 1024  # there a pass costs as much as 30 rows, because it also moves the event clocks
+TURN_WITH_STATE: Final = 1024  # there a pass costs as much as 30 rows, because it also moves the watermarks
 SHARE: Final = 4  # tuples of a pass per task here, so that each of many tasks gets more than one or two
 FRAMES: Final = 256
 READ_TUPLES: Final = 512  # a pass reads no further frame after so many tuples
@@ -102,7 +102,7 @@ class WorkerLoop:
         # This comes before the spouts run, because each finished tree makes room under the pending limit.
         self.tracker.process_trees()
         more = self.spouts_wait(now) or self.run_spouts(now)
-        if self.has_state and worker.keeper.advance_clocks(now):
+        if self.has_state and worker.keeper.advance_watermarks(now):
             more = True
         if worker.probes.is_busy:
             worker.probes.step(now)

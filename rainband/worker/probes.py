@@ -16,13 +16,13 @@ import msgspec
 from rainband.errors import WireError, without_passwords
 from rainband.records.probes import AskProbe, MarkerPassed, ProbeProgress, TaskDelay
 from rainband.topology.probing import consumers_of
-from rainband.worker.checkpointing.protocol import MARKER
+from rainband.worker.checkpointing.protocol import BARRIER
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.flow.targets import Target
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.wiring import Wiring
 
-PROBE: Final = MARKER + b"\xff" * 8  # the number of no checkpoint
+PROBE: Final = BARRIER + b"\xff" * 8  # the number of no checkpoint
 KEPT_S: Final = 60.0  # after the last question
 
 

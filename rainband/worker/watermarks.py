@@ -1,4 +1,4 @@
-"""The event clocks of one worker in a topology with state, for its tasks and its bolts."""
+"""The watermarks of one worker in a topology with state, for its tasks and its bolts."""
 
 from __future__ import annotations
 
@@ -9,18 +9,8 @@ from rainband.errors import ValueRefused
 from rainband.messaging.frames import CONTROL
 from rainband.metrics.summary import LAG
 from rainband.metrics.user import Gauge
-from rainband.watermarks.exchange import (
-    BEGINNING,
-    CAUGHT_UP,
-    END,
-    FULL,
-    RESTORED,
-    SEND_S,
-    EventTime,
-    Reading,
-    side_name,
-)
-from rainband.watermarks.progress import AHEAD_MAX_S, SpoutClock
+from rainband.watermarks.exchange import CAUGHT_UP, FULL, RESTORED, SEND_S, WatermarkExchange, side_name
+from rainband.watermarks.progress import AHEAD_MAX_S, BEGINNING, END, Reading, SpoutProgress
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.side_inputs import SideInputTask
@@ -32,28 +22,27 @@ from rainband.worker.wiring import Wiring
 ZONES_S = 15 * 3600.0  # no local time is further ahead of UTC
 
 
-class WorkerClocks:
-    """`restored_trees` are the trees of the tuples that were in flight at the checkpoint from which the worker started.
-    """
+class WorkerWatermarks:
+    """`restored_trees` belong to the tuples that were in flight at the checkpoint from which the worker started."""
 
     def __init__(self, wiring: Wiring, flusher: Flusher) -> None:
         self.wiring = wiring
         self.links, self.peers = flusher.links, flusher.outboxes.keys()
-        self.event_time = EventTime(wiring.plan, self.links.my_address, 0.0 if wiring.virtual else SEND_S)
+        self.exchange = WatermarkExchange(wiring.plan, self.links.my_address, 0.0 if wiring.virtual else SEND_S)
         self.hold_s: float = wiring.config["topology.event.hold.secs"] or END
         self.restored_trees: list[tuple[DueTrees, Tree]] = []
-        self.seen: dict[int, tuple[float, float]] = {}  # for reports: the clock of each task, and when it last changed
+        self.seen: dict[int, tuple[float, float]] = {}  # for reports: the watermark of each task, and since when
         self.held: dict[int, float] = {}  # the spouts that are too far ahead, and until when they were paused anyway
         self.no_lag_at: dict[int, float] = {}  # when each spout of a side input first had nothing left to read
-        self.with_others: dict[SideInputTask, list[str]] = {}  # the tasks with further clocks, and those of their sides
-        self.has_sides = self.event_time.names[-1] != RESTORED
+        self.with_others: dict[SideInputTask, list[str]] = {}  # tasks with other timers, and their side inputs
+        self.has_sides = self.exchange.names[-1] != RESTORED
         self.is_active = False
         self.wake_at = END  # when the next timer in real time is due
 
     def place(self, address_of: dict[int, str]) -> None:
         """Adapt to tasks that have moved."""
         tasks = self.wiring.plan.tasks
-        self.event_time.place(
+        self.exchange.place(
             lambda component: frozenset([address_of.get(task, "") for task in tasks[component]]),
             set(address_of.values()),
         )
@@ -76,17 +65,17 @@ class WorkerClocks:
         return tree
 
     def resume(self) -> None:
-        """Continue with the clocks that the bolts have restored."""
+        """Continue with the watermarks that the bolts have restored."""
         for bolt in self.wiring.stateful.values():
-            known = self.event_time.bolts[bolt.emitter.component]
-            # Tasks of one bolt may have saved different times, but the clock of the bolt must not go back.
-            known.clock = max(known.clock, bolt.event_clock)
+            known = self.exchange.bolts[bolt.emitter.component]
+            # Tasks of one bolt may have saved different times, but the watermark of the bolt must not go back.
+            known.watermark = max(known.watermark, bolt.input_watermark)
 
     def advance(self, now: float) -> bool:
-        """Report the clocks of the tasks here to the other workers, and advance the clocks of the bolts. Returns
-        whether any has changed.
+        """Report the watermarks of the tasks here to the other workers, and advance the watermarks of the bolts.
+        Returns whether any has changed.
         """
-        wiring, event_time = self.wiring, self.event_time
+        wiring, exchange = self.wiring, self.exchange
         if not self.links.accepts_tuples:  # all tasks have moved away, so this worker is about to end
             return False
         self.restored_trees = [
@@ -97,37 +86,37 @@ class WorkerClocks:
         readings: dict[str, list[Reading]] = {RESTORED: [Reading(BEGINNING if self.restored_trees else END)]}
         spouts: list[tuple[SpoutTask, Reading]] = []
         for local_spout in wiring.local_spouts.values():
-            if local_spout.runner.emitter.event_clock.ahead:
-                self.report_ahead(local_spout.task, local_spout.runner.emitter.event_clock)
-            if local_spout.component in event_time.sources:
+            if local_spout.runner.emitter.progress.ahead:
+                self.report_ahead(local_spout.task, local_spout.runner.emitter.progress)
+            if local_spout.component in exchange.sources:
                 reading = reading_of(local_spout, now, self.hold_s)
                 readings.setdefault(local_spout.component, []).append(reading)
-                if local_spout.component in event_time.rivals or local_spout.component in event_time.keepers:
+                if local_spout.component in exchange.rivals or local_spout.component in exchange.keepers:
                     spouts.append((local_spout.runner, reading))
-                if self.has_sides and (note := local_spout.component + CAUGHT_UP) in event_time.sources:
+                if self.has_sides and (note := local_spout.component + CAUGHT_UP) in exchange.sources:
                     readings.setdefault(note, []).append(answer(self.has_caught_up(local_spout, reading, now)))
         for bolt in wiring.stateful.values():
-            if bolt.emitter.component in event_time.sources:
+            if bolt.emitter.component in exchange.sources:
                 assert bolt.due_trees is not None
-                reading = Reading(bolt.due_trees.lowest(bolt.outgoing_clock(), now - self.hold_s))
+                reading = Reading(bolt.due_trees.lowest(bolt.output_watermark(), now - self.hold_s))
                 readings.setdefault(bolt.emitter.component, []).append(reading)
         for keeper, sides in self.with_others.items():
             note = keeper.emitter.component + FULL
             if sides and (keeper.is_full or note not in readings):
                 readings[note] = [answer(keeper.is_full)]
-        news = event_time.say(readings, now)
+        news = exchange.say(readings, now)
         if news:
             for address in self.peers:
                 self.links.link(address).send(CONTROL, news)
-        event_time.advance(now)
+        exchange.advance(now)
         wall = END if wiring.virtual else wiring.wall()  # event times cannot be compared with a virtual clock
         due = False
         for spout, reading in spouts:
             name, must_wait = spout.emitter.component, False
-            if name in event_time.rivals:
-                slowest = event_time.slowest_rival(name, reading, readings)
-                must_wait = spout.emitter.event_clock.must_wait(slowest, wall - AHEAD_MAX_S, now)
-            due |= self.hold(spout, must_wait or (self.has_sides and event_time.is_kept_waiting(name)))
+            if name in exchange.rivals:
+                slowest = exchange.slowest_rival(name, reading, readings)
+                must_wait = spout.emitter.progress.must_wait(slowest, wall - AHEAD_MAX_S, now)
+            due |= self.hold(spout, must_wait or (self.has_sides and exchange.is_kept_waiting(name)))
         for bolt in wiring.stateful.values():
             bolt.call.future_from = wall + AHEAD_MAX_S
             due |= self.advance_bolt(bolt.emitter.component, bolt)
@@ -136,17 +125,17 @@ class WorkerClocks:
         return due
 
     def advance_others(self, now: float) -> bool:
-        """Move the clocks of side inputs, of real time and of checkpoints. Returns whether it has asked for more."""
-        event_time, has_asked = self.event_time, False
+        """Advance the timers of side inputs, real time and checkpoints. Returns whether it has asked for more."""
+        exchange, has_asked = self.exchange, False
         self.wake_at = END
         for bolt, names in self.with_others.items():
             for index, name in enumerate(names):
-                known, side = event_time.bolts[name], bolt.waits.sides[index]
-                bolt.hear_side(index, known.clock, side.has_caught_up or event_time.has_caught_up(known))
-                if known.wanted <= known.clock < known.provisional and known.has_silence:
+                known, side = exchange.bolts[name], bolt.waits.sides[index]
+                bolt.hear_side(index, known.watermark, side.has_caught_up or exchange.has_caught_up(known))
+                if known.wanted <= known.watermark < known.provisional and known.has_silence:
                     at = side.timers.last_before(known.provisional)
-                    if at is not None and at >= known.clock:
-                        event_time.want(name, nextafter(at, END))
+                    if at is not None and at >= known.watermark:
+                        exchange.want(name, nextafter(at, END))
                         has_asked = True
             self.wake_at = min(self.wake_at, bolt.look(now, self.is_active))
         return has_asked
@@ -157,24 +146,24 @@ class WorkerClocks:
             lag = spout.context.metrics.metrics.get(LAG)
             has_no_lag = isinstance(lag, Gauge) and lag.is_set and lag.value <= 0
             # Many sources report no lag before their first read, or between two pages.
-            has_no_lag = has_no_lag and not spout.runner.emitter.event_clock.unread_now()
-            if not (has_no_lag or reading.is_idle or reading.clock == END):
+            has_no_lag = has_no_lag and not spout.runner.emitter.progress.unread_now()
+            if not (has_no_lag or reading.is_idle or reading.watermark == END):
                 return False
             self.no_lag_at[spout.task] = now
         oldest = next(iter(spout.runner.emitter.turns.values()), None)
         return oldest is None or oldest.tree.started > self.no_lag_at[spout.task]
 
     def advance_bolt(self, component: str, bolt: StatefulTask) -> bool:
-        """Give a task its clock, or ask for a later one. Returns whether anything has changed."""
-        known = self.event_time.bolts[component]
-        if known.clock > bolt.given_clock:
+        """Give a task its watermark, or ask for a later one. Returns whether anything has changed."""
+        known = self.exchange.bolts[component]
+        if known.watermark > bolt.given_watermark:
             bolt.last_input = known.last if bolt.in_order else known.last - known.lateness_s
-            bolt.advance(known.clock)
+            bolt.advance(known.watermark)
             return True
-        if known.wanted <= known.clock < known.provisional and known.has_silence and not bolt.has_due:
-            wanted = bolt.clock_wanted(known.provisional, is_silent=known.idle_since is not None)
-            if wanted > known.clock:
-                self.event_time.want(component, wanted)
+        if known.wanted <= known.watermark < known.provisional and known.has_silence and not bolt.has_due:
+            wanted = bolt.watermark_wanted(known.provisional, is_silent=known.idle_since is not None)
+            if wanted > known.watermark:
+                self.exchange.want(component, wanted)
                 return True
         return False
 
@@ -188,15 +177,15 @@ class WorkerClocks:
             return True
         return False
 
-    def report_ahead(self, task: int, clock: SpoutClock) -> None:
-        """Report rows whose time is far ahead. They do not advance the clock, so windows stay open."""
-        rows, clock.ahead = clock.ahead, 0
+    def report_ahead(self, task: int, progress: SpoutProgress) -> None:
+        """Report rows whose time is far ahead. They do not advance the watermark, so windows stay open."""
+        rows, progress.ahead = progress.ahead, 0
         fix = "Use seconds since 1970, not milliseconds"
-        if clock.last_ahead < self.wiring.wall() + ZONES_S:
+        if progress.last_ahead < self.wiring.wall() + ZONES_S:
             fix = "If these are local times, give them their time zone. Otherwise check the clock of their source"
         error = ValueRefused(
             f"the event_time of {rows} row{'s' * (rows != 1)} is far ahead of the real clock, for example "
-            f"{clock.last_ahead:g}: event time does not advance",
+            f"{progress.last_ahead:g}: event time does not advance",
             fix,
         )
         self.wiring.errors.report(task, error, None)
@@ -209,7 +198,7 @@ def answer(is_so: bool) -> Reading:
 def reading_of(local_task: LocalSpout, now: float, hold_s: float) -> Reading:
     """The event time up to which all tuples that a spout task has emitted were executed.
 
-    Tuples that are not finished `hold_s` after they were emitted no longer hold the clock back.
+    Tuples that are not finished `hold_s` after they were emitted no longer hold the watermark back.
     """
     spout = local_task.runner
     spout.emitter.end_turn()
@@ -217,18 +206,18 @@ def reading_of(local_task: LocalSpout, now: float, hold_s: float) -> Reading:
     if not spout.active or now - spout.held_at >= idle_s or spout.pause_s > PAUSE_MIN_S or spout.paused_until == END:
         # It cannot read now, so neither the spout nor a partition counts as silent when it can again.
         spout.idle_begun = -1
-        spout.emitter.event_clock.await_partitions(now)
-    clock = spout.emitter.event_clock.clock
+        spout.emitter.progress.await_partitions(now)
+    watermark = spout.emitter.progress.watermark
     for turn in spout.emitter.turns.values():
         if now - turn.tree.started < hold_s:
-            return Reading(turn.clock)
+            return Reading(turn.watermark)
     reliable = local_task.reliable
     has_finished = spout.finished or (reliable is not None and reliable.finished and not reliable.unfinished.retries)
     # The call that has called `finish` may still emit.
     if has_finished and not spout.is_reading:
-        return Reading(END, last=spout.emitter.event_clock.last)
-    if not spout.is_idle(now, idle_s) or spout.emitter.event_clock.unread_now():
-        return Reading(clock)
+        return Reading(END, last=spout.emitter.progress.last)
+    if not spout.is_idle(now, idle_s) or spout.emitter.progress.unread_now():
+        return Reading(watermark)
     # Without event times, no row can be older than the silence.
-    silent_at = END if spout.emitter.event_time is None else clock
-    return Reading(spout.emitter.event_clock.when_silent(), True, silent_at=silent_at)
+    silent_at = END if spout.emitter.event_time is None else watermark
+    return Reading(spout.emitter.progress.when_silent(), True, silent_at=silent_at)

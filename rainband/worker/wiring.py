@@ -33,7 +33,7 @@ from rainband.topology.context import TopologyContext
 from rainband.topology.plan import ACKER, ComponentPlan, InputPlan, Plan
 from rainband.topology.stateful import FAILS, FAILS_WITHOUT_STATE
 from rainband.topology.tuples import Source
-from rainband.watermarks.progress import SpoutClock
+from rainband.watermarks.progress import SpoutProgress
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter, SpoutEmitter
 from rainband.worker.flow.outbox import Outbox
 from rainband.worker.flow.outputs import OutputStream, Route
@@ -241,9 +241,9 @@ class Wiring:
         emitter = SpoutEmitter(setup, self.pending_trees(local_task.task))
         emitter.wall = self.wall
         emitter.event_time = local_task.instance.event_time
-        emitter.event_clock = SpoutClock(float(local_task.instance.idle_s))
+        emitter.progress = SpoutProgress(float(local_task.instance.idle_s))
         # A source that knows of unread rows is not idle, even if it emits nothing right now.
-        emitter.event_clock.unread = getattr(local_task.instance, "unread", None)
+        emitter.progress.unread = getattr(local_task.instance, "unread", None)
         emitter.by_turn = self.plan.has_state
         emitter.ignores_future = not self.virtual  # event times cannot be compared with a virtual clock
         emitter.acks_wait = self.acks_wait

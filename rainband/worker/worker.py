@@ -112,7 +112,7 @@ class Worker:
             self.offloop, wiring.local_spouts, wiring.local_bolts, positions, pickles, self.user_errors.report
         )
         self.lifecycle.survivors = survivors
-        self.replays = LetterReplays(wiring, self.keeper.clocks)
+        self.replays = LetterReplays(wiring, self.keeper.watermarks)
         self.state_answers = StateAnswers(self)
         self.probes = WorkerProbes(wiring, self.flusher)
         self.timeout_s: float = float(self.config["topology.message.timeout.secs"])
@@ -450,16 +450,16 @@ class Worker:
         """Handle what the loop does not handle itself. Returns False if the other workers consider this one dead."""
         if isinstance(event, tuple):
             kind, address, payload = event
-            # Markers are DATA, because they must not overtake the tuples sent before them.
+            # Barriers are DATA, because they must not overtake the tuples sent before them.
             if kind == DATA and payload.startswith(PROBE):
                 self.probes.receive(address, payload, self.run_queue.now)
             elif kind == DATA:
                 self.keeper.receive_data(address, payload, self.run_queue.now)
             elif kind == LOAD:
                 self.loads.hear(address, payload)
-            # CONTROL carries event clocks, and whole frames with death notices.
+            # CONTROL carries watermarks, and whole frames with death notices.
             elif kind == CONTROL and not payload.startswith(frames.MAGIC):
-                self.keeper.hear_clocks(address, payload)
+                self.keeper.hear_watermarks(address, payload)
             elif kind == BACKLOG:
                 self.backlogs.hear(address, payload, self.run_queue.now)
                 self.loop.timer_at = min(self.loop.timer_at, self.backlogs.look_at)

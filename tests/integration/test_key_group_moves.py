@@ -187,7 +187,7 @@ def test_keys_are_found_after_their_class_has_got_a_field(cluster, monkeypatch, 
 
 
 def test_the_checkpoint_of_a_restart_stays_whole_for_a_return_to_it(cluster, monkeypatch):
-    monkeypatch.setattr("rainband.checkpoints.file_chain.series", lambda number, length: number)
+    monkeypatch.setattr("rainband.checkpoints.file_chain.chain_number", lambda number, length: number)
     deploy(cluster, job())
     add(cluster, range(20))
     cluster.kill_worker()
@@ -213,7 +213,7 @@ def test_what_was_loaded_ahead_is_not_seen_and_not_loaded_again(cluster, loaded)
     for keys, amount in (range(KEYS), 1), (range(0, KEYS, 3), -1):
         add(cluster, keys, amount)
         worker.keeper.checkpoints.is_copied = True
-        worker.keeper.disk.guests_until = float("inf")
+        worker.keeper.disk.preloaded_until = float("inf")
         loaded.clear()
         preload(worker.keeper.disk.database.path, *last_savepoint(cluster), future.plan, future.plan.tasks["sums"])
         assert len(keys) / 4 < len(loaded) < len(keys) * 0.45

@@ -143,7 +143,7 @@ def cluster(monkeypatch):
     monkeypatch.setattr("rainband.worker.checkpointing.disk_chain.SLICE_BYTES", 2000)
     monkeypatch.setattr("rainband.worker.checkpointing.disk_chain.COPY_BYTES", 4000)
     monkeypatch.setattr("rainband.worker.checkpointing.disk_chain.FILE_BYTES", 20_000)
-    monkeypatch.setattr("rainband.worker.checkpointing.disk_chain.SWEEP_PACE", 0)
+    monkeypatch.setattr("rainband.worker.checkpointing.disk_chain.COMPACTION_PACE", 0)
     monkeypatch.setattr("rainband.worker.checkpointing.disk_tables.RECORD_BYTES", 2000)
     monkeypatch.setattr("rainband.checkpoints.file_chain.SMALL_BYTES", 2000)
     monkeypatch.setattr("rainband.checkpoints.file_chain.PIECE_BYTES", 3000)

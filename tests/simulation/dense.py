@@ -230,7 +230,7 @@ def little_memory():
         patch.multiple(disk_state, ROWS_SHARE=0.004),
         patch.multiple(disk_tables, RECORD_BYTES=4, TRANSACTION_ROWS=3),
         patch.multiple(file_chain, SMALL_BYTES=2000, SMALL_FILES=3),
-        patch.multiple(disk_chain, SLICE_BYTES=400, COPY_BYTES=400, FILE_BYTES=8000, SWEEP_PACE=0),
+        patch.multiple(disk_chain, SLICE_BYTES=400, COPY_BYTES=400, FILE_BYTES=8000, COMPACTION_PACE=0),
     ):
         yield
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from rainband.checkpoints.snapshot import Cut
+from rainband.checkpoints.snapshot import Snapshot
 from rainband.messaging.topology_numbers import topology_number
 from rainband.state.rows import Row, Rows
 from rainband.worker import worker
@@ -29,41 +29,41 @@ KILLS = faulty("kill_worker", every_s=1.0) | STATE
 
 
 @bug(STATE)
-def tuples_behind_a_marker_are_taken_before_the_cut() -> None:
-    marker, step = WorkerCheckpoints.take_marker, WorkerCheckpoints.step
+def tuples_behind_a_barrier_are_taken_before_the_snapshot() -> None:
+    receive, step = WorkerCheckpoints.receive_barrier, WorkerCheckpoints.step
     late: list[tuple[WorkerCheckpoints, str, bytes]] = []
 
-    def cut_later(self: WorkerCheckpoints, now: float) -> None:
+    def receive_later(self: WorkerCheckpoints, now: float) -> None:
         for word in [word for word in late if word[0] is self]:
             late.remove(word)
-            marker(*word, now)
+            receive(*word, now)
         step(self, now)
 
-    put(WorkerCheckpoints, "take_marker", lambda self, address, payload, now: late.append((self, address, payload)))
-    put(WorkerCheckpoints, "step", cut_later)
+    put(WorkerCheckpoints, "receive_barrier", lambda self, address, payload, now: late.append((self, address, payload)))
+    put(WorkerCheckpoints, "step", receive_later)
 
 
 @bug(STATE, delay_s=0.01)
-def what_comes_between_cut_and_marker_is_not_saved() -> None:
+def what_comes_between_snapshot_and_barrier_is_not_saved() -> None:
     put(WorkerCheckpoints, "save_in_flight", lambda self, rows: None)
 
 
 @bug(STATE, rate=200.0, pass_s=0.01)
 def what_waits_in_an_inbox_is_not_saved() -> None:
-    put(Cut, "save_unexecuted", lambda self, task, tups: None)
+    put(Snapshot, "save_unexecuted", lambda self, task, tups: None)
 
 
 @bug(STATE, credit=1, rate=300.0, pass_s=0.01)
 def what_waits_for_credit_is_not_saved() -> None:
-    real = WorkerCheckpoints.cut
+    real = WorkerCheckpoints.take_snapshot
 
-    def cut(self: WorkerCheckpoints, number: int, now: float) -> None:
+    def take_snapshot(self: WorkerCheckpoints, number: int, now: float) -> None:
         run_queue = self.flusher.run_queue
         waiting, run_queue.overflowing = run_queue.overflowing, {}
         real(self, number, now)
         run_queue.overflowing = {**waiting, **run_queue.overflowing}
 
-    put(WorkerCheckpoints, "cut", cut)
+    put(WorkerCheckpoints, "take_snapshot", take_snapshot)
 
 
 @bug(STATE)
@@ -78,13 +78,13 @@ def calls_beside_the_loop_are_not_saved() -> None:
 
 @bug(STATE, pass_s=0.01)
 def changes_of_a_dropped_checkpoint_are_forgotten() -> None:
-    real = Rows.cut
+    real = Rows.take_snapshot
 
-    def cut(self: Rows, whole: bool) -> None:
+    def take_snapshot(self: Rows, whole: bool) -> None:
         self.to_copy = []
         real(self, whole)
 
-    put(Rows, "cut", cut)
+    put(Rows, "take_snapshot", take_snapshot)
 
 
 @bug(STATE, pass_s=0.01)
@@ -119,7 +119,7 @@ def acks_come_before_the_manifest() -> None:
 
     def look(self: WorkerCheckpoints, now: float) -> None:
         real(self, now)
-        if not self.is_cut:
+        if not self.is_snapshotting:
             self.confirm(self.number, now)
 
     put(WorkerCheckpoints, "_finish_writing", look)
@@ -132,13 +132,13 @@ def manifests_are_written_before_the_last_sync() -> None:
 
 @bug(STATE)
 def sinks_write_before_the_manifest() -> None:
-    real = SinkTask.cut
+    real = SinkTask.take_snapshot
 
-    def cut(self: SinkTask, saved: Cut) -> None:
+    def take_snapshot(self: SinkTask, saved: Snapshot) -> None:
         real(self, saved)
         self.confirm(saved.number)
 
-    put(SinkTask, "cut", cut)
+    put(SinkTask, "take_snapshot", take_snapshot)
 
 
 @bug(STATE)

@@ -128,8 +128,8 @@ class CachedRows(Rows):
 
     # To the database
 
-    def cut(self, whole: bool) -> None:
-        Rows.cut(self, False)  # the other rows are in earlier files
+    def take_snapshot(self, whole: bool) -> None:
+        Rows.take_snapshot(self, False)  # the other rows are in earlier files
 
     def confirm(self) -> None:
         self.storing, self.storing_mark = self.to_copy, self.copied_mark

@@ -1,8 +1,8 @@
 """The state files of a worker whose rows are on disk. Each checkpoint has up to three:
 
-    a slice of the database    only during a sweep, which copies it bit by bit. Then all earlier files are unnecessary
+    a slice of the database    only during a compaction, which copies it bit by bit and so replaces all older files
     the changes                everything that the database lacks, so a restart on the same slot needs no older rows
-    the rest                   positions, clocks, tuples, shared state and letters, in an ordinary short chain
+    the rest                   positions, watermarks, tuples, shared state and letters, in an ordinary short chain
 
 A worker that starts inherits the files with its rows, so its first checkpoint has only changes too.
 
@@ -17,16 +17,16 @@ from dataclasses import dataclass, field, replace
 from itertools import chain, dropwhile
 from pathlib import PurePath
 
-from rainband.checkpoints.assignments import PartShares, runs_of_files
+from rainband.checkpoints.assignments import PartAssignments, runs_of_files
 from rainband.checkpoints.file_chain import FileChain, SmallFile, Step
 from rainband.checkpoints.pieces import check_chain
-from rainband.checkpoints.snapshot import Cut
+from rainband.checkpoints.snapshot import Snapshot
 from rainband.errors import StoreError
 from rainband.records.checkpoints import Checkpoint, CheckpointPart, DiskPart, Inherited
-from rainband.worker.checkpointing.disk_tables import DiskTables, Sweep, Writes
+from rainband.worker.checkpointing.disk_tables import CopyPosition, DiskTables, Writes
 
-SWEEP_ABOVE = 1.5  # times the size of the database
-SWEEP_PACE = 4  # times the size of the changes
+COMPACT_ABOVE = 1.5  # times the size of the database
+COMPACTION_PACE = 4  # times the size of the changes
 SLICE_BYTES = 4 << 20  # at least
 FILE_BYTES = 64 << 10  # what one more file counts as, since each heartbeat names them all
 COPY_BYTES = 60 << 20  # in each file of the copy with which a chain begins
@@ -44,8 +44,8 @@ class RowFiles:
     size: int = 0
     inherited: tuple[Inherited, ...] = ()
     small: list[SmallFile] = field(default_factory=list)
-    sweep: Sweep | None = None
-    before_sweep: tuple[int, int, int] = (0, 0, 0)  # the pieces and bytes that it replaces, and the base after it
+    compaction: CopyPosition | None = None
+    before_compaction: tuple[int, int, int] = (0, 0, 0)  # the pieces and bytes that it replaces, and the base after it
 
     def add(self, names: Iterable[str], number: int, size: int) -> None:
         self.pieces = self.pieces + [(name, number) for name in names]
@@ -56,13 +56,13 @@ class DiskChain(FileChain):
     """`writes` are what the database gets if the last checkpoint is confirmed."""
 
     def __init__(self, plain: FileChain, start: Checkpoint | None, tables: DiskTables) -> None:
-        super().__init__(plain.prefix, plain.generation, start, plain.series_length)
+        super().__init__(plain.prefix, plain.generation, start, plain.chain_length)
         self.tables = tables
         self.rows = RowFiles(self.number)
         self.writes: Writes = []
         self.changed_bytes = 0
-        self.may_sweep = True
-        self.copy_from: Sweep | None = Sweep()  # None once the chain has all rows
+        self.may_compact = True
+        self.copy_from: CopyPosition | None = CopyPosition()  # None once the chain has all rows
         self.checking: Iterator[None] = iter(())
         self.progress = 0  # the steps of copies and checks, for which a savepoint waits
 
@@ -82,11 +82,11 @@ class DiskChain(FileChain):
         self.rows.add(part.files[: part.disk.rest_from], 0, part.disk.chain_bytes)
         self.rows.inherited, self.copy_from = part.disk.inherited, None
 
-    def inherit(self, taken: list[PartShares], adopt: Adopt) -> None:
+    def inherit(self, taken: list[PartAssignments], adopt: Adopt) -> None:
         """Begin with the files of other tasks. If they cannot be had, the first checkpoint copies the database."""
         rows, runs = RowFiles(self.number), list[Inherited]()
-        for part, shares in taken:
-            for indexes, found in runs_of_files(part, shares):
+        for part, assignments in taken:
+            for indexes, found in runs_of_files(part, assignments):
                 for index in indexes:
                     name = f"{self.name}-from{len(rows.pieces)}"
                     try:
@@ -107,15 +107,15 @@ class DiskChain(FileChain):
         try:
             yield from check_chain(self.files, read)
         except StoreError as error:
-            self.rows, self.copy_from = RowFiles(self.tables.number), Sweep()
+            self.rows, self.copy_from = RowFiles(self.tables.number), CopyPosition()
             raise StoreError(error.message, "Nothing is lost: the files are written again from the database") from None
 
     # Checkpoints
 
-    def starts_over(self, is_new_series: bool) -> bool:
-        return self.bytes_whole < FILE_BYTES or super().starts_over(is_new_series)
+    def starts_over(self, is_new_chain: bool) -> bool:
+        return self.bytes_whole < FILE_BYTES or super().starts_over(is_new_chain)
 
-    def steps(self, cut: Cut) -> Iterator[Step]:
+    def steps(self, snapshot: Snapshot) -> Iterator[Step]:
         # These take as long as the state is large. If the checkpoint is given up meanwhile, the next continues them.
         for step in self.checking:
             self.progress += 1
@@ -125,26 +125,28 @@ class DiskChain(FileChain):
             self.progress += 1
         # A checkpoint may be given up at any step. So the chain changes only after the last one.
         rows, self.writes = replace(self.rows), []
-        if self.may_sweep:
-            yield from self._sweep(rows)
+        if self.may_compact:
+            yield from self._compact(rows)
         yield from self._changes(rows)
-        yield from super().steps(cut)
+        yield from super().steps(snapshot)
         numbers = tuple(dropwhile((0).__eq__, [number for _, number in rows.pieces]))
         self.disk = DiskPart(self.tables.name, rows.base, 0, len(rows.pieces), rows.size, numbers, rows.inherited)
         self.rows = rows
 
-    def _sweep(self, rows: RowFiles) -> Iterator[Step]:
-        limit = SWEEP_ABOVE * self.tables.database.used_bytes() + SLICE_BYTES
-        if rows.sweep is None and self.disk is not None and rows.size + FILE_BYTES * len(rows.pieces) > limit:
-            rows.sweep, rows.before_sweep = Sweep(), (len(rows.pieces), rows.size, self.tables.number)
-        if rows.sweep is not None:
-            size = max(SLICE_BYTES, int(SWEEP_PACE * self.changed_bytes))
-            rows.sweep = yield from self._slice(rows, f"{self.name}.slice", rows.sweep, size)
-            if rows.sweep is None:
-                pieces, size, rows.base = rows.before_sweep
+    def _compact(self, rows: RowFiles) -> Iterator[Step]:
+        limit = COMPACT_ABOVE * self.tables.database.used_bytes() + SLICE_BYTES
+        if rows.compaction is None and self.disk is not None and rows.size + FILE_BYTES * len(rows.pieces) > limit:
+            rows.compaction, rows.before_compaction = CopyPosition(), (len(rows.pieces), rows.size, self.tables.number)
+        if rows.compaction is not None:
+            size = max(SLICE_BYTES, int(COMPACTION_PACE * self.changed_bytes))
+            rows.compaction = yield from self._slice(rows, f"{self.name}.slice", rows.compaction, size)
+            if rows.compaction is None:
+                pieces, size, rows.base = rows.before_compaction
                 rows.pieces, rows.size, rows.inherited = rows.pieces[pieces:], rows.size - size, ()
 
-    def _slice(self, rows: RowFiles, name: str, start: Sweep, size: int) -> Generator[Step, None, Sweep | None]:
+    def _slice(
+        self, rows: RowFiles, name: str, start: CopyPosition, size: int
+    ) -> Generator[Step, None, CopyPosition | None]:
         """Add a slice to `rows`. Returns where the next one begins, or None if the database has no more."""
         end, before = None, self.size
 

@@ -8,20 +8,20 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from math import inf
 from pathlib import Path
 
-from rainband.checkpoints.assignments import PartShares
+from rainband.checkpoints.assignments import PartAssignments
 from rainband.checkpoints.database import StateDatabase
-from rainband.checkpoints.database_tables import delete_unheld
+from rainband.checkpoints.database_tables import delete_stray_rows
 from rainband.checkpoints.files import SavedRows
 from rainband.checkpoints.loading import Loading
 from rainband.errors import StoreError
-from rainband.records.checkpoints import CheckpointPart, Share
+from rainband.records.checkpoints import CheckpointPart, GroupAssignment
 from rainband.records.placement import TopologyStatus
 from rainband.state.keys import TIMERS
 from rainband.worker.checkpointing.budget import MemoryBudget
 from rainband.worker.checkpointing.disk_chain import DiskChain
 from rainband.worker.checkpointing.disk_tables import DiskTables, Writes
 from rainband.worker.checkpointing.protocol import WorkerCheckpoints
-from rainband.worker.checkpointing.restore_point import Start
+from rainband.worker.checkpointing.restore_point import RestorePoint
 from rainband.worker.tasks.stateful import StatefulTask
 
 ROWS_SHARE = 0.65  # the rest is for SQLite's pages, and for the changes while they are written
@@ -31,7 +31,7 @@ PASSES_PER_LOOK = 4
 RETRY_S = 1.0
 TIDY_S = 0.1
 DELETED_ROWS = 10_000  # in each TIDY_S
-GUESTS_S = 60.0  # how long rows that were loaded ahead are kept after a deploy has been given up
+KEEP_PRELOADED_S = 60.0  # how long rows that were preloaded are kept after a deploy has been given up
 SAVING = (TopologyStatus.SAVING, TopologyStatus.REBALANCING)
 
 
@@ -63,45 +63,47 @@ class DiskState:
         self.store_at = 0.0
         self.tidying: Future[None] | None = None
         self.tidy_at = 0.0
-        self.has_unheld = False  # the database may have rows that are to be deleted
-        self.guests_until = -inf
+        self.has_stray_rows = False  # the database may have rows that are to be deleted
+        self.preloaded_until = -inf
         self.passes = 0
         self.is_saving = False
 
-    def restore(self, start: Start) -> list[SavedRows]:
+    def restore(self, point: RestorePoint) -> list[SavedRows]:
         """Bring the database to the checkpoint. Returns the records that the tasks restore themselves."""
-        taken = None if self.database.bad_row_note.exists() else start.shares_on_disk()
+        taken = None if self.database.bad_row_note.exists() else point.assignments_on_disk()
         cache_bytes = int(REBUILD_SHARE * self.budget_bytes)
         if taken is None:
             with self.database.rebuild(cache_bytes):
-                Loading(self.database, [], self.tables.targets()).run(start.read)
-                others = list(self.tables.load(one for one in start.records() if self._is_wanted(one[0], one[1])))
+                Loading(self.database, [], self.tables.targets()).run(point.read)
+                others = list(self.tables.load(one for one in point.records() if self._is_wanted(one[0], one[1])))
             self.database.bad_row_note.unlink(missing_ok=True)
         else:
-            others = [one for one in start.records(with_rows=False) if self._is_wanted(one[0], one[1])]
-            self._take(start, [self._wanted(*one) for one in taken], cache_bytes)
+            others = [one for one in point.records(with_rows=False) if self._is_wanted(one[0], one[1])]
+            self._take(point, [self._wanted(*one) for one in taken], cache_bytes)
         self.tables.begin(self.checkpoints.number)
         return others
 
-    def _take(self, start: Start, taken: list[PartShares], cache_bytes: int) -> None:
+    def _take(self, point: RestorePoint, taken: list[PartAssignments], cache_bytes: int) -> None:
         """Take the rows of this worker's key groups as they are, and the files that have them."""
         loading = Loading(self.database, taken, self.tables.targets())
         if self.database.reuse() and loading.finds_tables():
-            loading.run(start.read)
-            self.has_unheld = True
+            loading.run(point.read)
+            self.has_stray_rows = True
         else:
             with self.database.rebuild(cache_bytes):
-                loading.run(start.read)
-        for part, shares in taken:
-            for share in shares:
-                self.tables.cached[share.to_task, share.to_table].rows.has_class_keys |= part.has_class_keys
-        if (own := start.own_part()) is not None and self.chain.is_own(own):
+                loading.run(point.read)
+        for part, assignments in taken:
+            for assignment in assignments:
+                self.tables.cached[assignment.to_task, assignment.to_table].rows.has_class_keys |= part.has_class_keys
+        if (own := point.own_part()) is not None and self.chain.is_own(own):
             self.chain.continue_after(own)
         else:
-            self.chain.inherit(taken, start.adopt)
+            self.chain.inherit(taken, point.adopt)
 
-    def _wanted(self, part: CheckpointPart, shares: list[Share]) -> PartShares:
-        return PartShares(part, [share for share in shares if self._is_wanted(share.to_task, share.to_table)])
+    def _wanted(self, part: CheckpointPart, assignments: list[GroupAssignment]) -> PartAssignments:
+        return PartAssignments(
+            part, [assignment for assignment in assignments if self._is_wanted(assignment.to_task, assignment.to_table)]
+        )
 
     def _is_wanted(self, task: int, name: str) -> bool:
         if name == TIMERS:  # new code may have no timers any more
@@ -116,12 +118,12 @@ class DiskState:
         was_saving, self.is_saving = self.is_saving, self.checkpoints.assignment.status in SAVING
         if self.is_saving and not was_saving and not self.checkpoints.is_copied:
             self.chain.check(self.checkpoints.files.read)
-        self.chain.may_sweep = not (self.is_saving or self.checkpoints.is_copied)  # a pause is to send only changes
-        if not self.chain.may_sweep:
-            self.guests_until = now + GUESTS_S
-        if not self.chain.may_sweep or not (self.tidying is None or self.tidying.done()):
+        self.chain.may_compact = not (self.is_saving or self.checkpoints.is_copied)  # a pause is to send only changes
+        if not self.chain.may_compact:
+            self.preloaded_until = now + KEEP_PRELOADED_S
+        if not self.chain.may_compact or not (self.tidying is None or self.tidying.done()):
             self.database.end_reading()  # or the log cannot be restarted, and grows
-        elif self.has_unheld and now >= self.tidy_at and self.unstored is None:
+        elif self.has_stray_rows and now >= self.tidy_at and self.unstored is None:
             self._start_tidying(now)
         is_stored = self.unstored is not None and self._store(self.unstored, now)
         expires = not self.budget.holds_back and sum([expiry.expire_some() for expiry in self.tables.expiries]) > 0
@@ -135,7 +137,7 @@ class DiskState:
 
     def wakes_at(self, now: float) -> float:
         """When there are more rows to delete."""
-        return now + TIDY_S if self.has_unheld else inf
+        return now + TIDY_S if self.has_stray_rows else inf
 
     def _start_tidying(self, now: float) -> None:
         self.database.end_reading()
@@ -146,14 +148,14 @@ class DiskState:
     def _tidy(self) -> None:
         """On the thread: delete some rows of the groups and states that this worker has lost, and restart the log."""
         with contextlib.suppress(StoreError):  # the next checkpoint reports a full disk
-            if self.has_unheld:
-                self.has_unheld = delete_unheld(self.database, DELETED_ROWS)
+            if self.has_stray_rows:
+                self.has_stray_rows = delete_stray_rows(self.database, DELETED_ROWS)
             else:
                 self.database.restart_log()
 
-    def _write(self, writes: Writes, number: int, keeps_guests: bool) -> None:
-        """On the thread, which alone sets `has_unheld` once the worker runs."""
-        self.has_unheld |= self.tables.store(writes, number, keeps_guests)
+    def _write(self, writes: Writes, number: int, keeps_preloaded: bool) -> None:
+        """On the thread, which alone sets `has_stray_rows` once the worker runs."""
+        self.has_stray_rows |= self.tables.store(writes, number, keeps_preloaded)
 
     def _confirmed(self) -> None:
         self.unstored, self.unstored_number, self.chain.writes = self.chain.writes, self.chain.number, []
@@ -163,7 +165,7 @@ class DiskState:
         """Continue to write the confirmed checkpoint to the database. Returns whether it is there."""
         self.database.end_reading()  # so that later reads see it
         if self.storing is None and now >= self.store_at:
-            self.storing = self.thread.submit(self._write, writes, self.unstored_number, now < self.guests_until)
+            self.storing = self.thread.submit(self._write, writes, self.unstored_number, now < self.preloaded_until)
         if self.storing is None or not (self.inline or self.storing.done()):
             return False
         storing, self.storing = self.storing, None

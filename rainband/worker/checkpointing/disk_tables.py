@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
-from rainband.checkpoints.database import Holding, StateDatabase
+from rainband.checkpoints.database import LoadedRange, StateDatabase
 from rainband.checkpoints.database_tables import DatabaseTable
 from rainband.checkpoints.files import SavedRows, encode_block
 from rainband.checkpoints.loading import Place, Target
@@ -35,7 +35,7 @@ class DiskTable(NamedTuple):
     task_index: int
 
 
-class Sweep(NamedTuple):
+class CopyPosition(NamedTuple):
     """How far a copy of the whole database has come."""
 
     table: int = 0
@@ -93,7 +93,7 @@ class DiskTables:
         expiring = [expiry.rows for expiry in self.expiries]
         with self.database.transaction():
             self.number = number
-            self._hold(number, number)  # the holdings of the checkpoint stay, since another start from it may follow
+            self._note_loaded(number, number)  # the ranges of the checkpoint stay: another restore from it may follow
             for rows, stored, _ in self.cached.values():
                 rows.size = stored.size()
                 rows.has_all = rows.size == 0
@@ -102,23 +102,23 @@ class DiskTables:
                 elif isinstance(rows.part, Timers):
                     rows.part.number = int(stored.contents.last_rank)
 
-    def _hold(self, number: int, up_to: int) -> None:
+    def _note_loaded(self, number: int, up_to: int) -> None:
         for place, (_, stored, _) in self.cached.items():
-            stored.contents.holdings.append(Holding(self.name, *place, packed(stored.groups), number, up_to))
+            stored.contents.loaded_ranges.append(LoadedRange(self.name, *place, packed(stored.groups), number, up_to))
 
     # To a checkpoint
 
-    def all_records(self, sweep: Sweep) -> Iterator[tuple[bytes, Sweep]]:
-        """The rows of the database from `sweep` on, as they are stored. Each record comes with the place after it."""
-        start = sweep.row_id
-        for index, (place, table) in list(enumerate(self.cached.items()))[sweep.table :]:
+    def all_records(self, position: CopyPosition) -> Iterator[tuple[bytes, CopyPosition]]:
+        """The rows of the database from `position` on, as they are stored. Each record has the position after it."""
+        start = position.row_id
+        for index, (place, table) in list(enumerate(self.cached.items()))[position.table :]:
             while (found := table.stored.rows_from(start, RECORD_BYTES))[0].values:
                 block, start = found
-                yield encode_block(*place, block), Sweep(index, start)
+                yield encode_block(*place, block), CopyPosition(index, start)
             start = 0
 
     def changed_records(self, writes: Writes) -> Iterator[bytes | None]:
-        """The changes at the last cut, as in `Cut.changed_records`. `writes` gets the same for the database."""
+        """The changes at the last snapshot, as in `Snapshot.changed_records`. `writes` gets them too."""
         for place, (rows, stored, _) in self.cached.items():
             changes = Changes(rows)
             while (columns := rows.take(rows_at_once(rows)))[0]:
@@ -130,23 +130,26 @@ class DiskTables:
                     yield encode_block(*place, some)
                     yield None
 
-    def store(self, writes: Writes, number: int, keeps_guests: bool) -> bool:
+    def store(self, writes: Writes, number: int, keeps_preloaded: bool) -> bool:
         """Write the confirmed checkpoint `number` to the database. May run on another thread. Raises StoreError.
 
-        Returns whether it has given up rows that were loaded ahead. The caller restarts the log.
+        Returns whether it has given up rows that were preloaded. The caller restarts the log.
         """
-        batches, has_guests = in_batches(writes), False
+        batches, has_preloaded = in_batches(writes), False
         for batch in batches:
             is_last = batch is batches[-1]
             with self.database.transaction(restarts_log=not is_last):
                 for stored, block in batch:
                     stored.write(block)
                 for contents in self.database.contents.tables.values():
-                    guests = [holding for holding in contents.holdings if holding.loader]
-                    contents.holdings, has_guests = guests if keeps_guests else [], has_guests or bool(guests)
-                self._hold(number if is_last else self.number, number)
+                    preloaded = [loaded for loaded in contents.loaded_ranges if loaded.loader]
+                    contents.loaded_ranges, has_preloaded = (
+                        preloaded if keeps_preloaded else [],
+                        has_preloaded or bool(preloaded),
+                    )
+                self._note_loaded(number if is_last else self.number, number)
         self.number = number
-        return has_guests and not keeps_guests
+        return has_preloaded and not keeps_preloaded
 
     def note_stored(self) -> None:
         for table in self.cached.values():
@@ -191,7 +194,7 @@ def next_rows(bolt: StatefulTask, row: object, limit: int) -> list[object]:
     """Guess that the next calls use a table as the current one does: the row of their key, or a record of it."""
     queue = bolt.timers.queue
     assert isinstance(queue, StoredTimerQueue)
-    if timers := queue.upcoming(bolt.event_clock, limit):  # the timer of a window has the name of its record
+    if timers := queue.upcoming(bolt.input_watermark, limit):  # the timer of a window has the name of its record
         return [key for key, _ in timers] if row == bolt.call.key else timers
     if row == bolt.call.key:
         return bolt.next_keys(limit)

@@ -1,12 +1,12 @@
 """One worker's part of a checkpoint: its state at one moment, saved while it continues to work.
 
-All workers cut at the same logical moment, without a common clock and without a pause. A worker that cuts sends a
-marker on each of its links, behind the tuples that it has sent so far. A worker that receives a marker also cuts,
-before it processes anything behind the marker. Tuples that still arrive from workers whose marker has not arrived were
-in flight at the cut. They are executed as usual, and also saved. When all markers have arrived, every tuple has been
-saved exactly once.
+All workers take their snapshots at the same logical moment, without a common clock and without a pause. With its
+snapshot, a worker sends a barrier on each of its links, behind the tuples that it has sent so far. A worker that
+receives a barrier takes its own snapshot before it processes anything behind it. Barriers are not aligned: tuples that
+still arrive from workers whose barrier has not arrived were in flight. They are executed as usual, and also saved. When
+all barriers have arrived, every tuple has been saved exactly once.
 
-    A: ... 7 8 | 9 10         B cuts at A's marker |. Its part contains 7 and 8, or their effects
+    A: ... 7 8 | 9 10         B takes its snapshot at A's barrier |. Its part contains 7 and 8, or their effects
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Final
 from rainband.acker.tree import Tree
 from rainband.checkpoints.file_chain import FileChain, Step
 from rainband.checkpoints.files import UNREAD, StateFiles
-from rainband.checkpoints.snapshot import Cut
+from rainband.checkpoints.snapshot import Snapshot
 from rainband.errors import RainbandError, StoreError, WireError, describe_error
 from rainband.records.checkpoints import FILES_MAX, FORMAT, CheckpointPart
 from rainband.records.placement import Assignment, Slot, TopologyStatus
@@ -32,7 +32,7 @@ from rainband.worker.tasks.feeding import SpoutFeed
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.wiring import Wiring
 
-MARKER: Final = b"\xc1"  # MessagePack never uses this byte, so no message with tuples starts with it
+BARRIER: Final = b"\xc1"  # MessagePack never uses this byte, so no message with tuples starts with it
 NUMBER: Final = Struct("<cQ")
 GIVE_UP_S: Final = 30.0
 FAILED_WRITES: Final = 3
@@ -40,7 +40,7 @@ SHORTEST_S: Final = 0.05  # checkpoints rarely follow each other faster
 
 
 class WorkerCheckpoints:
-    """Cuts, writes and confirms checkpoints. `part` is the last part written, for the next heartbeat."""
+    """Takes snapshots, writes and confirms them. `part` is the last part written, for the next heartbeat."""
 
     def __init__(
         self, files: StateFiles, slot: Slot, assignment: Assignment, wiring: Wiring, flusher: Flusher, interval_s: float
@@ -58,12 +58,12 @@ class WorkerCheckpoints:
         number = checkpoint.number if checkpoint is not None else 0
         self.number = number
         self.confirmed = number
-        self.saved = Cut(number, True, 0.0, 0.0)
+        self.snapshot = Snapshot(number, True, 0.0, 0.0)
         self.tallies: dict[str, Tally] = {}
-        # Each series begins with a copy of all state in memory, which a short interval must not make more frequent.
-        series_length = FILES_MAX * max(1, round(1 / max(interval_s, SHORTEST_S)))
+        # Each chain begins with a copy of all state in memory, which a short interval must not make more frequent.
+        chain_length = FILES_MAX * max(1, round(1 / max(interval_s, SHORTEST_S)))
         prefix = f"{files.root}{slot.supervisor}-{slot.port}-"
-        self.chain = FileChain(prefix, assignment.generation, checkpoint, series_length)
+        self.chain = FileChain(prefix, assignment.generation, checkpoint, chain_length)
         self.steps: Iterator[Step] = iter(())
         self.on_confirmed: Callable[[], None] = lambda: None
         self.waits_for_disk = False  # the database of the state does not have the last checkpoint yet
@@ -73,12 +73,12 @@ class WorkerCheckpoints:
         self.is_copied = False
         self.failed_writes = 0  # in a row
         self.write_error = ""  # set once several writes in a row have failed
-        self.work_at_cut = self.work_covered = -1
-        self.is_cut = False
-        self.was_delayed = False  # at the cut, a task allowed no checkpoint
+        self.work_at_snapshot = self.work_covered = -1
+        self.is_snapshotting = False
+        self.was_delayed = False  # at the snapshot, a task allowed no checkpoint
         self.is_paused = False
         self.is_stuck = False
-        self.paused_in = -1  # the version of the assignment at the last cut during a pause
+        self.paused_in = -1  # the version of the assignment at the last snapshot during a pause
         self.writing = ""
         self.began_at = 0.0
         self.give_up_s = GIVE_UP_S
@@ -86,29 +86,29 @@ class WorkerCheckpoints:
         self.impatient: list[BoltTask | SpoutFeed] = []  # they may want a checkpoint before `next_at`
         self.part: CheckpointPart | None = None
 
-    # The cut
+    # The snapshot
 
-    def cut(self, number: int, now: float) -> None:
+    def take_snapshot(self, number: int, now: float) -> None:
         """Start a checkpoint of this moment. The rows of tables are copied later, a few at a time."""
-        # All other workers must send a marker too, even if they have sent nothing before it.
-        unmarked = self.flusher.send_marker(NUMBER.pack(MARKER, number))
+        # All other workers must send a barrier too, even if they have sent nothing before it.
+        awaited_barriers = self.flusher.send_barrier(NUMBER.pack(BARRIER, number))
         if self.confirmed == self.number:
             self.give_up_s = GIVE_UP_S
         elif now >= self.began_at + self.give_up_s:
             self.give_up_s *= 2  # perhaps no part was lost, and a disk was only too slow for much state
         self.number = number
-        self.is_cut = True
+        self.is_snapshotting = True
         self.was_delayed = self.is_delayed()
-        self.work_at_cut = self.work_done()
+        self.work_at_snapshot = self.work_done()
         self.is_paused = self.are_spouts_paused()
         self.paused_in = self.assignment.version if self.is_paused else -1
         self.began_at = now
         self.writing = ""
-        self.saved = Cut(number, self.chain.begin(number), now, self.wall())
-        self.saved.unmarked = unmarked
-        self.steps = self.chain.steps(self.saved)
+        self.snapshot = Snapshot(number, self.chain.begin(number), now, self.wall())
+        self.snapshot.awaited_barriers = awaited_barriers
+        self.steps = self.chain.steps(self.snapshot)
         for local_task in self.tasks.values():
-            local_task.cut(self.saved)
+            local_task.take_snapshot(self.snapshot)
         self.impatient = [bolt for bolt in self.wiring.bolts() if bolt.wants_checkpoint is not None]
         self.impatient += [spout.feed for spout in self.wiring.local_spouts.values() if spout.feed is not None]
         counts = [local_task.report(now) for local_task in self.tasks.values()]
@@ -116,30 +116,30 @@ class WorkerCheckpoints:
         self.is_stuck = any(count.outage and count.retrying for count in counts)
 
     @property
-    def unmarked(self) -> set[str]:
-        """The workers whose marker has not arrived yet."""
-        return self.saved.unmarked
+    def awaited_barriers(self) -> set[str]:
+        """The workers whose barrier has not arrived yet."""
+        return self.snapshot.awaited_barriers
 
     def are_spouts_paused(self) -> bool:
         """Whether the spouts here emit nothing from now on."""
         is_active = self.assignment.status is TopologyStatus.ACTIVE
         return not is_active and not any(spout.may_still_emit for spout in self.wiring.local_spouts.values())
 
-    def take_marker(self, address: str, payload: bytes, now: float) -> None:
-        """Process the marker of the worker at `address`, which has cut. Raises WireError if this is not a marker."""
+    def receive_barrier(self, address: str, payload: bytes, now: float) -> None:
+        """Process the barrier of the worker at `address`. Raises WireError if this is not a barrier."""
         if len(payload) != NUMBER.size:
-            raise WireError("a marker with a wrong length")
+            raise WireError("a barrier with a wrong length")
         number: int = NUMBER.unpack(payload)[1]
-        # Only the first marker makes this worker cut. The others end what was in flight from their senders.
+        # Only the first barrier causes a snapshot. The others end what was in flight from their senders.
         if number > self.number:
-            self.cut(number, now)
+            self.take_snapshot(number, now)
         if number == self.number:
-            self.unmarked.discard(address)
+            self.awaited_barriers.discard(address)
 
     def save_in_flight(self, by_task: Mapping[int, list[Tuple]]) -> None:
-        """Save the tuples from a worker that had not cut yet when it sent them."""
+        """Save the tuples from a worker that sent them before its snapshot."""
         for task, tups in by_task.items():
-            self.saved.save_unexecuted(task, tups)
+            self.snapshot.save_unexecuted(task, tups)
 
     def give_up_received(self, task: int, tup: Tuple, error: RainbandError, unreadable_from: str) -> None:
         """Make a dead letter of a tuple from another worker that cannot be read, or finds no room on a cycle."""
@@ -147,7 +147,7 @@ class WorkerCheckpoints:
         assert tree is None or isinstance(tree, Tree)
         letter = letter_of(tup, describe_error(error))
         letter.is_whole = not unreadable_from
-        if unreadable_from in self.unmarked:
+        if unreadable_from in self.awaited_barriers:
             self.save_unreadable(local_task, letter)
         else:
             local_task.letters.add(letter)
@@ -158,26 +158,26 @@ class WorkerCheckpoints:
     def save_unreadable(self, local_task: LocalTask, letter: Letter) -> None:
         """Save the letter of a tuple that was in flight, because the tuple itself cannot be saved."""
         local_task.letters.count(letter)
-        # Store it even if it has subscribers, because they get it only after their cut.
-        self.saved.save(local_task.task, UNREAD, [local_task.letters.keep(letter)])
+        # Store it even if it has subscribers, because they get it only after their snapshot.
+        self.snapshot.save(local_task.task, UNREAD, [local_task.letters.keep(letter)])
         self.tallies = summed([self.tallies, {local_task.component: Tally(dead_letters=1)}])
 
     # Writing
 
     def step(self, now: float) -> None:
         """Continue the copy for a short time. Start another checkpoint when it is due."""
-        if not self.is_cut:
+        if not self.is_snapshotting:
             has_news = now >= self.next_at and self.work_done() != self.work_covered
             is_wanted = self.confirmed == self.number and any(each.wants_checkpoint for each in self.impatient)
             if has_news or is_wanted or (self.is_awaited(now) and self.starts_checkpoints):
-                self.cut(self.number + 1, now)
+                self.take_snapshot(self.number + 1, now)
             return
         if self.starts_checkpoints and now >= self.began_at + self.give_up_s:
-            self.cut(self.number + 1, now)  # a part was lost, but the next checkpoint contains everything anyway
+            self.take_snapshot(self.number + 1, now)  # a part was lost, but the next checkpoint contains everything
             return
         if self.was_delayed:
             if not self.is_delayed():
-                self.cut(self.number + 1, now)
+                self.take_snapshot(self.number + 1, now)
         elif not self.waits_for_disk:
             self._continue_writing(now)
 
@@ -195,12 +195,12 @@ class WorkerCheckpoints:
     @property
     def is_busy(self) -> bool:
         """Whether there are rows to copy now."""
-        return self.is_cut and not self.unmarked and not self.was_delayed and not self.is_writing
+        return self.is_snapshotting and not self.awaited_barriers and not self.was_delayed and not self.is_writing
 
     @property
     def is_writing(self) -> bool:
         """Whether a disk or object store has not finished with the file yet."""
-        return self.waits_for_disk or (self.is_cut and self.writing != "")
+        return self.waits_for_disk or (self.is_snapshotting and self.writing != "")
 
     def is_delayed(self) -> bool:
         return any(bolt.delays_checkpoints for bolt in self.wiring.bolts())
@@ -208,7 +208,7 @@ class WorkerCheckpoints:
     def is_awaited(self, now: float) -> bool:
         """Whether the spouts have paused for a savepoint or a rebalance, but no checkpoint has that state yet.
 
-        One checkpoint during the pause may not be enough, because other workers may have paused after their cut.
+        One checkpoint during the pause may not be enough, because other workers may have paused after their snapshot.
         """
         assignment = self.assignment
         if assignment.status not in (TopologyStatus.SAVING, TopologyStatus.REBALANCING) or self.confirmed < self.number:
@@ -238,7 +238,7 @@ class WorkerCheckpoints:
             self.note_failed_write(error)
             self.files.keep_only(f"{self.chain.name}.", frozenset())  # its pieces may be what fills the disk
             self.chain.fail()
-            self.is_cut = False
+            self.is_snapshotting = False
             self.work_covered = -1  # so that this worker starts another checkpoint, even if it has no new work
             self.next_at = now + 1.0
             return
@@ -255,7 +255,7 @@ class WorkerCheckpoints:
 
     def _finish_writing(self, now: float) -> None:
         self.note_good_write()
-        self.is_cut = False
+        self.is_snapshotting = False
         # Wait for the confirmation, which sets the usual interval. If it never comes, start another checkpoint.
         self.next_at = self.began_at + self.give_up_s
         self.part = CheckpointPart(
@@ -264,18 +264,18 @@ class WorkerCheckpoints:
             tuple(sorted(self.tasks)),
             tuple(self.chain.files),
             self.chain.size,
-            self.saved.input_count,
+            self.snapshot.input_count,
             now - self.began_at,
             self.is_paused,
-            self.saved.positions,
+            self.snapshot.positions,
             FORMAT,
             self.tallies,
             is_stuck=self.is_stuck,
             disk=self.chain.disk,
             total_bytes=self.chain.total_bytes,
             newest_from=len(self.chain.files) - self.chain.newest_pieces,
-            has_class_keys=any(rows.has_class_keys for _, _, rows in self.saved.tables),
-            series_length=self.chain.series_length,
+            has_class_keys=any(rows.has_class_keys for _, _, rows in self.snapshot.tables),
+            series_length=self.chain.chain_length,
         )
 
     def confirm(self, number: int, now: float) -> None:
@@ -287,6 +287,6 @@ class WorkerCheckpoints:
         for local_task in self.tasks.values():
             local_task.confirm(number)
         if number == self.number:
-            self.work_covered = self.work_at_cut
+            self.work_covered = self.work_at_snapshot
             self.files.keep_only(self.chain.prefix, self.chain.confirm() | self.uploading)
             self.on_confirmed()

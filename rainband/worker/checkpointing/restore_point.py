@@ -8,7 +8,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from rainband.checkpoints.assignments import PartShares, shares_of
+from rainband.checkpoints.assignments import PartAssignments, assignments_of
 from rainband.checkpoints.files import SavedRows
 from rainband.checkpoints.losses import Losses
 from rainband.records.checkpoints import CheckpointPart
@@ -18,7 +18,7 @@ from rainband.worker.checkpointing.savepoints import records_of
 from rainband.worker.surroundings import Surroundings
 
 
-class Start:
+class RestorePoint:
     """`checkpoint` is None if the topology begins without state. `losses` are the values that could not be loaded."""
 
     def __init__(self, checkpoints: WorkerCheckpoints, plan: Plan, surroundings: Surroundings) -> None:
@@ -41,15 +41,15 @@ class Start:
         return self.files.adopt(new_name, lambda: self.read(name), None if path_of is None else path_of(name))
 
     @cached_property
-    def shares(self) -> list[PartShares] | None:
-        """See `shares_of`."""
-        return [] if self.checkpoint is None else shares_of(self.checkpoint, self.plan, self.tasks)
+    def assignments(self) -> list[PartAssignments] | None:
+        """See `assignments_of`."""
+        return [] if self.checkpoint is None else assignments_of(self.checkpoint, self.plan, self.tasks)
 
-    def shares_on_disk(self) -> list[PartShares] | None:
-        """The shares, if a database can take their rows as they are."""
-        start = self.checkpoint
-        must_decode = start is not None and (start.has_bad_values or not all(part.disk for part in start.parts))
-        return None if must_decode else self.shares
+    def assignments_on_disk(self) -> list[PartAssignments] | None:
+        """The assignments, if a database can take their rows as they are."""
+        saved = self.checkpoint
+        must_decode = saved is not None and (saved.has_bad_values or not all(part.disk for part in saved.parts))
+        return None if must_decode else self.assignments
 
     def own_part(self) -> CheckpointPart | None:
         """The part that the very same tasks have written, if there is one."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from rainband.checkpoints.files import INPUTS, SavedRows
-from rainband.checkpoints.mapping import Claims
+from rainband.checkpoints.mapping import StateMapping
 from rainband.checkpoints.pieces import DamagedFile
 from rainband.checkpoints.snapshot import Restoring
 from rainband.errors import StoreError
@@ -14,9 +14,9 @@ from rainband.state.inputs import Input
 from rainband.topology.plan import Plan
 from rainband.worker.checkpointing.disk_state import DiskState
 from rainband.worker.checkpointing.protocol import WorkerCheckpoints
-from rainband.worker.checkpointing.restore_point import Start
+from rainband.worker.checkpointing.restore_point import RestorePoint
 from rainband.worker.surroundings import Surroundings
-from rainband.worker.watermarks import WorkerClocks
+from rainband.worker.watermarks import WorkerWatermarks
 from rainband.worker.wiring import Wiring
 
 
@@ -24,18 +24,20 @@ def saved_state(
     checkpoints: WorkerCheckpoints, plan: Plan, surroundings: Surroundings, disk: DiskState | None
 ) -> Iterator[SavedRows]:
     """The records of the checkpoint of the assignment, but for those that go to `disk`. Raises StoreError."""
-    start = Start(checkpoints, plan, surroundings)
+    point = RestorePoint(checkpoints, plan, surroundings)
     try:
-        yield from start.records() if disk is None else disk.restore(start)
+        yield from point.records() if disk is None else disk.restore(point)
     except DamagedFile as error:
         checkpoints.is_damaged = True
-        raise explained(error, start.checkpoint) from None
-    for task, lost in left_out(start):
+        raise explained(error, point.checkpoint) from None
+    for task, lost in left_out(point):
         if task in checkpoints.tasks:
             checkpoints.report(task, lost, None)
 
 
-def restore_tasks(records: Iterable[SavedRows], restoring: Restoring, wiring: Wiring, clocks: WorkerClocks) -> None:
+def restore_tasks(
+    records: Iterable[SavedRows], restoring: Restoring, wiring: Wiring, watermarks: WorkerWatermarks
+) -> None:
     """Give each record to its task. Raises StoreError."""
     tasks = wiring.tasks
     inputs: dict[int, list[Input]] = {}
@@ -46,10 +48,10 @@ def restore_tasks(records: Iterable[SavedRows], restoring: Restoring, wiring: Wi
             tasks[task].restore(part, rows, restoring)
     # This comes after all rows, because the files of other workers can contain tuples for the tasks here.
     for task, found in sorted(inputs.items()):
-        wiring.local_bolts[task].runner.take_back(restoring.tuples(found), clocks.hold_back(task))
+        wiring.local_bolts[task].runner.take_back(restoring.tuples(found), watermarks.hold_back(task))
     for bolt in wiring.bolts():
         bolt.resume()
-    clocks.resume()
+    watermarks.resume()
     for task, survivor in wiring.survivors.items():
         wiring.local_spouts[task].take_over(survivor, restoring)
 
@@ -62,13 +64,15 @@ def explained(error: DamagedFile, checkpoint: Checkpoint | None) -> StoreError:
     return StoreError(str(error), fix)
 
 
-def left_out(start: Start) -> Iterator[tuple[int, StoreError]]:
+def left_out(point: RestorePoint) -> Iterator[tuple[int, StoreError]]:
     """An error for each value that could not be loaded, with the task that reports it."""
-    for loss in start.losses.found.values():
+    for loss in point.losses.found.values():
         task = loss.task
-        if start.checkpoint is not None and start.is_savepoint:
-            claims = Claims(start.checkpoint, start.plan)
-            tasks = start.plan.tasks.get(claims.component(claims.old.component_of[task]), start.plan.spout_tasks)
-            # If each worker reads only its share, perhaps no other one has seen the value.
-            task = tasks[0] if start.shares is None else next((one for one in tasks if one in start.tasks), tasks[0])
+        if point.checkpoint is not None and point.is_savepoint:
+            mapping = StateMapping(point.checkpoint, point.plan)
+            tasks = point.plan.tasks.get(mapping.component(mapping.old.component_of[task]), point.plan.spout_tasks)
+            # If each worker reads only its key groups, perhaps no other one has seen the value.
+            task = (
+                tasks[0] if point.assignments is None else next((one for one in tasks if one in point.tasks), tasks[0])
+            )
         yield task, StoreError(str(loss), "It was left out, and all other state continues")

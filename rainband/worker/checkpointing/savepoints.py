@@ -13,10 +13,21 @@ from collections import Counter
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from typing import Any
 
-from rainband.checkpoints.assignments import MAP, needed_files, selected, shares_of
-from rainband.checkpoints.files import CAUGHT_UP, CLOCK, INPUTS, LETTERS, ORDERED, SINK, SPOUT, UNREAD, WHOLE, SavedRows
+from rainband.checkpoints.assignments import MAP, assignments_of, needed_files, selected
+from rainband.checkpoints.files import (
+    CAUGHT_UP,
+    INPUTS,
+    LETTERS,
+    ORDERED,
+    SINK,
+    SPOUT,
+    UNREAD,
+    WATERMARK,
+    WHOLE,
+    SavedRows,
+)
 from rainband.checkpoints.losses import Losses
-from rainband.checkpoints.mapping import Claims, Place, how_to_fix, key_width
+from rainband.checkpoints.mapping import Place, StateMapping, how_to_fix, key_width
 from rainband.checkpoints.parts import part_records
 from rainband.checkpoints.positions import decode_position, merged_positions, pickle_types_of
 from rainband.errors import Refused, StoreError
@@ -30,8 +41,8 @@ from rainband.state.pickles import ClassChanged
 from rainband.state.rows import Saved
 from rainband.state.values import copied
 from rainband.topology.plan import Plan
-from rainband.watermarks.progress import BEGINNING, END, SavedClock
-from rainband.worker.letters.fitting import LetterMoves
+from rainband.watermarks.progress import BEGINNING, END, SavedWatermark
+from rainband.worker.letters.fitting import LetterRedistribution
 from rainband.worker.letters.store import LetterStore
 from rainband.worker.offloop.sinks import MOVED
 
@@ -61,8 +72,10 @@ def records_of(
             return read(name) if (selection := needed[name]) is None else selected(read(name), selection)
 
         unneeded = {name for part in checkpoint.parts for name in part.files} - needed.keys()
-        moves = Moves(Claims(checkpoint, plan), keeps_groups=shares_of(checkpoint, plan, ()) is not None)
-        yield from moves.convert(saved_records(checkpoint, read_needed, here, unneeded), losses)
+        redistribution = Redistribution(
+            StateMapping(checkpoint, plan), keeps_groups=assignments_of(checkpoint, plan, ()) is not None
+        )
+        yield from redistribution.convert(saved_records(checkpoint, read_needed, here, unneeded), losses)
     else:
         yield from (losses.sift(record, plan) for record in saved_records(checkpoint, read, here))
     losses.check()
@@ -87,12 +100,12 @@ def records_of_positions(positions: Mapping[int, bytes], plan: Plan) -> Iterator
     pickle_types = pickle_types_of(plan)
     for task in plan.spout_tasks:
         if task in positions:
-            clock: SavedClock = (BEGINNING, {}, END)  # it has had no event time, and has not been silent
-            yield task, SPOUT, [(decode_position(positions[task], pickle_types), False, clock)]
+            watermark: SavedWatermark = (BEGINNING, {}, END)  # it has had no event time, and has not been silent
+            yield task, SPOUT, [(decode_position(positions[task], pickle_types), False, watermark)]
         if letters_key(task) in positions:
             letters = LetterStore()
             letters.unpack(positions[letters_key(task)])
-            yield task, LETTERS, letters.cut(0, whole=True)
+            yield task, LETTERS, letters.take_snapshot(0, whole=True)
 
 
 def check_savepoint(
@@ -107,49 +120,49 @@ def check_savepoint(
     Returns whether no value was left out. The files in `checked` have passed an earlier call. If it `is_early`, the
     topology still runs, so tuples that wait are of no concern.
     """
-    moves, losses = Moves(Claims(savepoint, plan)), Losses()
+    redistribution, losses = Redistribution(StateMapping(savepoint, plan)), Losses()
     cannot = f"{plan.name} cannot continue from this savepoint"
     try:
         saved = saved_records(savepoint, read, (), checked)
         records = (one for one in saved if not (is_early and one[1] in WHOLE))
-        for record in moves.claimed(records, losses):
+        for record in redistribution.mapped(records, losses):
             if record[1] in WHOLE:  # finding the task of each key would take long, and cannot fail
-                list(moves.moved(record))
+                list(redistribution.moved(record))
         losses.check()
     except StoreError as error:
         raise Refused(f"{cannot}: {error.message}", error.fix) from None
     for loss in losses.found.values():
         if isinstance(loss.error, ClassChanged):
             raise Refused(f"{cannot}: {loss}", loss.fix)
-    for name, count in moves.stranded.items():
+    for name, count in redistribution.stranded.items():
         raise Refused(f"{cannot}: no bolt takes over {count:,} row(s) that wait in '{name}'", how_to_fix(name))
     return not losses.found
 
 
-class Moves:
-    """Converts records. `moved` converts single records, `gathered` those that need all old tasks of a component.
+class Redistribution:
+    """Gives records to the new tasks. `moved` converts single records, `gathered` those that need all old tasks.
 
     With `keeps_groups`, each row of a keyed table is known to stay in its key group.
     """
 
-    def __init__(self, claims: Claims, keeps_groups: bool = False) -> None:
+    def __init__(self, mapping: StateMapping, keeps_groups: bool = False) -> None:
         self.keeps_groups = keeps_groups
-        self.claims = claims
-        self.old = claims.old
-        self.new = claims.new
+        self.mapping = mapping
+        self.old = mapping.old
+        self.new = mapping.new
         self.new_inputs: dict[tuple[str, int], NewInput | None] = {}
-        self.spouts: dict[str, dict[int, tuple[Any, bool, SavedClock]]] = {}
-        self.clocks: dict[str, list[float]] = {}
-        self.letters = LetterMoves(claims, self.task_of_key)
+        self.spouts: dict[str, dict[int, tuple[Any, bool, SavedWatermark]]] = {}
+        self.watermarks: dict[str, list[float]] = {}
+        self.letters = LetterRedistribution(mapping, self.task_of_key)
         self.stranded: Counter[str] = Counter()  # waiting tuples that no bolt takes over, by their old bolt
 
     def convert(self, records: Iterator[SavedRows], losses: Losses) -> Iterator[SavedRows]:
-        for record in self.claimed(records, losses):
+        for record in self.mapped(records, losses):
             yield from self.moved(record)
         yield from self.gathered()
         yield from self.letters.moved()
 
-    def claimed(self, records: Iterator[SavedRows], losses: Losses) -> Iterator[SavedRows]:
+    def mapped(self, records: Iterator[SavedRows], losses: Losses) -> Iterator[SavedRows]:
         """The records that a component takes over. It does not matter whether the others can be loaded."""
         for task, table, rows in records:
             before = self.old.component_of[task]
@@ -157,12 +170,12 @@ class Moves:
                 self.letters.add(task, rows)
             elif self._place(before, table)[0]:
                 yield losses.sift((task, table, rows), self.old)
-            elif table in (INPUTS, ORDERED) and rows and (before, "") not in self.claims.dropped:
+            elif table in (INPUTS, ORDERED) and rows and (before, "") not in self.mapping.dropped:
                 self.stranded[before] += len(rows)
 
     def _place(self, before: str, table: str) -> Place:
         is_state = table in self.old.components[before].states
-        return self.claims.state(before, table) if is_state else (self.claims.component(before), table)
+        return self.mapping.state(before, table) if is_state else (self.mapping.component(before), table)
 
     def moved(self, record: SavedRows) -> Iterator[SavedRows]:
         task, table, rows = record
@@ -172,8 +185,8 @@ class Moves:
         tasks = self.new.tasks[name]
         if table == SPOUT:
             self.spouts.setdefault(name, {})[index] = rows[0]
-        elif table == CLOCK:
-            self.clocks.setdefault(name, []).extend(rows)
+        elif table == WATERMARK:
+            self.watermarks.setdefault(name, []).extend(rows)
         elif table == SINK:
             has_moved = len(tasks) != len(self.old.tasks[before])
             batches = [
@@ -223,14 +236,14 @@ class Moves:
         """
         for name, states in self.spouts.items():
             tasks = self.new.tasks[name]
-            found = [(position, clock) for _, (position, _, clock) in sorted(states.items())]
+            found = [(position, watermark) for _, (position, _, watermark) in sorted(states.items())]
             if all(isinstance(position, dict) for position, _ in found):
                 found = [merged(found)] * len(tasks)
-            for task, (position, clock) in zip(tasks, found, strict=False):
-                yield task, SPOUT, [(position, False, clock)]
-        for name, clocks in self.clocks.items():
+            for task, (position, watermark) in zip(tasks, found, strict=False):
+                yield task, SPOUT, [(position, False, watermark)]
+        for name, watermarks in self.watermarks.items():
             for task in self.new.tasks[name]:
-                yield task, CLOCK, [min(clocks)]
+                yield task, WATERMARK, [min(watermarks)]
 
     def task_of_key(self, name: str, key: object) -> int:
         """The task that gets tuples with this key. With a global grouping, all tuples have the key ()."""
@@ -241,7 +254,7 @@ class Moves:
 
     def _receivers(self, before: str, index: int, found: tuple[int, int, tuple[object, ...]]) -> range | list[int]:
         """The tasks that get a tuple that was in flight to the old task `index` of `before`."""
-        name = self.claims.component(before)
+        name = self.mapping.component(before)
         tasks = self.new.tasks[name]
         component, stream = self.new.stream_names[found[0]]
         for source in self.new.components[name].inputs:
@@ -268,7 +281,7 @@ class Moves:
                 index = task - self.old.tasks[self.old.stream_names[number][0]].start
                 padded = (*values, None, 0.0)
                 found.append((stream, tasks[index % len(tasks)], tuple([padded[at] for at in positions])))
-            elif (self.old.stream_names[number][0], "") not in self.claims.dropped:
+            elif (self.old.stream_names[number][0], "") not in self.mapping.dropped:
                 self.stranded[before] += 1
         return found
 
@@ -279,15 +292,15 @@ class Moves:
         always written, because it is a result that no task computes again.
         """
         source, stream = self.old.stream_names[number]
-        if (source, "") in self.claims.dropped:
+        if (source, "") in self.mapping.dropped:
             return None
         fields = self.old.components[source].streams[stream].fields
-        known = [(self.claims.component(each.component), each.stream) for each in self.old.components[before].inputs]
+        known = [(self.mapping.component(each.component), each.stream) for each in self.old.components[before].inputs]
         inputs = {
             (each.component, each.stream): self.new.components[each.component].streams[each.stream].fields
-            for each in self.new.components[self.claims.component(before)].inputs
+            for each in self.new.components[self.mapping.component(before)].inputs
         }
-        pair = (self.claims.component(source), stream)
+        pair = (self.mapping.component(source), stream)
         if pair not in inputs:
             fitting = [each for each in inputs if is_sink or (each not in known and {*fields} <= {*inputs[each]})]
             if not fitting:
@@ -317,15 +330,19 @@ def converted(row: Saved, to_map: bool) -> Saved:
     return (key, *[(entries, {}) if to_map else entries[0] for entries in content])  # type: ignore[index]
 
 
-def merged(states: list[tuple[Any, SavedClock]]) -> tuple[Any, SavedClock]:
-    """Merge the positions by partition of several tasks, and their clocks.
+def merged(states: list[tuple[Any, SavedWatermark]]) -> tuple[Any, SavedWatermark]:
+    """Merge the positions by partition of several tasks, and their watermarks.
 
     Each task then also waits for partitions that other tasks read now, but only until these count as silent.
     """
     positions = merged_positions([position for position, _ in states])
-    clocks = [clock for _, clock in states]
-    partitions = merged_positions([known for _, known, _ in clocks])
-    return positions, (min(clock[0] for clock in clocks), partitions, max(clock[2] for clock in clocks))
+    watermarks = [watermark for _, watermark in states]
+    partitions = merged_positions([known for _, known, _ in watermarks])
+    return positions, (
+        min(watermark[0] for watermark in watermarks),
+        partitions,
+        max(watermark[2] for watermark in watermarks),
+    )
 
 
 def spread(table: str, rows: list[Any], tasks_of: Callable[[Any], range | list[int]]) -> Iterator[SavedRows]:

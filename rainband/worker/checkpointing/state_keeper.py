@@ -1,4 +1,4 @@
-"""Everything that a worker does because its topology has state: event clocks, checkpoints, the disk, and restoring."""
+"""Everything that a worker does because its topology has state: watermarks, checkpoints, the disk, and restoring."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import TaskCount
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.worker.checkpointing.disk_state import DiskState
-from rainband.worker.checkpointing.protocol import MARKER, WorkerCheckpoints
+from rainband.worker.checkpointing.protocol import BARRIER, WorkerCheckpoints
 from rainband.worker.checkpointing.restoring import restore_tasks, saved_state
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.lifecycle import ComponentLifecycle
 from rainband.worker.reporting.state_and_time import event_clock_of, state_size_of
 from rainband.worker.surroundings import Surroundings
-from rainband.worker.watermarks import WorkerClocks
+from rainband.worker.watermarks import WorkerWatermarks
 from rainband.worker.wiring import Wiring
 
 WRITING_LOOK_S = 0.005  # how often a worker without work checks whether its state file is written
@@ -35,7 +35,7 @@ class StateKeeper:
         self.inbound = flusher.inbound
         self.surroundings = surroundings
         self.slot = slot
-        self.clocks = WorkerClocks(wiring, flusher) if wiring.plan.has_state else None
+        self.watermarks = WorkerWatermarks(wiring, flusher) if wiring.plan.has_state else None
         self.checkpoints: WorkerCheckpoints | None = None
         self.disk: DiskState | None = None
         self.told_part: CheckpointPart | None = None
@@ -50,14 +50,14 @@ class StateKeeper:
         """Adapt to an assignment, whose tasks may have moved."""
         if self.checkpoints is not None:
             self.checkpoints.assignment = assignment
-        if self.clocks is not None:
-            self.clocks.place(self.inbound.address_of)
-            self.clocks.is_active = assignment.status is TopologyStatus.ACTIVE
+        if self.watermarks is not None:
+            self.watermarks.place(self.inbound.address_of)
+            self.watermarks.is_active = assignment.status is TopologyStatus.ACTIVE
 
     def restore(self, lifecycle: ComponentLifecycle) -> None:
         """Start the open tasks from the checkpoint of the assignment. Raises StoreError."""
         checkpoints, wiring, surroundings = self.checkpoints, self.wiring, self.surroundings
-        if checkpoints is None or self.clocks is None:
+        if checkpoints is None or self.watermarks is None:
             return
         # The state of the generation before must not stay beside the new one.
         if surroundings.alone and gc.get_freeze_count():
@@ -69,7 +69,9 @@ class StateKeeper:
             self.disk = DiskState(checkpoints, wiring.stateful, path, budget_mb << 20, inline=surroundings.virtual)
         now, wall = wiring.run_queue.now, wiring.wall()
         restoring = Restoring(checkpoints.number, now, wall, self.inbound.source, lifecycle.continue_from)
-        restore_tasks(saved_state(checkpoints, wiring.plan, surroundings, self.disk), restoring, wiring, self.clocks)
+        restore_tasks(
+            saved_state(checkpoints, wiring.plan, surroundings, self.disk), restoring, wiring, self.watermarks
+        )
 
     def close(self) -> None:
         if self.disk is not None:
@@ -78,22 +80,22 @@ class StateKeeper:
     # The pass
 
     def receive_data(self, address: str, payload: bytes, now: float) -> None:
-        """Process a marker, or tuples, which a checkpoint may have to save too. Raises WireError."""
+        """Process a barrier, or tuples, which a checkpoint may have to save too. Raises WireError."""
         checkpoints = self.checkpoints
-        if checkpoints is not None and payload.startswith(MARKER):
-            checkpoints.take_marker(address, payload, now)
+        if checkpoints is not None and payload.startswith(BARRIER):
+            checkpoints.receive_barrier(address, payload, now)
             return
-        if checkpoints is not None and address in checkpoints.unmarked:
+        if checkpoints is not None and address in checkpoints.awaited_barriers:
             checkpoints.save_in_flight(self.inbound.read(payload))
         self.inbound.receive_tuples(address, payload)
 
-    def hear_clocks(self, address: str, payload: bytes) -> None:
-        if self.clocks is not None:
-            self.clocks.event_time.hear(address, payload)
+    def hear_watermarks(self, address: str, payload: bytes) -> None:
+        if self.watermarks is not None:
+            self.watermarks.exchange.hear(address, payload)
 
-    def advance_clocks(self, now: float) -> bool:
+    def advance_watermarks(self, now: float) -> bool:
         """Returns whether any has changed."""
-        return self.clocks is not None and self.clocks.advance(now)
+        return self.watermarks is not None and self.watermarks.advance(now)
 
     def save(self, now: float) -> float:
         """Continue to write, or start a checkpoint. Returns when there is more to do.
@@ -107,8 +109,8 @@ class StateKeeper:
         checkpoints.step(now)
         if has_more or checkpoints.is_busy:
             return now
-        assert self.clocks is not None
-        wake_at = min(self.clocks.wake_at, inf if self.disk is None else self.disk.wakes_at(now))
+        assert self.watermarks is not None
+        wake_at = min(self.watermarks.wake_at, inf if self.disk is None else self.disk.wakes_at(now))
         return min(wake_at, now + WRITING_LOOK_S if checkpoints.is_writing else inf)
 
     def note_copy(self, uploading: tuple[str, ...], is_copied: bool) -> None:
@@ -143,9 +145,12 @@ class StateKeeper:
         }
 
     def with_state(self, count: TaskCount, now: float) -> TaskCount:
-        """The counters of a task, with its event clock and the size of its state."""
-        if self.clocks is None:
+        """The counters of a task, with its watermark and the size of its state."""
+        if self.watermarks is None:
             return count
         bolt = self.wiring.stateful.get(count.task)
-        event_clock, state = event_clock_of(self.clocks, count.task, now), None if bolt is None else state_size_of(bolt)
+        event_clock, state = (
+            event_clock_of(self.watermarks, count.task, now),
+            None if bolt is None else state_size_of(bolt),
+        )
         return msgspec.structs.replace(count, event_clock=event_clock, state=state)

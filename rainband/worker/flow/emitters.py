@@ -22,7 +22,7 @@ from rainband.messaging.packing import pack_row
 from rainband.messaging.values import PLAIN_TYPES, check_value
 from rainband.topology import advice
 from rainband.topology.tuples import CLOSED, Source, Tuple
-from rainband.watermarks.progress import AHEAD_MAX_S, BEGINNING, SpoutClock
+from rainband.watermarks.progress import AHEAD_MAX_S, BEGINNING, SpoutProgress
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.flow.run_queue import Cause
 from rainband.worker.flow.spout_turns import Turn, position_of_time, time_of
@@ -452,7 +452,7 @@ class SpoutEmitter(Emitter):
         self.time_source: Source | None = None  # of the last row, and where its rows have their event time
         self.time_position: i64 = -1
         self.given_time: float | None = None  # of the row that is being emitted, if its source has dated it
-        self.event_clock = SpoutClock(0.0)
+        self.progress = SpoutProgress(0.0)
         self.wall: Callable[[], float] | None = None
         self.last_wall = BEGINNING
         self.ignores_future = True
@@ -461,7 +461,7 @@ class SpoutEmitter(Emitter):
         self.turns: dict[int, Turn] = {}
         self.acks_wait = False  # for the checkpoint that covers their rows
         self.ids_since_cut: list[object] = []
-        self.ids_by_checkpoint: dict[int, list[object]] = {}  # emitted before its cut, until it is complete
+        self.ids_by_checkpoint: dict[int, list[object]] = {}  # emitted before its snapshot, until it is complete
 
     def emit(
         self,
@@ -541,7 +541,7 @@ class SpoutEmitter(Emitter):
         return ids
 
     def dated(self, row: tuple[object, ...], out: OutputStream) -> tuple[object, ...]:
-        """Add the event time from the spout, or the current time. It advances the spout's clock after this turn."""
+        """Add the event time from the spout, or the current time. It advances the spout's watermark after this turn."""
         assert self.wall is not None
         if out.source is not self.time_source:
             self.time_source, self.time_position = out.source, position_of_time(self.event_time, out.source)
@@ -553,25 +553,25 @@ class SpoutEmitter(Emitter):
             self.last_wall = self.wall()
             if self.given_time is None:
                 given = time_of(self.component, self.event_time, row, out.source, self.last_wall)
-            if given is None:  # so the row must not move the clock
-                return (*row, self.event_clock.latest(self.last_wall))
+            if given is None:  # so the row must not move the watermark
+                return (*row, self.progress.latest(self.last_wall))
         time = cast(float, given)
         if self.by_turn and self.turn is None:
             self.begin_turn()
-        clock = self.event_clock
-        if time < clock.clock or self.partition:
-            clock.note_disorder(clock.newest(self.partition) - time)
-        clock.emitted(time, self.partition, self.run_queue.now, self.last_wall if self.ignores_future else None)
+        progress = self.progress
+        if time < progress.watermark or self.partition:
+            progress.note_disorder(progress.newest(self.partition) - time)
+        progress.emitted(time, self.partition, self.run_queue.now, self.last_wall if self.ignores_future else None)
         return row + (given,)
 
     def emit_rows(self, rows: list[Any], start: int, times: Sequence[float | None] | None, partition: str) -> int:
-        """Emit a batch from `start` on, where checkpoints replay. It shares one tree, and moves the clock once.
+        """Emit a batch from `start` on, where checkpoints replay. It shares one tree, and moves the watermark once.
 
         Returns the index of the first item that needs a closer look: it is no row, is refused, or has an odd time.
         """
         assert self.wall is not None
         out, turn, wall = self.plain_output("default"), self.turn or self.begin_turn(), self.wall()
-        index, newest, earlier = start, BEGINNING, self.event_clock.newest(partition)
+        index, newest, earlier = start, BEGINNING, self.progress.newest(partition)
         while index < len(rows) and type(rows[index]) is tuple:
             time = wall if times is None else times[index]
             if time is None or (time > wall + AHEAD_MAX_S and self.ignores_future):
@@ -582,7 +582,7 @@ class SpoutEmitter(Emitter):
             except Exception:
                 break
             newest = max(newest, time)
-            self.event_clock.note_disorder(max(earlier, newest) - time)
+            self.progress.note_disorder(max(earlier, newest) - time)
             index += 1
         unnamed: list[object] = [None] * (index - start)
         turn.message_ids += unnamed
@@ -590,15 +590,15 @@ class SpoutEmitter(Emitter):
         self.begun += len(unnamed)
         self.tracked += len(unnamed)
         if unnamed and out.timed:
-            self.event_clock.emitted(newest, partition, self.run_queue.now, None, len(unnamed))
+            self.progress.emitted(newest, partition, self.run_queue.now, None, len(unnamed))
         return index
 
     def expect(self, partition: str, time: float | None) -> None:
-        """Let the clock wait for a partition, whose next row has this time if that is known."""
+        """Let the watermark wait for a partition, whose next row has this time if that is known."""
         assert self.wall is not None
-        self.event_clock.expect([partition], self.run_queue.now)
+        self.progress.expect([partition], self.run_queue.now)
         if time is not None and (time <= self.wall() or not self.ignores_future):
-            self.event_clock.emitted(time, partition, self.run_queue.now, None, 0)
+            self.progress.emitted(time, partition, self.run_queue.now, None, 0)
 
     def time_of_row(self, values: tuple[object, ...], stream: str) -> float:
         """The event time that a row would have if it were emitted now. Rows without a time of their own come first."""
@@ -608,7 +608,7 @@ class SpoutEmitter(Emitter):
     def begin_turn(self) -> Turn:
         # All rows of this turn share one tree: see `Turn`.
         tree = Tree(self.pending.new_root(), True, True, None, self.run_queue.now)
-        self.turn = turn = Turn(tree, self.event_clock.clock)
+        self.turn = turn = Turn(tree, self.progress.watermark)
         tree.message_id = turn
         # The turn holds its tree, which could otherwise be complete between two emits.
         tree.count = 1
@@ -623,7 +623,7 @@ class SpoutEmitter(Emitter):
             self.turn = None
             self.run_queue.release(turn.tree)
 
-    def cut(self, number: int) -> None:
+    def take_snapshot(self, number: int) -> None:
         """Assign everything emitted so far to checkpoint `number`."""
         self.ids_by_checkpoint[number] = self.ids_since_cut
         self.ids_since_cut = []
@@ -663,8 +663,8 @@ class SpoutEmitter(Emitter):
                 # The row is acked when a checkpoint covers it. Its tree is complete before, but its effects could still
                 # be lost.
                 self.ids_since_cut.append(message_id)
-            if self.event_clock.awaited:
-                self.event_clock.emitted_again(message_id, self.run_queue.now)
+            if self.progress.awaited:
+                self.progress.emitted_again(message_id, self.run_queue.now)
             # The emit releases the tree, which could otherwise be complete before all targets have the row.
             turn.tree.count += 1
             return turn.tree

@@ -72,9 +72,9 @@ class Flusher:
                 if outbox.batches:
                     outbox.mark()
 
-    def send_marker(self, marker: bytes) -> set[str]:
-        """Send a checkpoint's marker to all other workers, and return their addresses."""
-        # Everything emitted so far must be in front of the marker, including tuples that wait for credit or a fuller
+    def send_barrier(self, barrier: bytes) -> set[str]:
+        """Send a checkpoint's barrier to all other workers, and return their addresses."""
+        # Everything emitted so far must be in front of the barrier, including tuples that wait for credit or a fuller
         # frame. So their receivers save them, because a host cannot read the files of another.
         while True:  # a tuple that cannot be sent leaves a dead letter to send
             for target in list(self.run_queue.overflowing.values()):
@@ -85,7 +85,7 @@ class Flusher:
             for outbox in unsent:
                 self.outbound.send_tuples(outbox, self.links.link(outbox.address))
         for address in self.outboxes:
-            self.links.link(address).send(DATA, marker)
+            self.links.link(address).send(DATA, barrier)
         return set(self.outboxes)
 
     def send_now(self, address: str) -> None:

@@ -14,12 +14,12 @@ from rainband.topology.tuples import Source
 class Turn:
     """The emits of a spout in one turn, in a topology with state. They share one tree, because rows are not replayed.
 
-    `clock` is the spout's event clock before the turn, which is the lowest event time that the rows may have.
+    `watermark` is that of the spout before the turn, which is the lowest event time that the rows may have.
     """
 
-    def __init__(self, tree: Tree, clock: float) -> None:
+    def __init__(self, tree: Tree, watermark: float) -> None:
         self.tree = tree
-        self.clock = clock
+        self.watermark = watermark
         self.message_ids: list[object] = []
 
 

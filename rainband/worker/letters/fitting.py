@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Callable, Iterable, Iterator
 
 from rainband.checkpoints.files import LETTERS, SavedRows
-from rainband.checkpoints.mapping import Claims
+from rainband.checkpoints.mapping import StateMapping
 from rainband.errors import Refused
 from rainband.groupings.specs import FIELDS, GLOBAL
 from rainband.topology.plan import InputPlan, Plan
@@ -37,16 +37,16 @@ def row_for(letter: Letter, fields: tuple[str, ...]) -> tuple[object, ...]:
     return tuple([by_name.get(name, renamed.get(name)) for name in fields])
 
 
-class LetterMoves:
+class LetterRedistribution:
     """Gives the letters of a savepoint to the tasks that can replay them. No deploy drops a letter."""
 
-    def __init__(self, claims: Claims, task_of_key: Callable[[str, object], int]) -> None:
-        self.claims = claims
+    def __init__(self, mapping: StateMapping, task_of_key: Callable[[str, object], int]) -> None:
+        self.mapping = mapping
         self.task_of_key = task_of_key
         self.found: dict[str, tuple[int, bytes]] = {}
 
     def add(self, task: int, changes: Iterable[Change]) -> None:
-        old = self.claims.old
+        old = self.mapping.old
         index = task - old.tasks[old.component_of[task]].start
         for letter_id, data in changes:
             if data is None:
@@ -58,11 +58,11 @@ class LetterMoves:
         for letter_id, (index, data) in sorted(self.found.items()):
             kept = decode_letter(data)
             names = kept.component, kept.source, kept.consumer
-            kept.component, kept.source, kept.consumer = [self.claims.component(name) or name for name in names]
+            kept.component, kept.source, kept.consumer = [self.mapping.component(name) or name for name in names]
             yield self._task_for(kept, index), LETTERS, [(letter_id, encode_letter(kept))]
 
     def _task_for(self, kept: KeptLetter, index: int) -> int:
-        plan, name = self.claims.new, kept.component
+        plan, name = self.mapping.new, kept.component
         if name not in plan.components:
             return plan.spout_tasks[0]  # until a later version has the component again
         tasks = plan.tasks[name]

@@ -103,7 +103,7 @@ class LetterStore:
 
     # With checkpoints
 
-    def cut(self, number: int, whole: bool) -> list[Change]:
+    def take_snapshot(self, number: int, whole: bool) -> list[Change]:
         """All letters, or the changes that are in no confirmed checkpoint."""
         self._unconfirmed |= self._unsaved
         self._unsaved = {}

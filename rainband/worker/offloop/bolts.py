@@ -109,7 +109,7 @@ class OffLoopBoltTask(RetryingTask):
         self.runner.submit(call)
 
     def unexecuted(self) -> list[Tuple]:
-        # The emits of running calls will come after the cut.
+        # The emits of running calls will come after the snapshot.
         running = [tup for call in self.calls for tup in call.tups]
         return self.retried_tuples() + running + BoltTask.unexecuted(self)
 

@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any
 
 from rainband.checkpoints.files import SINK, encode_record
-from rainband.checkpoints.snapshot import Cut, Restoring
+from rainband.checkpoints.snapshot import Restoring, Snapshot
 from rainband.errors import FailTuple, UsageError, describe_error
 from rainband.state.inputs import inputs_of
 from rainband.topology.batches import Batch
@@ -85,7 +85,7 @@ class SinkTask(TransactionTask):
         self.calls_in_flight = calls_in_flight
         self.batches: deque[SinkBatch] = deque()
         self.complete = 0
-        self.last_cut = 0
+        self.last_snapshot = 0
         self.is_writing = False
         self.failures = 0
         self.again_at = 0.0
@@ -166,14 +166,14 @@ class SinkTask(TransactionTask):
         # A checkpoint without the written batches must follow, or a restart would write them again.
         return TransactionTask.work_done(self) + self.written + self.merges
 
-    def cut(self, cut: Cut) -> None:
+    def take_snapshot(self, snapshot: Snapshot) -> None:
         """End a batch, and save all batches that may not have been written yet."""
-        TransactionTask.cut(self, cut)
-        self.last_cut = number = cut.number
+        TransactionTask.take_snapshot(self, snapshot)
+        self.last_snapshot = number = snapshot.number
         if self.gathered.count:
             gathered, self.gathered = self.gathered, Gathering(self.gathered.key)
-            # The same tuples get the same name after a restart, because the number belongs to this cut.
-            batch = SinkBatch(number, f"{self.writer}-{number}", gathered.to_write(), cut.now, gathered.weight)
+            # The same tuples get the same name after a restart, because the number belongs to this snapshot.
+            batch = SinkBatch(number, f"{self.writer}-{number}", gathered.to_write(), snapshot.now, gathered.weight)
             batch.encode(self.task, gathered.to_save())
             if len(batch.tups) < gathered.count:
                 batch.whole = gathered
@@ -182,7 +182,7 @@ class SinkTask(TransactionTask):
         for batch in self.batches:
             if not batch.record:
                 batch.encode(self.task, inputs_of(batch.tups))
-            cut.records.append(batch.record)
+            snapshot.records.append(batch.record)
 
     def confirm(self, number: int) -> None:
         """Allow writing the batches before checkpoint `number`, which is complete."""
@@ -287,7 +287,7 @@ class SinkTask(TransactionTask):
         """
         if len(self.batches) > 1 and not self.delays_checkpoints:
             tups = [tup for batch in self.batches for tup in batch.all_tuples()]
-            number = max(self.last_cut, self.complete) + 1
+            number = max(self.last_snapshot, self.complete) + 1
             self.batches = deque([SinkBatch(number, self.batches[-1].name, tups, self.batches[0].made_at)])
             self.merges += 1
 
@@ -306,7 +306,7 @@ class SinkTask(TransactionTask):
             kept = []
         batch.tups, batch.record = kept, b""
         if batch.number != MOVED:
-            batch.number = max(self.last_cut, self.complete) + 1
+            batch.number = max(self.last_snapshot, self.complete) + 1
         if not batch.tups:
             self.batches.popleft()
 

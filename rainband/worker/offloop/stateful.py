@@ -2,7 +2,7 @@
 
 A call changes nothing before it is committed, and the loop commits it. So a checkpoint need not wait for a call: it
 saves the call's tuples as not executed, and the state as it was before. While a call is open, the rows of the task are
-*pinned*, so that none that the thread has found or added disappears, and its clock stands still.
+*pinned*, so that none that the thread has found or added disappears, and its watermark stands still.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ class BlockingStatefulTask(SideInputTask):
         return self.open is None and super().may_advance()
 
     def reach(self) -> None:
-        # The call may still need state that would expire, and may set timers that the clock has passed.
+        # The call may still need state that would expire, and may set timers that the watermark has passed.
         if self.open is None:
             super().reach()
 
@@ -146,7 +146,7 @@ class BlockingStatefulTask(SideInputTask):
 
     def begin_call(self, function: Callable[[], Any], name: str, tups: list[Tuple], again: FailedWork | None) -> bool:
         """Returns False, like work that will be retried, because the work behind it has to wait too."""
-        self.own_trees = self.begin_own_trees(self.outgoing_clock()) if tups else []
+        self.own_trees = self.begin_own_trees(self.output_watermark()) if tups else []
         self.open = OffLoopCall(self, function, self.emitter.component, name, tups)
         self.open.retry = again
         self.returned_at = self.run_queue.now  # a long pause before a call is not a long call
@@ -192,7 +192,7 @@ class BlockingStatefulTask(SideInputTask):
         if is_out:
             self.batch, self.position = tups + self.batch[self.position :], 0
         self.count_call(call, done)
-        self.follow_clock()
+        self.follow_watermark()
         if not self.has_due and self.due_tree is None:
             self.reach()
         self.due_at = self.paused_until if is_out else self.retries.next_at()
@@ -296,7 +296,7 @@ class BlockingStatefulTask(SideInputTask):
     # Checkpoints and reports
 
     def retried_tuples(self) -> list[Tuple]:
-        """The tuples of the open call count among them, because its effects come after the cut."""
+        """The tuples of the open call count among them, because its effects come after the snapshot."""
         return self.open_tuples() + super().retried_tuples()
 
     def replay_timer(self, letter: Letter) -> None:

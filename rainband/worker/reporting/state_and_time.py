@@ -6,60 +6,61 @@ from typing import TYPE_CHECKING
 
 from rainband.records.heartbeats import EventClock, StateSize
 from rainband.topology.stateful import named
-from rainband.watermarks.progress import BEGINNING, END, BoltClock
+from rainband.watermarks.progress import BEGINNING, END, BoltProgress
 from rainband.worker.tasks.side_inputs import SideInputTask
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.tasks.stateful import StatefulTask
 
 if TYPE_CHECKING:
-    from rainband.worker.watermarks import WorkerClocks
+    from rainband.worker.watermarks import WorkerWatermarks
 
 SLOW_ROW_S = 1.0
 ROWS = "rows in flight"
 RESTORED = "restored tuples"
 
 
-def event_clock_of(clocks: WorkerClocks, task: int, now: float) -> EventClock | None:
-    """The event clock of a task, or None if no component uses its time."""
-    wiring = clocks.wiring
+def event_clock_of(watermarks: WorkerWatermarks, task: int, now: float) -> EventClock | None:
+    """The watermark of a task, or None if no component uses its time."""
+    wiring = watermarks.wiring
     bolt, spout, component = wiring.stateful.get(task), wiring.local_spouts.get(task), wiring.plan.component_of[task]
     due = END
-    if bolt is not None and component in clocks.event_time.bolts:
-        clock, held_by = bolt_clock(clocks.event_time.bolts[component])
+    if bolt is not None and component in watermarks.exchange.bolts:
+        watermark, held_by = bolt_watermark(watermarks.exchange.bolts[component])
         if isinstance(bolt, SideInputTask) and not bolt.is_ready:
-            clock, held_by = bolt.event_clock, f"its side input {named([side.address for side in bolt.waits.sides])}"
+            watermark = bolt.input_watermark
+            held_by = f"its side input {named([side.address for side in bolt.waits.sides])}"
         due = min(bolt.timers.next_at(), bolt.ordered[0][0] if bolt.ordered else END)
-    elif spout is not None and component in clocks.event_time.sources:
+    elif spout is not None and component in watermarks.exchange.sources:
         # Before `open` and after `close`, a spout cannot say which partitions it has not read.
-        clock, held_by = spout_clock(spout.runner, now, clocks.hold_s) if spout.opened else (BEGINNING, "")
+        watermark, held_by = spout_watermark(spout.runner, now, watermarks.hold_s) if spout.opened else (BEGINNING, "")
     else:
         return None
-    known, since = clocks.seen.get(task, (clock, now))
-    clocks.seen[task] = clock, since if clock == known else now
-    still_s = now - clocks.seen[task][1]
-    return EventClock(finite(clock), held_by, round(still_s, 1), finite(due))
+    known, since = watermarks.seen.get(task, (watermark, now))
+    watermarks.seen[task] = watermark, since if watermark == known else now
+    still_s = now - watermarks.seen[task][1]
+    return EventClock(finite(watermark), held_by, round(still_s, 1), finite(due))
 
 
 def finite(time: float) -> float | None:
     return time if BEGINNING < time < END else None
 
 
-def bolt_clock(known: BoltClock) -> tuple[float, str]:
-    """The clock of a bolt, and the component that holds it back. At the end, it is at the time of the last row."""
-    if known.clock == END:
+def bolt_watermark(known: BoltProgress) -> tuple[float, str]:
+    """The watermark of a bolt, and the component that holds it back. At the end, it is at the time of the last row."""
+    if known.watermark == END:
         return known.last, ""
     return known.shown, known.held_by or RESTORED
 
 
-def spout_clock(spout: SpoutTask, now: float, hold_s: float) -> tuple[float, str]:
-    """The clock of a spout, and what holds it back: rows that are being processed, or one of its partitions."""
-    event_clock = spout.emitter.event_clock
+def spout_watermark(spout: SpoutTask, now: float, hold_s: float) -> tuple[float, str]:
+    """The watermark of a spout, and what holds it back: rows that are being processed, or one of its partitions."""
+    progress = spout.emitter.progress
     for turn in spout.emitter.turns.values():
         age_s = now - turn.tree.started
         if age_s < hold_s:
-            return turn.clock, ROWS if age_s >= SLOW_ROW_S else ""
-    partition = event_clock.furthest_behind(now) if len(event_clock.partitions) > 1 else ""
-    return event_clock.clock, f"partition {partition}" if partition else ""
+            return turn.watermark, ROWS if age_s >= SLOW_ROW_S else ""
+    partition = progress.furthest_behind(now) if len(progress.partitions) > 1 else ""
+    return progress.watermark, f"partition {partition}" if partition else ""
 
 
 def state_size_of(bolt: StatefulTask) -> StateSize:

@@ -13,7 +13,7 @@ from typing import Any, Final
 from mypy_extensions import i64, mypyc_attr
 
 from rainband.acker.tree import Tree, anchor_of_all
-from rainband.checkpoints.snapshot import Cut, Restoring
+from rainband.checkpoints.snapshot import Restoring, Snapshot
 from rainband.errors import EmitRefused, FailTuple, Refused, describe_error
 from rainband.metrics.histogram import CallTimes, Histogram
 from rainband.metrics.keys import SAMPLE_S, HotKeys
@@ -420,14 +420,14 @@ class BoltTask(TaskRunner):
         """The input whose effects are neither in the state nor in tuples that were sent, oldest first."""
         return self.batch[self.position :] + self.inbox
 
-    def cut(self, cut: Cut) -> None:
-        cut.save_unexecuted(self.task, self.unexecuted())
+    def take_snapshot(self, snapshot: Snapshot) -> None:
+        snapshot.save_unexecuted(self.task, self.unexecuted())
 
     def confirm(self, number: int) -> None:
         """Checkpoint `number` is complete in all workers."""
 
     def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
-        """Take back a record that `cut` has saved."""
+        """Take back a record that `take_snapshot` has saved."""
 
     def resume(self) -> None:
         """Continue, because all records are back."""

@@ -44,7 +44,7 @@ class SpoutFeed:
         self.wants_checkpoint = False
         self.unacked: deque[tuple[int, PositionSegment]] = deque()  # batches, if rows are replayed one by one
         self.acked: deque[tuple[int, int]] = deque()  # then with the version of the letters that they wait for
-        self.cuts: deque[tuple[int, int]] = deque()  # otherwise: checkpoints, with the last batch in each
+        self.snapshots: deque[tuple[int, int]] = deque()  # otherwise: checkpoints, with the last batch in each
         self.attach(spout, context)
 
     def attach(self, spout: ReplayingSpout, context: TopologyContext) -> None:
@@ -85,10 +85,10 @@ class SpoutFeed:
         self.task.on_loop(lambda: self.spout.emitter.expect(partition, time))
 
     def forget(self, partition: str) -> None:
-        self.task.on_loop(lambda: self.spout.emitter.event_clock.forget(partition))
+        self.task.on_loop(lambda: self.spout.emitter.progress.forget(partition))
 
     def is_ahead(self, partition: str) -> bool:
-        return self.spout.emitter.event_clock.is_ahead(partition)
+        return self.spout.emitter.progress.is_ahead(partition)
 
     def report(self, error: BaseException) -> None:
         self.task.on_loop(lambda: self.task.record_error(error))
@@ -111,14 +111,14 @@ class SpoutFeed:
             self.tend_at = now + TEND_S
             self.task.call_aside(self.tend)
 
-    def cut(self, number: int) -> None:
+    def take_snapshot(self, number: int) -> None:
         self.wants_checkpoint = False
         if self.spout.checkpoints_replay:
-            self.cuts.append((number, self.delivered))
+            self.snapshots.append((number, self.delivered))
 
     def confirm(self, number: int) -> None:
-        while self.cuts and self.cuts[0][0] <= number:
-            self.safe = self.cuts.popleft()[1]
+        while self.snapshots and self.snapshots[0][0] <= number:
+            self.safe = self.snapshots.popleft()[1]
 
     def _want_checkpoint(self) -> None:
         self.wants_checkpoint = True
@@ -148,7 +148,7 @@ class SpoutFeed:
         self.records += len(rows)
         if batch.more_rows:
             self.context.count_rows(emitted=batch.more_rows)
-            emitter.event_clock.count_ahead(batch.partition, batch.more_rows)
+            emitter.progress.count_ahead(batch.partition, batch.more_rows)
         if rows and emitter.begun == begun:
             emitter.begun += 1  # all were skipped, but the spout is not idle
         emitter.active, spout.unfinished.current = was_active, outer

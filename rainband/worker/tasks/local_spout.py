@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from rainband.checkpoints.files import SPOUT
-from rainband.checkpoints.snapshot import Cut, Restoring
+from rainband.checkpoints.snapshot import Restoring, Snapshot
 from rainband.worker.tasks.feeding import SpoutFeed, without_notes
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.replay import ReplayingSpout
@@ -85,7 +85,7 @@ class LocalSpout(LocalTask):
             counts["pending"] -= trees.tracked - trees.acked - trees.failed
         for name in ("tracked", "acked"):
             counts[name] += self.context.metrics.more_emitted
-        return counts | {"finished": self.has_finished, "late_by_s": self.runner.emitter.event_clock.disorder_s}
+        return counts | {"finished": self.has_finished, "late_by_s": self.runner.emitter.progress.disorder_s}
 
     # Checkpoints: see saving.py
 
@@ -116,18 +116,18 @@ class LocalSpout(LocalTask):
         """Whether closing it now would lose rows or make its source repeat some, because it cannot seek."""
         return not self.can_seek and (self.runner.is_acking or self.owes_replays or self.awaits_checkpoint)
 
-    def cut(self, cut: Cut) -> None:
-        super().cut(cut)
+    def take_snapshot(self, snapshot: Snapshot) -> None:
+        super().take_snapshot(snapshot)
         emitter = self.runner.emitter
         # The ids and the position must be of the same moment. Otherwise a row could be acked and then be lost.
-        emitter.cut(cut.number)
+        emitter.take_snapshot(snapshot.number)
         if self.feed is not None:
-            self.feed.cut(cut.number)
+            self.feed.take_snapshot(snapshot.number)
         reading = self.reading_state()
         if reading is not None:
             if reading[0] is not None:
-                cut.positions[self.task] = isinstance(reading[0], dict)
-            cut.save(self.task, SPOUT, [(*reading, emitter.event_clock.saved(cut.now, cut.wall))])
+                snapshot.positions[self.task] = isinstance(reading[0], dict)
+            snapshot.save(self.task, SPOUT, [(*reading, emitter.progress.saved(snapshot.now, snapshot.wall))])
 
     def confirm(self, number: int) -> None:
         super().confirm(number)
@@ -135,10 +135,10 @@ class LocalSpout(LocalTask):
             self.feed.confirm(number)
 
     def restore_runner(self, part: str, rows: list[Any], restoring: Restoring) -> None:
-        position, finished, clock = rows[0]
+        position, finished, watermark = rows[0]
         restoring.seek(self, position, finished)
         own = self.reliable.current_position() if self.reliable and self.opened and self.can_seek else None
-        self.runner.emitter.event_clock.restore(clock, restoring.now, restoring.wall, own)
+        self.runner.emitter.progress.restore(watermark, restoring.now, restoring.wall, own)
 
     def take_over(self, survivor: LocalSpout, restoring: Restoring) -> None:
         """Continue a spout that cannot seek: it emits all rows again that the checkpoint does not cover."""
@@ -156,7 +156,7 @@ class LocalSpout(LocalTask):
             return
         new.finished, new.calls_left = old.finished, old.calls_left
         if new.repeats:  # the rows may come back in any order, so event time has to wait for them
-            new.emitter.event_clock.wait_for({*old.emitter.event_clock.awaited, *uncovered} - {None}, restoring.now)
+            new.emitter.progress.wait_for({*old.emitter.progress.awaited, *uncovered} - {None}, restoring.now)
         new.failed_ids.extend(old.failed_ids)
         new.failure_reasons.extend(old.failure_reasons)
         # The spout has sent these rows, but all workers have returned to a moment before.

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 from rainband.checkpoints.files import LETTERS, UNREAD
-from rainband.checkpoints.snapshot import Cut, Restoring
+from rainband.checkpoints.snapshot import Restoring, Snapshot
 from rainband.records.heartbeats import TaskCount
 from rainband.topology.context import TopologyContext
 from rainband.topology.mailbox import Mailbox
@@ -81,9 +81,9 @@ class LocalTask:
         """A number that grows whenever there is something new to save."""
         return self.runner.work_done() + self.letters.version
 
-    def cut(self, cut: Cut) -> None:
-        if changes := self.letters.cut(cut.number, cut.whole):
-            cut.save(self.task, LETTERS, changes)
+    def take_snapshot(self, snapshot: Snapshot) -> None:
+        if changes := self.letters.take_snapshot(snapshot.number, snapshot.whole):
+            snapshot.save(self.task, LETTERS, changes)
 
     def confirm(self, number: int) -> None:
         self.letters.confirm(number)
@@ -152,9 +152,9 @@ class LocalBolt(LocalTask):
             "late_by_s": self.letters.late_by_s,
         }
 
-    def cut(self, cut: Cut) -> None:
-        super().cut(cut)
-        self.runner.cut(cut)
+    def take_snapshot(self, snapshot: Snapshot) -> None:
+        super().take_snapshot(snapshot)
+        self.runner.take_snapshot(snapshot)
 
     def restore_runner(self, part: str, rows: list[Any], restoring: Restoring) -> None:
         self.runner.restore(part, rows, restoring)

@@ -1,4 +1,5 @@
-"""Runs a StatefulBolt whose timers also follow other clocks: real time, checkpoints, or the watermark of a side input.
+"""Runs a StatefulBolt whose timers also follow other watermarks: real time, checkpoints, or the watermark of a side
+input.
 
 Such a timer is fired, retried and given up like one in event time. But its time says nothing about events. So its call
 gets the time that the task reports downstream, and its tree keeps the bolts below at that time.
@@ -9,7 +10,7 @@ from __future__ import annotations
 from math import isfinite, nextafter
 from typing import Any, NamedTuple
 
-from rainband.checkpoints.snapshot import Cut
+from rainband.checkpoints.snapshot import Snapshot
 from rainband.errors import Refused
 from rainband.state.timers import OtherTimers
 from rainband.watermarks.progress import BEGINNING, END
@@ -35,7 +36,7 @@ class OtherTimersTask(StatefulTask):
         self.parts.update({timers.part: timers for timers in self.waits.timers})
         self.confirmed = 0
         self.others_first = False
-        self.before_end = BEGINNING  # the last event clock that was not END
+        self.before_end = BEGINNING  # the last watermark that was not END
 
     @property
     def has_other_timers(self) -> bool:
@@ -46,7 +47,7 @@ class OtherTimersTask(StatefulTask):
         return super().is_complete and not self.has_other_timers
 
     def look(self, now: float, is_active: bool) -> float:
-        """Move the other clocks. Returns when it has to look again, in the time of `now`."""
+        """Move the other watermarks. Returns when it has to look again, in the time of `now`."""
         waits = self.waits
         wall = waits.wall()
         waits.real.clock = nextafter(wall, END) if is_active else BEGINNING
@@ -63,16 +64,16 @@ class OtherTimersTask(StatefulTask):
     def has_other_due(self) -> bool:
         return any(timers.next_at() < timers.clock for timers in self.waits.timers)
 
-    def advance(self, clock: float) -> None:
-        if clock != END:
-            self.before_end = clock
-        super().advance(clock)
+    def advance(self, watermark: float) -> None:
+        if watermark != END:
+            self.before_end = watermark
+        super().advance(watermark)
 
-    def outgoing_clock(self) -> float:
+    def output_watermark(self) -> float:
         """After the end of input, the bolts below wait for the timers that are left: at the lowest hold, if any."""
         if self.reached == END and (self.has_other_timers or not self.idle):
             return self.holds.next_at() if self.holds.rows.size else max(self.before_end, self.last_input)
-        return super().outgoing_clock()
+        return super().output_watermark()
 
     def execute_some(self, limit: int) -> int:
         # They take turns, because a slow timer that sets itself again would otherwise use up every turn.
@@ -94,11 +95,11 @@ class OtherTimersTask(StatefulTask):
                 assert self.due_trees is not None
                 done += 1
                 at, number, key, name = due
-                clock = self.outgoing_clock()
-                tree = self.due_trees.begin(clock, self.run_queue.now)
+                watermark = self.output_watermark()
+                tree = self.due_trees.begin(watermark, self.run_queue.now)
                 fired = Fired(timers, at, number, key, name, tree)
                 # Before the first watermark, the time of the last call is the best that there is.
-                fired.time = clock if isfinite(clock) else self.call.time
+                fired.time = watermark if isfinite(watermark) else self.call.time
                 self.transaction.active = True
                 self.run_or_wait(fired, key)
                 self.transaction.active = False
@@ -143,11 +144,11 @@ class OtherTimersTask(StatefulTask):
     @property
     def wants_checkpoint(self) -> bool:
         """After the end of input, nothing else would come in the rest of the interval."""
-        return self.event_clock == END and self.waits.checkpoints.has_new
+        return self.input_watermark == END and self.waits.checkpoints.has_new
 
-    def cut(self, cut: Cut) -> None:
-        self.waits.checkpoints.cut(cut.number)
-        super().cut(cut)
+    def take_snapshot(self, snapshot: Snapshot) -> None:
+        self.waits.checkpoints.take_snapshot(snapshot.number)
+        super().take_snapshot(snapshot)
 
     def confirm(self, number: int) -> None:
         self.confirmed = number

@@ -117,7 +117,7 @@ class ReplayingSpout:
             position = self.instance.position()
             if type(position) is dict and (is_new_turn or len(position) != self.partitions_known):
                 self.partitions_known = len(position)
-                self.emitter.event_clock.expect(position, self.emitter.run_queue.now)
+                self.emitter.progress.expect(position, self.emitter.run_queue.now)
 
     def ask_position(self) -> None:
         """Ask the spout for its position, on the thread where its callbacks run."""
@@ -132,7 +132,7 @@ class ReplayingSpout:
         self.last_position = position
         self.finished_at_position = finished
         if type(position) is dict and self.feed is None:
-            self.emitter.event_clock.expect(position, self.emitter.run_queue.now)
+            self.emitter.progress.expect(position, self.emitter.run_queue.now)
 
     def reading_state(self) -> tuple[object, bool]:
         """For a checkpoint: the position at which to continue, and whether the spout has finished."""

@@ -1,8 +1,8 @@
 """Runs a StatefulBolt with side inputs, whose other tuples wait until it says that it has what it needs from those.
 
-    order 1, order 2 arrive      they are kept here, and the clock of the task stands still
+    order 1, order 2 arrive      they are kept here, and the watermark of the task stands still
     the first model arrives      `sides_are_ready` returns True, so order 1 and order 2 are executed
-    their tree is complete       the clock moves again
+    their tree is complete       the watermark moves again
 
 The tuples that wait must not stay in the inbox or keep their trees. They would use up the credit and the pending limit
 that the side input needs, and no savepoint could be taken.
@@ -14,7 +14,7 @@ from typing import Any
 
 from rainband.acker.tree import Tree
 from rainband.checkpoints.files import CAUGHT_UP, ORDERED
-from rainband.checkpoints.snapshot import Cut, Restoring
+from rainband.checkpoints.snapshot import Restoring, Snapshot
 from rainband.state.rows import ABSENT
 from rainband.topology.tuples import Tuple
 from rainband.watermarks.progress import BEGINNING
@@ -47,11 +47,11 @@ class SideInputTask(OtherTimersTask):
     def is_side(self, tup: Tuple) -> bool:
         return (tup.component, tup.stream) in self.sides
 
-    def hear_side(self, index: int, clock: float, has_caught_up: bool) -> None:
+    def hear_side(self, index: int, watermark: float, has_caught_up: bool) -> None:
         """Take note of how far a side input has come."""
         side = self.waits.sides[index]
-        if clock > side.timers.clock:
-            side.timers.clock, self.ask_at = clock, BEGINNING
+        if watermark > side.timers.clock:
+            side.timers.clock, self.ask_at = watermark, BEGINNING
         if has_caught_up and not side.has_caught_up:
             side.has_caught_up, self.ask_at = True, BEGINNING
             # It counts as work, so that a checkpoint saves it.
@@ -59,20 +59,20 @@ class SideInputTask(OtherTimersTask):
             self.executed += 1
 
     def look(self, now: float, is_active: bool) -> float:
-        self.follow_clock()
+        self.follow_watermark()
         look_at = super().look(now, is_active)
         return look_at if self.is_ready or self.ask_at <= now else min(look_at, self.ask_at)
 
     def has_other_due(self) -> bool:
         return (not self.is_ready and self.ask_at <= self.run_queue.now) or super().has_other_due()
 
-    def advance(self, clock: float) -> None:
-        self.given_clock = clock
-        self.follow_clock()
+    def advance(self, watermark: float) -> None:
+        self.given_watermark = watermark
+        self.follow_watermark()
 
-    def follow_clock(self) -> None:
-        if self.given_clock > self.event_clock and self.may_advance():
-            super().advance(self.given_clock)
+    def follow_watermark(self) -> None:
+        if self.given_watermark > self.input_watermark and self.may_advance():
+            super().advance(self.given_watermark)
 
     def may_advance(self) -> bool:
         """Whether no tuple that has waited would become late."""
@@ -92,7 +92,7 @@ class SideInputTask(OtherTimersTask):
         return done
 
     def keep_input(self) -> None:
-        """Leave only the tuples of side inputs in the batch. With `in_order`, the others wait for the clock anyway."""
+        """Leave only the tuples of side inputs in the batch. With `in_order`, the others wait anyway."""
         if self.in_order:
             return
         rest, self.batch, self.position = self.batch[self.position :] + self.take_inbox(), [], 0
@@ -119,7 +119,7 @@ class SideInputTask(OtherTimersTask):
         self.call.rollback()
         if self.is_ready and self.kept:
             assert self.due_trees is not None
-            tree = self.kept_tree = self.due_trees.begin(self.outgoing_clock(), now)
+            tree = self.kept_tree = self.due_trees.begin(self.output_watermark(), now)
             tree.count += len(self.kept)
             for tup in self.kept:
                 tup._anchor = tree
@@ -127,7 +127,7 @@ class SideInputTask(OtherTimersTask):
             self.run_queue.release(tree)
 
     def accept(self, tup: Tuple) -> None:
-        if self.in_order and self.is_side(tup):  # the clock says nothing about it
+        if self.in_order and self.is_side(tup):  # the watermark says nothing about it
             TransactionTask.accept(self, tup)
         else:
             super().accept(tup)
@@ -137,9 +137,11 @@ class SideInputTask(OtherTimersTask):
     def waiting_tuples(self) -> list[Tuple]:
         return self.kept + super().waiting_tuples()
 
-    def cut(self, cut: Cut) -> None:
-        super().cut(cut)
-        cut.save(self.task, CAUGHT_UP, [(at, True) for at, side in enumerate(self.waits.sides) if side.has_caught_up])
+    def take_snapshot(self, snapshot: Snapshot) -> None:
+        super().take_snapshot(snapshot)
+        snapshot.save(
+            self.task, CAUGHT_UP, [(at, True) for at, side in enumerate(self.waits.sides) if side.has_caught_up]
+        )
 
     def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
         if part == CAUGHT_UP:

@@ -1,13 +1,13 @@
-"""Runs a StatefulBolt, with its state, its timers, and the tuples that wait for its event clock.
+"""Runs a StatefulBolt, with its state, its timers, and the tuples that wait for its watermark.
 
     a window ends at 10:00, so the bolt has a timer for that time
-    the event clock reaches 10:01    the timer fires and starts a tree, while `reached` is still 09:59
+    the watermark reaches 10:01      the timer fires and starts a tree, while `reached` is still 09:59
     the tree is complete             `reached` becomes 10:01, and the bolts downstream may close their windows too
 
 The emits of a timer belong to no tuple that is still in flight. So the bolt starts its own tuple trees, as a spout
-does. It therefore has two clocks: `event_clock` is the time at this bolt, and `reached` the time that it reports
-downstream. `reached` follows when all work that was due is finished, including all resulting tuples. A
-hold keeps the reported time back further, and so does the tree of each call that begins while there is one.
+does. It therefore has two watermarks: `input_watermark` is the time at this bolt, and `reached` the time that it
+reports downstream. `reached` follows when all work that was due is finished, including all resulting tuples. A hold
+keeps the reported time back further, and so does the tree of each call that begins while there is one.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from typing import Any, Final
 from mypy_extensions import i64, mypyc_attr
 
 from rainband.acker.tree import Tree, TreeGroup
-from rainband.checkpoints.files import CLOCK, ORDERED
-from rainband.checkpoints.snapshot import Cut, Restoring
+from rainband.checkpoints.files import ORDERED, WATERMARK
+from rainband.checkpoints.snapshot import Restoring, Snapshot
 from rainband.errors import StateRefused
 from rainband.groupings.hashing import plain_key
 from rainband.state.inputs import inputs_of
@@ -52,7 +52,7 @@ BROADCAST: Final = object()  # stands for the key of tuples that every task rece
 class Fired:
     """One of `timers` that has fired. Its call has the event time `time`.
 
-    Until `tree` is complete, the clocks of the components downstream wait.
+    Until `tree` is complete, the watermarks of the components downstream wait.
     """
 
     def __init__(self, timers: Timers, at: float, number: int, key: object, name: object, tree: Tree) -> None:
@@ -78,8 +78,9 @@ class StatefulTask(TransactionTask):
     """One task of a StatefulBolt.
 
     `broadcasts` are the streams that every task receives in full. `due_trees` exists if the bolt waits for its event
-    clock. With `in_order`, tuples wait in `ordered` until the clock has reached them. `ends_with_timers`: timers that
-    on_timer sets after the `last_input` do not fire. Otherwise a timer that sets itself again would never end.
+    watermark. With `in_order`, tuples wait in `ordered` until the watermark has reached them. `ends_with_timers`:
+    timers that on_timer sets after the `last_input` do not fire. Otherwise a timer that sets itself again would never
+    end.
     """
 
     def __init__(
@@ -104,7 +105,7 @@ class StatefulTask(TransactionTask):
         self.parts[TIMERS] = timers
         if waits.may_hold:
             self.parts[HOLDS] = self.holds
-        self.other_due = False  # a subclass has work for which neither tuples nor the event clock are the reason
+        self.other_due = False  # a subclass has work for which neither tuples nor the watermark are the reason
         self.scope = Scope(self.call, tables, timers, self.send_late, self.select, self.send_dead_letter, waits)
         self.broadcasts = broadcasts
         self.dated = any(table.ttl_s != END for table in tables.values())
@@ -118,13 +119,13 @@ class StatefulTask(TransactionTask):
         self.is_broadcast = False
         self.due_trees: DueTrees | None = None
         self.due_tree: Tree | None = None
-        self.event_clock = BEGINNING
-        self.given_clock = BEGINNING  # the event clock, or a later one that a subclass cannot follow yet
+        self.input_watermark = BEGINNING
+        self.given_watermark = BEGINNING  # the watermark, or a later one that a subclass cannot follow yet
         self.reached = BEGINNING
         self.last_input = BEGINNING
         self.ordered: list[tuple[float, int, Tuple]] = []
         self.number = 0
-        self.last_cut = 0
+        self.last_snapshot = 0
         self.unshown: Iterator[Any] = iter(())  # the records whose early results a restart may have lost
 
     @property
@@ -164,11 +165,11 @@ class StatefulTask(TransactionTask):
 
     @property
     def has_due(self) -> bool:
-        """Whether the clock has reached a waiting tuple, or has passed a timer."""
-        if self.ordered and self.ordered[0][0] <= self.event_clock:
+        """Whether the watermark has reached a waiting tuple, or has passed a timer."""
+        if self.ordered and self.ordered[0][0] <= self.input_watermark:
             return True
-        # A tuple with the very time of the clock is not late yet, and timers come after the tuples of their time.
-        return self.timers.rows.size > 0 and self.timers.next_at() < self.event_clock
+        # A tuple with the very time of the watermark is not late yet, and timers come after the tuples of their time.
+        return self.timers.rows.size > 0 and self.timers.next_at() < self.input_watermark
 
     @property
     def can_continue(self) -> bool:
@@ -185,31 +186,31 @@ class StatefulTask(TransactionTask):
 
     @property
     def is_complete(self) -> bool:
-        """Whether no tuple or timer waits for the clock."""
+        """Whether no tuple or timer waits for the watermark."""
         return not self.ordered and not self.timers.rows.size
 
-    def advance(self, clock: float) -> None:
-        """Set the event clock of the bolt to `clock`."""
-        self.event_clock = self.given_clock = clock
-        self.scope.clock = clock
+    def advance(self, watermark: float) -> None:
+        """Set the input watermark of the bolt."""
+        self.input_watermark = self.given_watermark = watermark
+        self.scope.clock = watermark
         if self.has_due:
             self.run_queue.mark_ready(self)
-        # While due work is left, `run_due` reports the clock when it is done.
+        # While due work is left, `run_due` reports the watermark when it is done.
         elif self.due_tree is None:
             self.reach()
 
-    def outgoing_clock(self) -> float:
+    def output_watermark(self) -> float:
         """The time to report downstream. Holds do not count once nothing is left that could release them."""
         if self.holds.rows.size == 0 or (self.reached == END and self.idle):
             return self.reached
         return min(self.reached, self.holds.next_at())
 
-    def begin_own_trees(self, clock: float) -> list[Tree]:
-        """A tree that keeps the bolts below at `clock`, if they wait for this one at all."""
-        return [] if self.due_trees is None else [self.due_trees.begin(clock, self.run_queue.now)]
+    def begin_own_trees(self, watermark: float) -> list[Tree]:
+        """A tree that keeps the bolts below at `watermark`, if they wait for this one at all."""
+        return [] if self.due_trees is None else [self.due_trees.begin(watermark, self.run_queue.now)]
 
-    def clock_wanted(self, provisional: float, is_silent: bool) -> float:
-        """The earliest clock at which all work is due that is due by the provisional one.
+    def watermark_wanted(self, provisional: float, is_silent: bool) -> float:
+        """The earliest watermark at which all work is due that is due by the provisional one.
 
         While all spouts are silent, expired state is only hidden from readers, because a backlog may still need it.
         """
@@ -222,41 +223,41 @@ class StatefulTask(TransactionTask):
         return max(tuple_at, BEGINNING if timer_at is None else nextafter(timer_at, END))
 
     @property
-    def clock_to_save(self) -> float:
-        """The event clock for a checkpoint. At the end of all input it is that of the last row, because a savepoint may
+    def watermark_to_save(self) -> float:
+        """The watermark for a checkpoint. At the end of all input it is that of the last row, because a savepoint may
         continue with more rows.
         """
-        return self.last_input if self.event_clock == END else self.event_clock
+        return self.last_input if self.input_watermark == END else self.input_watermark
 
     def prepared(self, instance: Any, report_notice: Callable[[str], None]) -> None:
         if self.tables:
             self.on_cut = Misspellings(instance, self.tables, report_notice).check
 
-    def cut(self, cut: Cut) -> None:
-        self.last_cut = cut.number
+    def take_snapshot(self, snapshot: Snapshot) -> None:
+        self.last_snapshot = snapshot.number
         if self.on_cut is not None:
             self.on_cut()
-        cut.save_unexecuted(self.task, BoltTask.unexecuted(self) if self.in_order else self.unexecuted())
-        cut.save(self.task, CLOCK, [self.clock_to_save])
-        cut.save(self.task, ORDERED, inputs_of(self.waiting_tuples()))
+        snapshot.save_unexecuted(self.task, BoltTask.unexecuted(self) if self.in_order else self.unexecuted())
+        snapshot.save(self.task, WATERMARK, [self.watermark_to_save])
+        snapshot.save(self.task, ORDERED, inputs_of(self.waiting_tuples()))
         for name, part in self.parts.items():
-            cut.save_table(self.task, name, part.rows)  # of timers, also those that are being retried
+            snapshot.save_table(self.task, name, part.rows)  # of timers, also those that are being retried
 
     def waiting_tuples(self) -> list[Tuple]:
         """The tuples that it keeps for later."""
-        # The clock has passed ordered tuples that are being retried, so as new input they would be late.
+        # The watermark has passed ordered tuples that are being retried, so as new input they would be late.
         due = self.retried_tuples() if self.in_order else []
         return due + [tup for _, _, tup in sorted(self.ordered)]
 
     def confirm(self, number: int) -> None:
-        # After a newer cut, the tables already collect the changes for the next checkpoint.
-        if number == self.last_cut:
+        # After a newer snapshot, the tables already collect the changes for the next checkpoint.
+        if number == self.last_snapshot:
             for part in self.parts.values():
                 part.rows.confirm()
 
     def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
-        if part == CLOCK:
-            self.event_clock = self.given_clock = self.reached = self.scope.clock = rows[0]
+        if part == WATERMARK:
+            self.input_watermark = self.given_watermark = self.reached = self.scope.clock = rows[0]
         elif part == ORDERED:
             for tup in restoring.tuples(rows):
                 self.put_in_order(tup)
@@ -268,7 +269,7 @@ class StatefulTask(TransactionTask):
     def resume(self) -> None:
         """Continue with the work that was due at the checkpoint. Until it is done, the components downstream wait."""
         if self.has_due:
-            # The clock from the checkpoint is later than this work, whose emits would be late if it was reported.
+            # The watermark from the checkpoint is later than this work, whose emits would be late if it was reported.
             self.reached = min(self.timers.next_at(), self.ordered[0][0] if self.ordered else END)
             self.run_queue.mark_ready(self)
         if self.interval_s is not None:
@@ -276,12 +277,12 @@ class StatefulTask(TransactionTask):
             self.unshown = self.timers.rows.pairs()
 
     def reach(self) -> None:
-        """Report the event clock downstream, because everything that it has reached was executed."""
-        self.reached = self.event_clock
+        """Report the watermark downstream, because everything that it has reached was executed."""
+        self.reached = self.input_watermark
         # State must not expire before the work that was due has used it. At END the last timers may set others.
-        if self.event_clock != END and self.retries.is_empty:
+        if self.input_watermark != END and self.retries.is_empty:
             for table in self.tables.values():
-                table.expire(self.event_clock)
+                table.expire(self.input_watermark)
 
     def execute_some(self, limit: i64) -> i64:
         done: i64 = 0
@@ -296,24 +297,24 @@ class StatefulTask(TransactionTask):
         return done
 
     def run_due(self, limit: i64) -> i64:
-        """Execute everything that the clock has reached, in order of time. Tuples come before timers of the same time.
+        """Execute everything that the watermark has reached, in order of time. At equal times, tuples come first.
         """
         assert self.due_trees is not None
         if self.due_tree is None:
             # Until this tree is complete, the components downstream stay where they are.
-            self.due_tree = self.due_trees.begin(self.outgoing_clock(), self.run_queue.now)
+            self.due_tree = self.due_trees.begin(self.output_watermark(), self.run_queue.now)
         tree = self.due_tree
         done: i64 = 0
         while done < limit and self.gate.blocked == 0 and self.has_due:
             done += 1
             # Each piece of work holds the tree by itself, because a retry may outlast this turn.
             tree.count += 1
-            if self.ordered and self.ordered[0][0] <= min(self.event_clock, self.timers.next_at()):
+            if self.ordered and self.ordered[0][0] <= min(self.input_watermark, self.timers.next_at()):
                 tup = heapq.heappop(self.ordered)[2]
                 tup._anchor = tree
                 self.run_or_wait(tup, self.key_of(tup))
             else:
-                fired = self.timers.take_due(self.event_clock)
+                fired = self.timers.take_due(self.input_watermark)
                 assert fired is not None
                 at, number, key, name = fired
                 self.run_or_wait(Fired(self.timers, at, number, key, name, tree), key)
@@ -327,25 +328,25 @@ class StatefulTask(TransactionTask):
     def accept(self, tup: Tuple) -> None:
         if not self.in_order:
             TransactionTask.accept(self, tup)
-        elif tup.time < self.event_clock:
+        elif tup.time < self.input_watermark:
             self.call.time = tup.time
-            self.send_late(tup, f"the clock is already at {self.event_clock:.15g}")
+            self.send_late(tup, f"the clock is already at {self.input_watermark:.15g}")
             self.finish_tuple(tup)
         else:
-            # Finish its tree now, since clocks wait for open trees, and this tuple waits for the clock. It is saved in
-            # checkpoints, and gets a new tree when it is due.
+            # Finish its tree now, since watermarks wait for open trees, and this tuple waits for the watermark. It is
+            # saved in checkpoints, and gets a new tree when it is due.
             self.put_in_order(tup)
             self.other_work += 1
             self.finish_tuple(tup)
 
     def put_in_order(self, tup: Tuple) -> None:
-        """Keep a tuple until the clock has reached its time."""
+        """Keep a tuple until the watermark has reached its time."""
         self.number += 1
         heapq.heappush(self.ordered, (tup.time, self.number, tup))
 
     def send_late(self, tup: Tuple, reason: str) -> None:
         """Send a tuple that arrived too late to the stream `late`."""
-        self.add_letter(letter_of(tup, reason, late_by_s=max(0.0, self.clock_to_save - tup.time)))
+        self.add_letter(letter_of(tup, reason, late_by_s=max(0.0, self.watermark_to_save - tup.time)))
 
     def send_dead_letter(self, tup: Tuple, reason: str) -> None:
         self.add_letter(letter_of(tup, reason))
@@ -394,7 +395,7 @@ class StatefulTask(TransactionTask):
 
     def add_own_tree(self, tup: Tuple) -> None:
         """Let the holds last until the emits of `tup` are executed, even if this call or a later one releases them."""
-        trees = self.begin_own_trees(self.outgoing_clock())
+        trees = self.begin_own_trees(self.output_watermark())
         anchor = tup._anchor
         if isinstance(anchor, Tree):
             trees.append(anchor)
@@ -408,7 +409,7 @@ class StatefulTask(TransactionTask):
         return self.has_due or self.other_due or TransactionTask.has_other_work(self)
 
     def call_with_batch(self, tups: list[Tuple]) -> list[Tree]:
-        call, clock = self.call, self.outgoing_clock()
+        call, watermark = self.call, self.output_watermark()
         call.begin(ABSENT, call.time)
         try:
             TransactionTask.call_with_batch(self, tups)
@@ -420,8 +421,8 @@ class StatefulTask(TransactionTask):
             call.selected.clear()
             callback = self.take_callback(EXECUTE)
         self.retries.succeeded(callback)
-        # What was not late by this clock must not become late on its way to the bolts below.
-        return self.begin_own_trees(clock)
+        # What was not late by this watermark must not become late on its way to the bolts below.
+        return self.begin_own_trees(watermark)
 
     def select(self, tup: Tuple) -> None:
         key = self.key_of(tup)
@@ -435,7 +436,7 @@ class StatefulTask(TransactionTask):
         return callback or default
 
     def attempt_again(self, work: object, key: object, again: FailedWork | None) -> bool:
-        """As in TransactionTask. The clock may have passed timers that the call sets. They fire before later work."""
+        """As in TransactionTask. The watermark may have passed timers that the call sets. They fire first."""
         assert isinstance(work, Fired | Tuple)
         tree = work.tree if isinstance(work, Fired) else work._anchor
         if tree is None or self.due_trees is None:
@@ -451,7 +452,7 @@ class StatefulTask(TransactionTask):
             # All other timers that are due wait, too, and belong to the same tree. Their emits would be late if the
             # components downstream did not wait for them.
             held: list[object] = []
-            while (due := self.timers.take_due(self.event_clock)) is not None:
+            while (due := self.timers.take_due(self.input_watermark)) is not None:
                 tree.count += 1
                 held.append(Fired(self.timers, due[0], due[1], due[2], due[3], tree))
             if held:
@@ -462,7 +463,7 @@ class StatefulTask(TransactionTask):
     def free_until(self, key: object) -> float:
         """Up to which time nothing else has to come before a timer of this key."""
         waiting = self.retries.behind.get(key)
-        return min(self.event_clock, order_of(waiting[0])[0]) if waiting and self.in_order else self.event_clock
+        return min(self.input_watermark, order_of(waiting[0])[0]) if waiting and self.in_order else self.input_watermark
 
     def look_at(self, source: Source) -> None:
         """Find out where the key is in tuples from another source, and whether every task receives them."""
@@ -506,7 +507,7 @@ class StatefulTask(TransactionTask):
         return self.on_timer(timer.at, timer.name)
 
     def commit_timer(self, timer: Fired) -> None:
-        ends = self.ends_with_timers and self.event_clock == END and timer.timers is self.timers
+        ends = self.ends_with_timers and self.input_watermark == END and timer.timers is self.timers
         if ends and self.is_after_input(timer.at):
             # The call may have set the next timer of an endless series. There is no more input for it.
             self.timers.only_cancel()
@@ -529,9 +530,9 @@ class StatefulTask(TransactionTask):
         scope.changed.clear()
         if not changed or self.operator is None or self.due_trees is None:
             return
-        tree = self.due_trees.begin(self.outgoing_clock(), self.run_queue.now)
+        tree = self.due_trees.begin(self.output_watermark(), self.run_queue.now)
         for key, record in changed:
-            call.begin(key, self.event_clock)
+            call.begin(key, self.input_watermark)
             call.enter(record)
             try:
                 self.operator.on_interval(record)
@@ -574,7 +575,7 @@ class StatefulTask(TransactionTask):
             BoltTask.replay_timer(self, letter)
             return
         key, name = letter.timer
-        clock = self.outgoing_clock()
+        watermark = self.output_watermark()
         self.transaction.active = True
         self.call.begin(key, letter.time)
         try:
@@ -590,7 +591,7 @@ class StatefulTask(TransactionTask):
         finally:
             self.transaction.active = False
             self.scope.callback = ""
-        tree = self.due_trees.begin(clock, self.run_queue.now)
+        tree = self.due_trees.begin(watermark, self.run_queue.now)
         self.transaction.send(tree)
         self.run_queue.release(tree)
-        self.run_queue.mark_ready(self)  # the clock may have passed timers that the call has set
+        self.run_queue.mark_ready(self)  # the watermark may have passed timers that the call has set

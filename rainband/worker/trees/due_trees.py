@@ -1,4 +1,4 @@
-"""The trees that a bolt starts when its event clock reaches a timer or a waiting tuple."""
+"""The trees that a bolt starts when its watermark reaches a timer or a waiting tuple."""
 
 from __future__ import annotations
 
@@ -11,24 +11,24 @@ class DueTrees:
 
     def __init__(self, pending: PendingTrees) -> None:
         self.pending = pending
-        self.clocks: dict[int, float] = {}
+        self.watermarks: dict[int, float] = {}
 
-    def begin(self, clock: float, now: float) -> Tree:
+    def begin(self, watermark: float, now: float) -> Tree:
         tree = Tree(self.pending.new_root(), True, True, None, now)
         self.pending.add(tree)
         tree.count = 1
-        self.clocks[int(tree.root)] = clock
+        self.watermarks[int(tree.root)] = watermark
         return tree
 
     def close(self, tree: Tree) -> None:
         """Remove a tree that is complete or lost."""
         self.pending.remove(tree.root)
-        self.clocks.pop(int(tree.root), None)
+        self.watermarks.pop(int(tree.root), None)
 
-    def lowest(self, clock: float, begun_after: float) -> float:
-        """`clock`, or the time of the oldest pending tree that was started after `begun_after`, if there is one."""
-        for root, found in self.clocks.items():
+    def lowest(self, watermark: float, begun_after: float) -> float:
+        """`watermark`, or the time of the oldest pending tree that was started after `begun_after`, if there is one."""
+        for root, found in self.watermarks.items():
             tree = self.pending.get(root)
             if tree is None or tree.started > begun_after:
                 return found
-        return clock
+        return watermark

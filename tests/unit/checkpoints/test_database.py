@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from rainband.checkpoints.database import Holding, StateDatabase
-from rainband.checkpoints.database_tables import DatabaseTable, create_table, delete_unheld
+from rainband.checkpoints.database import LoadedRange, StateDatabase
+from rainband.checkpoints.database_tables import DatabaseTable, create_table, delete_stray_rows
 from rainband.state.disk.stored import DATED, HASH_BITS, HASH_MASK, PLAIN, Block, id_of, rows_in
 from rainband.state.groups import packed
 
@@ -67,6 +67,6 @@ def test_rows_of_other_groups_are_not_seen_and_are_deleted_bit_by_bit(database):
     assert (table.size(), table.first_due(-1.0), table.first_due(2.0)) == (6, 1.0, float("inf"))
     database.end_reading()
     with database.transaction():
-        table.contents.holdings.append(Holding("db", 1, "count", packed(0b0110), 5, 5))
-    assert [delete_unheld(database, 4) for _ in range(2)] == [True, False]
+        table.contents.loaded_ranges.append(LoadedRange("db", 1, "count", packed(0b0110), 5, 5))
+    assert [delete_stray_rows(database, 4) for _ in range(2)] == [True, False]
     assert opened(database, 0b1111).size() == 6

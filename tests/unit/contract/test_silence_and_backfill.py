@@ -4,7 +4,7 @@ import pytest
 
 from rainband import JoinBolt, LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.state.tables import Call, ValueTable
-from rainband.watermarks import progress as clocks
+from rainband.watermarks import progress
 
 
 class Fed(ReliableSpout):
@@ -118,41 +118,41 @@ def test_in_order_with_only_shared_state_takes_any_grouping():
 
 
 def test_after_an_outage_the_first_partition_gives_the_others_a_moment():
-    spout = clocks.SpoutClock(30)
+    spout = progress.SpoutProgress(30)
     spout.expect(["a", "b"], 0)
     spout.emitted(10, "a", 0, None)
     spout.emitted(5, "b", 0, None)
     assert spout.when_silent() == 10
     spout.emitted(900, "a", 900, None)
-    assert spout.clock == 5
-    spout.must_wait(clocks.END, clocks.END, 901)
-    assert spout.clock == 900
+    assert spout.watermark == 5
+    spout.must_wait(progress.END, progress.END, 901)
+    assert spout.watermark == 900
 
 
 def test_a_source_waits_while_many_of_its_rows_are_ahead_of_a_backlog():
-    spout = clocks.SpoutClock(30)
+    spout = progress.SpoutProgress(30)
     assert not spout.must_wait(0, 9000, 0)
-    spout.emitted(100, "", 0, None, rows=clocks.LEAD_ROWS_MAX)
+    spout.emitted(100, "", 0, None, rows=progress.LEAD_ROWS_MAX)
     assert not spout.must_wait(0, 9000, 0)
-    spout.emitted(9900, "", 0, None, rows=clocks.LEAD_ROWS_MAX)
+    spout.emitted(9900, "", 0, None, rows=progress.LEAD_ROWS_MAX)
     assert spout.must_wait(99, 9000, 0)
     assert not spout.must_wait(100, 9000, 0)
-    spout.emitted(9901, "", 0, None, rows=clocks.LEAD_ROWS_MAX)
+    spout.emitted(9901, "", 0, None, rows=progress.LEAD_ROWS_MAX)
     assert not spout.must_wait(9000, 9000, 0), "the other has no backlog"
 
 
 @pytest.mark.parametrize("ends", [True, False])
 def test_a_partition_that_is_ahead_waits_until_the_slow_one_ends_or_is_silent(ends):
-    spout = clocks.SpoutClock(30)
+    spout = progress.SpoutProgress(30)
     spout.expect(["slow", "fast"], 0)
-    spout.must_wait(clocks.END, clocks.END, 0)
+    spout.must_wait(progress.END, progress.END, 0)
     spout.emitted(10, "slow", 0, None, rows=60_000)
     spout.emitted(500, "fast", 0, None, rows=60_000)
-    spout.must_wait(clocks.END, clocks.END, 20)
+    spout.must_wait(progress.END, progress.END, 20)
     assert (spout.is_ahead("fast"), spout.is_ahead("slow")) == (True, False)
     if ends:
         spout.forget("slow")
-    spout.must_wait(clocks.END, clocks.END, 21 if ends else 31)
+    spout.must_wait(progress.END, progress.END, 21 if ends else 31)
     assert not spout.is_ahead("fast")
 
 
@@ -172,7 +172,7 @@ def test_a_spout_that_has_waited_goes_on_and_was_not_silent(workers):
         for _, worker in cluster.do(lambda engine: list(engine.workers(topology_id))):
             for task in worker.wiring.tasks.values():
                 if task.instance is fast:  # as if it had read that many
-                    task.runner.emitter.event_clock.emitted(5, "", cluster.now, None, rows=60_000)
+                    task.runner.emitter.progress.emitted(5, "", cluster.now, None, rows=60_000)
         cluster.advance(0.1)
         fast.rows.append(("b", 6))
         cluster.advance(5)

@@ -69,7 +69,7 @@ EVENTS = st.lists(
 
 @example([("change", 2, 1), ("cut", 0, 0), ("change", 2, 0), ("whole", 0, 0), ("drop", 0, 0)])
 @given(EVENTS)
-def test_each_confirmed_copy_brings_a_restore_to_the_moment_of_its_cut(events: list[tuple[str, int, int]]) -> None:
+def test_each_confirmed_copy_brings_a_restore_to_the_moment_of_its_snapshot(events: list[tuple[str, int, int]]) -> None:
     task, saved = Task(), Task()
     expected: dict[str, Any] | None = None
     parts: list[tuple[str, Any]] = []
@@ -101,4 +101,4 @@ def test_each_confirmed_copy_brings_a_restore_to_the_moment_of_its_cut(events: l
             is_whole = name == "whole" or (is_whole and expected is None)  # one that failed has to be repeated
             expected, parts = task.content(), []
             for part in task.parts.values():
-                part.rows.cut(is_whole)
+                part.rows.take_snapshot(is_whole)
