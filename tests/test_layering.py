@@ -50,6 +50,7 @@ LIBRARIES = {
     "connections", "formats", "sql", "streams", "windows", "joins", "patterns", "sinks", "sources",
     "tables",
 }
+SHARED_RULES = {"rainband.groupings.bucket_keys"}  # stored state depends on the engine and the libraries agreeing
 LAUNCHERS = {"beam/launching.py"}  # it reads settings, keys and requirements, as the command line does
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary
 
@@ -228,7 +229,7 @@ def layer_faults(path: Path, tree: ast.AST) -> Iterator[str]:
             if room not in HOMES.get(top, {room}):
                 yield f"{where}: {top} belongs to {', '.join(sorted(HOMES[top]))}"
             continue
-        if path.relative_to(PACKAGE).as_posix() in LAUNCHERS:
+        if path.relative_to(PACKAGE).as_posix() in LAUNCHERS or (room in LIBRARIES and module in SHARED_RULES):
             continue
         for target in {rest[0]} if rest else {name if name in RANK else "" for name in names}:
             if room in LIBRARIES and target not in {"", "extras", "buckets", "models", room, *libraries_below(room)}:

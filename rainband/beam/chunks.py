@@ -6,35 +6,22 @@ A row is a value or a whole element. So a chunk can be cut and merged by key wit
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from functools import cache
-from itertools import count
 from typing import Any
 
 import msgspec
 from apache_beam.utils.windowed_value import create
 
-from rainband import stable_hash
+from rainband.groupings.bucket_keys import BUCKETS
 
 Group = tuple[bytes, bytes, list[Any]]
 """The key, the window and the rows. The key and the window are empty where the receiver does not need them."""
 
 FIELDS = ("lane", "window", "count", "chunk")
 CHUNK_BYTES = 1 << 20
-LANES = 64
+LANES = BUCKETS  # each lane has the key of a bucket
 
 pack: Callable[[object], bytes] = msgspec.msgpack.encode
 unpack: Callable[[bytes], Any] = msgspec.msgpack.decode
-
-
-@cache
-def lane_keys() -> list[int]:
-    """The key of each lane. A fields grouping spreads the first 2, 4, 8 ... of these evenly over the tasks."""
-    first: dict[int, int] = {}
-    numbers = count()
-    while len(first) < LANES:
-        number = next(numbers)
-        first.setdefault(stable_hash(number) // 64 % LANES, number)
-    return [first[lane] for lane in range(LANES)]
 
 
 def row_of(coder: Any, element: Any) -> Any:

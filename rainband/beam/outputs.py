@@ -19,8 +19,9 @@ from apache_beam.utils.timestamp import Timestamp
 from apache_beam.utils.windowed_value import PaneInfoTiming
 
 from rainband import UsageError, ValueRefused
-from rainband.beam.chunks import CHUNK_BYTES, lane_keys, pack, row_of
+from rainband.beam.chunks import CHUNK_BYTES, pack, row_of
 from rainband.beam.stages import Edge, Route
+from rainband.groupings.bucket_keys import bucket_key
 
 OUTPUT = "rainband:output:v1"
 ROW_BYTES = 8  # added to the size of each row, so that a chunk of empty values also ends
@@ -57,7 +58,7 @@ class Output(Operation):  # type: ignore[misc]
     def send(self, lane: int, window: bytes, groups: list[Any]) -> None:
         count = sum([len(group[-1]) for group in groups])
         self.more_rows += count - 1
-        self.emit([lane_keys()[lane], window, count, pack(groups)], stream=self.edge.stream)
+        self.emit([bucket_key(lane), window, count, pack(groups)], stream=self.edge.stream)
 
     def send_by_key(self, groups: Iterable[tuple[bytes, bytes, list[Any]]], window: bytes = b"") -> None:
         lanes = self.edge.lanes

@@ -119,11 +119,6 @@ def read_chain(names: Iterable[str], read: Callable[[str], bytes], skipped: Cont
     yield from newest
 
 
-def decode_records(name: str, data: bytes) -> Iterator[SavedRows]:
-    """The records of a file that has one piece. Raises DamagedFile."""
-    return read_chain([name], lambda _: data)
-
-
 def decode_record(body: bytes) -> SavedRows:
     """The rows are SalvagedRows if one of their values cannot be loaded."""
     head = head_of(body)

@@ -7,14 +7,13 @@ So any rescaling moves the fewest groups, and every process finds the same table
 from __future__ import annotations
 
 from collections import deque
-from functools import cache, lru_cache
-from itertools import count
+from functools import lru_cache
 
+from rainband.groupings.bucket_keys import BUCKETS, bucket_key
 from rainband.groupings.hashing import stable_hash, task_of_group
 
 KEY_GROUPS = 4096
 GROUPS_PER_TASK_MIN = 16  # with fewer, one group more would be a noticeable share of a task's load
-BUCKETS = 64
 
 
 def groups_for(tasks: int) -> int:
@@ -31,7 +30,7 @@ def ranges(tasks: int, groups: int) -> list[int]:
 @lru_cache(maxsize=64)
 def dealt(tasks: int) -> list[int]:
     """The task index of each of the `groups_for(tasks)` groups. Do not change the list."""
-    buckets = dict(zip(_bucket_hashes(), _deal_buckets(tasks), strict=True))
+    buckets = {stable_hash(bucket_key(bucket)): task for bucket, task in enumerate(_deal_buckets(tasks))}
     groups = KEY_GROUPS
     held = [sorted(set(range(groups)).difference(hashed % groups for hashed in buckets))]
     donors = deque([0])  # tasks give in turn, which keeps their shares even
@@ -60,20 +59,6 @@ def dealt(tasks: int) -> list[int]:
     for hashed, task in buckets.items():
         owners[hashed % groups] = task
     return owners
-
-
-@cache
-def _bucket_hashes() -> list[int]:
-    """The hashes of the keys of SQL's buckets and Beam's lanes: the first integer in each block of 64 groups.
-
-    `bucket_key` in `sql` and `lane_keys` in `beam` repeat this rule, because those packages use only public names.
-    """
-    first: dict[int, int] = {}
-    hashes = map(stable_hash, count())
-    while len(first) < BUCKETS:
-        hashed = next(hashes)
-        first.setdefault(hashed // 64 % BUCKETS, hashed)
-    return [first[bucket] for bucket in range(BUCKETS)]
 
 
 def _deal_buckets(tasks: int) -> list[int]:

@@ -44,7 +44,6 @@ from rainband.topology import advice
 PLAIN_TYPES: frozenset[type] = frozenset((type(None), bool, int, float, str, bytes))
 CONTAINER_TYPES: frozenset[type] = frozenset((list, tuple, dict, set, frozenset))
 MOMENT_TYPES: frozenset[type] = frozenset((datetime, date, time, timedelta))
-TRAVELLING_TYPES: frozenset[type] = PLAIN_TYPES | CONTAINER_TYPES | MOMENT_TYPES | {Decimal, UUID, msgspec.UnsetType}
 NO_PICKLES: frozenset[str] = frozenset()
 
 BARE_ROWS_MAX = 1 << 20

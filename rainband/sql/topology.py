@@ -9,6 +9,7 @@ from hashlib import sha256
 from pathlib import PurePath
 
 from rainband import Bolt, TopologyBuilder
+from rainband.groupings.bucket_keys import bucket_key
 from rainband.sources import IterableSpout
 from rainband.sql.connectors import own_option, poll_ms
 from rainband.sql.plan import TIME, Branch, Revising, Stage, Static, Table
@@ -22,7 +23,6 @@ from rainband.sql.running.run import Feed, Prepare, Results, Run, Stream
 from rainband.sql.running.sessions import HoldSessions
 from rainband.sql.running.statics import StaticLetters
 from rainband.sql.running.streams import MISSED
-from rainband.sql.running.tables import bucket_key
 from rainband.sql.running.totals import Totals
 from rainband.sql.syntax import listed, unique
 

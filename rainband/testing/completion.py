@@ -21,7 +21,7 @@ from rainband.testing.rows import feed
 from rainband.testing.watchdog import CallStuck, CallWatchdog, frames_of
 from rainband.topology.graph import Topology, checked_topology
 from rainband.worker.tasks.local_task import LocalTask
-from rainband.worker.tasks.other_timers import OtherTimersTask
+from rainband.worker.tasks.side_inputs import SideInputTask
 from rainband.worker.tasks.stateful import StatefulTask
 from rainband.worker.wiring import Wiring
 
@@ -310,7 +310,7 @@ def is_busy(engine: Engine, topology_id: str) -> bool:
     if any(spout.runner.emitter.pending or (spout.reliable and spout.reliable.unfinished_count) for spout in spouts):
         return True
     bolts = [bolt for wiring in wirings for bolt in wiring.bolts()]
-    has_timers = any(isinstance(bolt, OtherTimersTask) and bolt.has_other_timers for bolt in bolts)
+    has_timers = any(isinstance(bolt, SideInputTask) and bolt.has_other_timers for bolt in bolts)
     return (has_timers and all(spout.exhausted for spout in spouts)) or not all(bolt.idle for bolt in bolts)
 
 
@@ -339,7 +339,7 @@ def describe_unfinished(engine: Engine, running: LocalRunning, topology_id: str,
                 reasons.append(f"bolt {name} has {len(calls)} calls that have not returned")
             elif not bolt.idle:
                 reasons.append(f"bolt {name} has {bolt.queued} tuples queued")
-            elif isinstance(bolt, OtherTimersTask) and bolt.has_other_timers:
+            elif isinstance(bolt, SideInputTask) and bolt.has_other_timers:
                 reasons.append(f"bolt {name} has timers in real time or on side inputs that are not due yet")
     errors = [f"'{error.component}' task {error.task} raised {error.error}" for error in running.errors()]
     listed = "; ".join([*reasons[:LISTED_MAX], *errors[-LISTED_MAX:]])

@@ -16,6 +16,7 @@ from typing import Any
 import numpy as np
 
 from rainband import State, Tuple
+from rainband.groupings.bucket_keys import bucket_key
 from rainband.sql.database import Function, reason
 from rainband.sql.plan import (
     CHANGED,
@@ -38,7 +39,7 @@ from rainband.sql.running.statements import Statement
 from rainband.sql.running.steps import Step, as_table
 from rainband.sql.running.store import DISK_PAGE_BYTES, PAGE_BYTES, Store
 from rainband.sql.running.streams import CHANGES, PIECE, visible
-from rainband.sql.running.tables import BUCKETS_MAX, Arrow, bucket_key, combined, filtered, in_buckets, with_column
+from rainband.sql.running.tables import BUCKETS_MAX, Arrow, combined, filtered, in_buckets, with_column
 
 ALL_ROWS = -1  # as the side of a piece: the table was truncated
 

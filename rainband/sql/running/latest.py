@@ -12,12 +12,13 @@ import numpy as np
 import pyarrow as pa
 
 from rainband import State, Tuple
+from rainband.groupings.bucket_keys import bucket_key
 from rainband.sql.plan import EXPIRES, HASH, PASSING, TIME, WATERMARK, WEIGHT
 from rainband.sql.running.hashing import BUCKET_SHIFT, buckets_of, hashes_of, lowest_hash
 from rainband.sql.running.hold import FOREVER, closed_at, moment
 from rainband.sql.running.keep import ALL_ROWS, Keep, SummaryOperator
 from rainband.sql.running.store import Store
-from rainband.sql.running.tables import Arrow, bucket_key, with_column
+from rainband.sql.running.tables import Arrow, with_column
 
 EARLIEST = -(1 << 56)  # more than 2,000 years before 1970
 PLACES = 1 << int(BUCKET_SHIFT)

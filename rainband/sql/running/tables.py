@@ -8,8 +8,6 @@ from contextlib import suppress
 from datetime import UTC, date, datetime, time
 from decimal import ROUND_HALF_UP, Context, Decimal
 from enum import Enum
-from functools import cache
-from itertools import count
 from typing import Any
 
 import msgspec
@@ -18,11 +16,12 @@ import pyarrow as pa
 
 from rainband import stable_hash
 from rainband.formats import named_values, text_of
+from rainband.groupings.bucket_keys import BUCKETS, bucket_key
 from rainband.sql.database import Connection, empty
 from rainband.sql.plan import Columns, JsonForm
 
 Arrow = Any  # pyarrow.Table, which has no types
-BUCKETS_MAX = 64
+BUCKETS_MAX = BUCKETS
 SLICED_ROWS = 1000
 EXACT = Context(prec=80, rounding=ROUND_HALF_UP)
 UNFIT = (pa.ArrowException, ValueError, TypeError, ArithmeticError)
@@ -53,12 +52,6 @@ def with_column(table: Arrow, name: str, values: Any) -> Arrow:
     if name in table.column_names:
         table = table.drop_columns(name)
     return table.append_column(name, pa.array(values) if isinstance(values, np.ndarray) else values)
-
-
-@cache
-def bucket_key(bucket: int) -> int:
-    """The key of a bucket. A few arbitrary keys would spread unevenly, but a fields grouping spreads these evenly."""
-    return next(key for key in count() if stable_hash(key) // 64 % BUCKETS_MAX == bucket)
 
 
 def by_bucket(table: Arrow, keys: Sequence[str], number: int) -> Iterator[tuple[int, Arrow]]:

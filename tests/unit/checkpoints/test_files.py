@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from rainband.checkpoints.files import decode_records, encode_record
+from rainband.checkpoints.files import encode_record, read_chain
 from rainband.checkpoints.pieces import END
 
 basic = st.one_of(st.text(), st.integers(), st.floats(allow_nan=False))
@@ -19,8 +19,8 @@ other = st.one_of(basic, st.booleans(), st.none(), st.binary(), st.tuples(basic)
 def test_rows_are_read_back_as_they_were(rows: list[tuple[object, object]]) -> None:
     keys, contents = [key for key, _ in rows], [content for _, content in rows]
     data = encode_record((7, "count", keys, contents, [])) + END
-    assert repr(list(decode_records("file", data))) == repr([(7, "count", rows)])
+    assert repr(list(read_chain(["file"], {"file": data}.get))) == repr([(7, "count", rows)])
     times: list[object] = [float(number) for number in range(len(rows))]
     data = encode_record((7, "count", keys, contents, times)) + END
     found = [(*row, time) for row, time in zip(rows, times, strict=True)]
-    assert repr(list(decode_records("file", data))) == repr([(7, "count", found)])
+    assert repr(list(read_chain(["file"], {"file": data}.get))) == repr([(7, "count", found)])

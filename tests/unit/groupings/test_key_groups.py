@@ -7,8 +7,8 @@ from collections import Counter
 import pytest
 
 from rainband import stable_hash
+from rainband.groupings.bucket_keys import bucket_key
 from rainband.groupings.key_groups import dealt, groups_for
-from rainband.sql.running.tables import bucket_key
 from rainband.topology.plan import ComponentPlan
 
 COUNTS = [*range(1, 18), 31, 32, 33, 64, 65, 256, 257, 5000]

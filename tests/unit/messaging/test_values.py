@@ -25,7 +25,7 @@ from msgspec.msgpack import Ext, encode
 from rainband.errors import ValueRefused, WireError
 from rainband.messaging import value_types, values
 from rainband.messaging.columns import surely_sendable
-from rainband.messaging.values import PLAIN_TYPES, TRAVELLING_TYPES, check_value, decode_rows, encode_rows
+from rainband.messaging.values import CONTAINER_TYPES, MOMENT_TYPES, PLAIN_TYPES, check_value, decode_rows, encode_rows
 
 T = TypeVar("T")
 EST = dt.timezone(dt.timedelta(hours=-5), "EST")
@@ -222,10 +222,9 @@ def test_what_travels_passes_the_check(value: object) -> None:
 
 
 def test_the_set_of_built_in_types_is_closed() -> None:
-    assert PLAIN_TYPES < TRAVELLING_TYPES
-    assert {kind.__name__ for kind in TRAVELLING_TYPES} == {
+    assert {kind.__name__ for kind in PLAIN_TYPES | CONTAINER_TYPES | MOMENT_TYPES} == {
         *("NoneType", "bool", "int", "float", "str", "bytes", "list", "tuple", "dict", "set", "frozenset"),
-        *("datetime", "date", "time", "timedelta", "Decimal", "UUID", "UnsetType"),
+        *("datetime", "date", "time", "timedelta"),
     }
 
 

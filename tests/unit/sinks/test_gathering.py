@@ -9,7 +9,7 @@ import pytest
 from msgspec import UNSET
 
 from rainband import LocalCluster, TopologyBuilder, Tuple
-from rainband.checkpoints.files import INPUTS, decode_records, encode_record
+from rainband.checkpoints.files import INPUTS, encode_record, read_chain
 from rainband.checkpoints.pieces import END
 from rainband.sinks import SqlSink
 from rainband.sources import IterableSpout
@@ -31,7 +31,7 @@ def values(tups):
 )
 def test_a_saved_tuple_comes_back_with_its_types(value):
     record = encode_record((7, INPUTS, inputs_of([Tuple((1, value), COUNTS), Tuple(("ann", 1), NAMES)])))
-    [(_, _, inputs)] = decode_records("file", record + END)
+    [(_, _, inputs)] = read_chain(["file"], {"file": record + END}.get)
     assert repr(inputs) == repr([(1, 1, (1, value)), (2, 2, ("ann", 1))])
 
 

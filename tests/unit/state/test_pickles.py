@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rainband.checkpoints.files import decode_records, encode_record, read_chain
+from rainband.checkpoints.files import encode_record, read_chain
 from rainband.checkpoints.pieces import END, MORE, DamagedFile
 from rainband.state.pickles import ClassChanged, dumps
 from rainband.state.values import copied, problem_of, same
@@ -102,7 +102,7 @@ def test_only_the_rows_with_a_bad_value_are_spoilt(deploy):
     values = [1, {"error": Declined("card", 402)}, old.Gone(a=1), [cart], cart, datetime(2024, 1, 1)]
     data = encode_record((7, "kept", list("abcdef"), values, [])) + END
     deploy("@dataclass\nclass Cart: cents: int; owner: str")
-    ((_, _, rows),) = decode_records("file", data)
+    ((_, _, rows),) = read_chain(["file"], {"file": data}.get)
     errors = [type(rows.error_in(row)) for row in rows]
     assert errors == [type(None), TypeError, ClassChanged, ClassChanged, ClassChanged, type(None)]
     assert rows[5] == ("f", datetime(2024, 1, 1))
