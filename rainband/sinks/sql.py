@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from rainband import Batch, FailTuple, Sink, TopologyContext, Tuple, UsageError
+from rainband import Batch, FailTuple, RainbandError, Sink, TopologyContext, Tuple, UsageError
 from rainband.formats.fields import Fields
 from rainband.sinks.keys import field_names
 
 if TYPE_CHECKING:
     from rainband.sinks.tables.writer import TableWriter
+
+EARLIER_ROWS = (
+    "the table '{}' had rows before this topology began, perhaps from an earlier run. They stay, unless a new row has "
+    "the same key. To delete them, submit it as a new topology with the option owns_table set to true. If they belong "
+    "there, set it to false"
+)
+REFILL = "Start from a savepoint that is no newer than the backup, or fill the table anew with a new topology"
 
 
 class SqlSink(Sink):
@@ -23,16 +31,22 @@ class SqlSink(Sink):
 
     A table that does not exist is created, with the types of the model `of`, or else with columns that are widened
     when a value does not fit.
+
+    With `owns_table=True`, a new topology first deletes all rows of the table. Otherwise a sink with `delete_if`
+    reports that the table has rows already, unless `owns_table=False` says that others write there too.
     """
 
     blocking = True
+    _is_result = False  # of a streaming query, which the table should equal
 
     # Private, so that they cannot collide with attributes of subclasses. Stored pickles may lack them.
     __schema: str | None = None
     __of: type | None = None
     __delete_if: Mapping[str, object] = {}
     __truncate_if: Mapping[str, object] = {}
+    __owns_table: bool | None = None
     __writer: TableWriter | None = None
+    __context: TopologyContext | None = None
 
     def __init__(
         self,
@@ -45,7 +59,11 @@ class SqlSink(Sink):
         of: type | None = None,
         delete_if: Mapping[str, object] | None = None,
         truncate_if: Mapping[str, object] | None = None,
+        owns_table: bool | None = None,
     ) -> None:
+        if not isinstance(owns_table, bool | None):
+            raise UsageError(f"SqlSink: owns_table is {owns_table!r:.80}", "Write true or false, without quotes")
+        self.__owns_table = owns_table
         if bool(url) == bool(secret):
             raise UsageError("SqlSink needs either url= or secret=", 'Write url="sqlite:////data/shop.db"')
         self.table = table
@@ -73,6 +91,25 @@ class SqlSink(Sink):
             raise UsageError("SqlSink: truncate_if would delete newer rows of its other tasks", "Give it one task")
         self.sql: Any = sqlalchemy
         self.engine = engine_of("SqlSink", self.url or context.secret(self.secret))
+        self.__context = context
+        if context.is_first_start and context.task_index == 0:
+            self.__deal_with_earlier_rows(context)
+
+    def __deal_with_earlier_rows(self, context: TopologyContext) -> None:
+        if self.__owns_table:
+            if (writer := self.__new_writer()).has_rows():
+                writer.delete_all()
+        elif self.__owns_table is None and (self.__delete_if or self._is_result):
+            # Most sinks never read, so the start must not depend on that right, or on the database being up.
+            with suppress(self.sql.exc.SQLAlchemyError):
+                if self.__new_writer().has_rows():
+                    context.report_notice(EARLIER_ROWS.format(self.table))
+
+    def __new_writer(self) -> TableWriter:
+        from rainband.sinks.tables.writer import TableWriter, find_table
+
+        table = find_table(self.engine, self.table, self.__schema, self.key)
+        return TableWriter(self.engine, table, Fields(of=self.__of).types, self.__delete_if, self.__truncate_if)
 
     def needs_replaced_rows(self) -> bool:
         """A subclass may, such as one with its own `write`. A truncate needs the order of rows of different keys."""
@@ -83,13 +120,9 @@ class SqlSink(Sink):
         return type(self).write is SqlSink.write
 
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
-        from rainband.sinks.tables.writer import TableWriter, find_table
-
         try:
-            if self.__writer is None:
-                table = find_table(self.engine, self.table, self.__schema, self.key)
-                types = Fields(of=self.__of).types
-                self.__writer = TableWriter(self.engine, table, types, self.__delete_if, self.__truncate_if)
+            self.__writer = self.__writer or self.__new_writer()
+            self.__check_previous(self.__writer, Batch(getattr(batch, "previous", "")))
             self.__writer.write(tups, Batch(batch))
         except FailTuple:
             raise
@@ -98,6 +131,14 @@ class SqlSink(Sink):
             if isinstance(error, self.sql.exc.StatementError):
                 error.statement = error.code = None  # thousands of rows and a link would hide the reason
             raise
+
+    def __check_previous(self, writer: TableWriter, previous: Batch) -> None:
+        """It writes on after a loss, because the rows that are gone cannot come back by waiting."""
+        context = self.__context
+        if previous and context and self.writes_columns() and not writer.has_written(previous):
+            problem = f"the database lacks rows that were written to '{self.table}': it was restored or replaced"
+            context.report_error(RainbandError(problem, REFILL))
+            context.report_degraded(problem)
 
     def cleanup(self) -> None:
         self.engine.dispose()

@@ -11,6 +11,7 @@ from pkgutil import resolve_name
 from typing import Annotated, Any, Required
 
 from rainband import Sink, UsageError, formats
+from rainband.sinks import SqlSink
 from rainband.sql.database import connect, empty
 from rainband.sql.plan import Columns, JsonForm, Table
 from rainband.sql.types import python_type
@@ -111,7 +112,7 @@ def takes_deletions(table: Table) -> bool:
     return bool(table.key) and CONNECTORS[table.connector].sink in ("SqlSink", "RedisSink", "KafkaSink")
 
 
-def sink_of(table: Table, columns: Columns) -> Sink:
+def sink_of(table: Table, columns: Columns, *, is_endless: bool = False) -> Sink:
     """Raises UsageError."""
     connector = CONNECTORS[table.connector]
     kind = _class("sinks", connector.sink)
@@ -125,7 +126,16 @@ def sink_of(table: Table, columns: Columns) -> Sink:
     given = {connector.named: table.name, **table.options}
     options = {connector.for_sink.get(name, name): value for name, value in given.items()}
     sink: Sink = _made(kind, table, {**options, "key": table.key, "of": _written_model(columns)})
+    if isinstance(sink, SqlSink):
+        sink._is_result = is_endless
     return sink
+
+
+def place_of(table: Table) -> dict[str, Any]:
+    """Equal for tables of a script that are written into the same rows, whatever their names are."""
+    options = {CONNECTORS[table.connector].named: table.name, **table.options}
+    names = options.keys() - {*OWN_OPTIONS, *OTHER_OPTIONS, "delete_if", "owns_table"}
+    return {"connector": table.connector, "key": table.key, **{name: options[name] for name in names}}
 
 
 def is_debezium(table: Table) -> bool:

@@ -11,13 +11,14 @@ from pathlib import PurePath
 from rainband import Bolt, TopologyBuilder
 from rainband.groupings.bucket_keys import bucket_key
 from rainband.sources import IterableSpout
-from rainband.sql.connectors import own_option, poll_ms
+from rainband.sql.connectors import own_option, place_of, poll_ms, sink_of
 from rainband.sql.plan import TIME, Branch, Revising, Stage, Static, Table
 from rainband.sql.planning.relations import Relation
-from rainband.sql.planning.script import Script
+from rainband.sql.planning.script import Output, Script
 from rainband.sql.running.hold import Hold, StageBolt
 from rainband.sql.running.keep import Distribute, Keep, KeepComputed, KeepJoined
 from rainband.sql.running.latest import KeepLatest, KeepVersions
+from rainband.sql.running.merging import UNUSED, Insert, Merge
 from rainband.sql.running.reading import TableSpout
 from rainband.sql.running.run import Feed, Prepare, Results, Run, Stream
 from rainband.sql.running.sessions import HoldSessions
@@ -71,6 +72,7 @@ class Assembly:
 
     def add(self, name: str, show: Bolt | None = None) -> None:
         """The rows of the script's SELECT come from the bolt `name`, or go to `show`, which then has that name."""
+        merged: list[tuple[Output, str, str]] = []
         for output in self.script.outputs:
             sink, table = output.sink or show, output.table
             self.query = name if table is None else component_name(table.state_name)
@@ -82,8 +84,11 @@ class Assembly:
                 continue
             rows = self._add_results(f"{self.query}-rows", output.rows)
             component = self._describe(self.query, f"writes {rows} with {type(sink).__name__}")
-            if table and table.key and output.rows.recipe and not output.is_log:
-                self._note_other_writers(component, table)
+            if sharing := self._sharing_table(output):
+                merged.append((output, rows, component))
+                if output is sharing[-1]:
+                    self._add_merged([each for each in merged if any(each[0] is one for one in sharing)])
+                continue
             declarer = self.builder.set_bolt(component, sink, own_option(table, "parallelism") if table else 1)
             if table and table.key:
                 declarer.fields_grouping(rows, table.key)
@@ -94,12 +99,38 @@ class Assembly:
         if self.loaded:
             self._add_static_letters(f"{name}-static")
 
-    def _note_other_writers(self, component: str, table: Table) -> None:
-        """Each INSERT deletes keys by its own rows alone."""
-        if sum([bool(other.table and other.table.name == table.name) for other in self.script.outputs]) > 1:
-            note = f"may delete rows that another INSERT into {table.name} has written"
-            self.builder.warn(f"'{component}' {note}. If they can have the same key, write one INSERT with UNION ALL")
-            self.described[component].append(note)
+    def _sharing_table(self, output: Output) -> list[Output]:
+        """All INSERTs into the table of this one, if there are several and one of them deletes rows."""
+        if output.table is None or not output.table.key or output.is_log:
+            return []
+        place = place_of(output.table)
+        found = [one for one in self.script.outputs if one.table and not one.is_log and place_of(one.table) == place]
+        return found if len(found) > 1 and any(one.rows.changes for one in found) else []
+
+    def _add_merged(self, parts: Sequence[tuple[Output, str, str]]) -> None:
+        """One sink for several INSERTs, each with the component of its rows and the name of the sink it had alone."""
+        table = next(output.table for output, _, _ in parts if output.table and output.rows.changes)
+        columns = {name: kind for output, _, _ in parts for name, kind in output.rows.columns.items()}
+        inserts = {
+            rows: Insert(output.table.options.get("delete_if", {}), output.rows.changes)
+            for output, rows, _ in parts
+            if output.table
+        }
+        component = parts[0][2]
+        name = self._describe(f"{component}-merge", f"reads {', '.join(inserts)}", "state: their rows for each key")
+        self._note_growth(name, "every row of the result")
+        declarer = self.builder.set_bolt(name, Merge(inserts, [*columns], table.options["delete_if"]), self.parallelism)
+        for rows in inserts:
+            declarer.fields_grouping(rows, table.key)
+        sink = sink_of(table, columns, is_endless=True)
+        self.described[component] = [f"writes {name} with {type(sink).__name__}"]
+        self.builder.set_bolt(component, sink, own_option(table, "parallelism")).fields_grouping(name, table.key)
+        # Up to release 0.2.0 each INSERT had a sink, and a deploy is refused if one with waiting rows would be gone.
+        for output, _, former in parts[1:]:
+            assert output.table
+            self.described[former] = ["writes only the rows that waited in it before a deploy"]
+            sink = sink_of(replace(output.table, options={**output.table.options, "owns_table": False}), columns)
+            self.builder.set_bolt(former, sink).fields_grouping(name, table.key, stream=UNUSED)
 
     def _add_static_letters(self, wanted: str) -> None:
         """The spout has a position, so it must stay when a changed condition can no longer fail."""

@@ -6,7 +6,8 @@ from __future__ import annotations
 class Batch(str):
     """The name of a batch, such as `shop-1-store-4-17`. A repeated write of a batch has the same name."""
 
-    __slots__ = ()
+    previous = ""
+    """The name of the last batch that this task has written, also before a restart or a deploy, if that is known."""
 
     @property
     def writer(self) -> str:

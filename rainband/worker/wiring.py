@@ -111,6 +111,7 @@ class Wiring:
         # Sinks name their batches after it. A topology that is submitted again must not take old batches for its own.
         self.writer = plan.name if files is None else f"{topology_id}{files.mark}"
         self.fencing_token = 0  # of the tasks that are made now
+        self.is_first_start = False
         self.every_try_counts = surroundings.every_try_counts
         self.virtual = surroundings.virtual
         self.burst = surroundings.burst
@@ -188,6 +189,7 @@ class Wiring:
             secrets=self.secrets,
             fencing_token=self.fencing_token,
         )
+        context.is_first_start = self.is_first_start
         parts = task, name, self.instance_of(task, name), context
         local_task = LocalSpout(*parts) if component.kind == "spout" else LocalBolt(*parts)
         # All tasks of a component share one gate, since they send to the same targets.

@@ -170,6 +170,7 @@ class Worker:
         leaving = [self.remove_task(task) for task in sorted(present - local)]
         # The tasks that are made next get this token in their context, so it must be the new one.
         self.wiring.fencing_token = fencing_token(assignment, self.surroundings.start)
+        self.wiring.is_first_start = self.wiring.plan.has_state and assignment.checkpoint is None and not present
         added = [self.make_task(task, local) for task in sorted(local - present)]
         # This comes after the tasks are made, because targets point to the runners of the tasks here.
         self.wiring.move_targets(self.outbox_of, moved, local)

@@ -1,6 +1,8 @@
 """Tables that change, as files that a query follows, and what DuckDB gives for their current rows."""
 
+import sqlite3
 from collections import Counter
+from contextlib import closing
 from pathlib import Path
 
 from kit.queries import COLUMNS, append, bag, in_duckdb, random_rows, table, written
@@ -40,6 +42,23 @@ class Tables:
             (folder / f"{name}.jsonl").write_text("")
             append(folder / f"{name}.jsonl", rows.values())
         return bag(in_duckdb(folder, query))
+
+
+def into_sqlite(folder, columns, options=""):
+    url = f"url = 'sqlite:///{folder}/out.db'"
+    return f"CREATE TABLE out ({columns}) WITH (connector = 'sqlite', {url}{options}); INSERT INTO out "
+
+
+def stored(folder):
+    with closing(sqlite3.connect(folder / "out.db")) as database:
+        exists = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'out'").fetchall()
+        return database.execute("SELECT * FROM out").fetchall() if exists else []
+
+
+def keyed(folder, rows=(), columns=KEYED, **options):
+    return table(
+        folder, "a", rows, **{"columns": columns, "delete_if": DELETE_IF, "delay_s": None, "follow": True, **options}
+    )
 
 
 def logged():

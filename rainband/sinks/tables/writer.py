@@ -109,6 +109,29 @@ class TableWriter:
             self.shaper.alter(self.engine, changes)
         raise UsageError(f"the columns of '{self.table.name}' keep changing", "State their types with of=")
 
+    def has_written(self, batch: Batch) -> bool:
+        """False for a batch that was committed, if the database has been restored to an earlier state since."""
+        if not self.table.columns:
+            create_missing(self.engine, self.batches)
+        batches = self.batches
+        found = batches.select().where(batches.c.writer == batch.writer, batches.c.number >= batch.number)
+        with self.engine.connect() as connection:
+            return connection.execute(found).first() is not None
+
+    def has_rows(self) -> bool:
+        """False also if the table does not exist."""
+        with self.engine.connect() as connection:
+            if not sql.inspect(connection).has_table(self.table.name, self.table.schema):
+                return False
+            rows = sql.table(self.table.name, schema=self.table.schema)
+            return (
+                connection.execute(sql.select(sql.literal_column("1")).select_from(rows).limit(1)).first() is not None
+            )
+
+    def delete_all(self) -> None:
+        with self.engine.begin() as connection:
+            self._apply(connection, [Change((), [], (), deletes=True)])
+
     def _is_new(self, connection: Connection, batch: Batch) -> bool:
         """Store the number of the batch. Returns False if it was written before. Waits for a concurrent writer."""
         batches = self.batches

@@ -76,13 +76,17 @@ def cells_of(cursor: Any) -> list[Cells]:
 
 @dataclass
 class Table:
-    """`name` is as the user wrote it, and `target` is for statements. `key` has the type of each of its columns."""
+    """`name` is as the user wrote it, and `target` is for statements. `key` has the type of each of its columns.
+
+    `is_full`: the log has whole old rows.
+    """
 
     oid: int
     name: str
     target: str
     types: dict[str, int]
     key: dict[str, str]
+    is_full: bool = False
 
     @property
     def is_partitioned(self) -> bool:
@@ -119,7 +123,7 @@ class Catalog:
         if generated := [column for column in self.types(oid, generated=True) if column in key]:
             problem = f"the key of the table {name} has the generated column {generated[0]}, which is not replicated"
             raise UsageError(problem, "Give it another primary key, or REPLICA IDENTITY USING INDEX")
-        return Table(oid, name, target, self.types(oid), key)
+        return Table(oid, name, target, self.types(oid), key, identity == "f")
 
     def _find(self, name: str) -> Any:
         """The name is taken letter by letter, without or with a schema, and then as in a statement."""

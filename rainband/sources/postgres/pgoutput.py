@@ -28,7 +28,7 @@ Cells = Sequence[Any]
 
 class Relation:
     """The columns that a table had at some time. `key` has the places of those that identify a row now. An update of
-    those in `identity` is a delete and an insert."""
+    those in `identity` is a delete and an insert. A query tells rows apart by `reader_key`."""
 
     def __init__(self, oid: int, name: str, loaders: dict[str, Callable[[bytes], Any]], key: Collection[str]) -> None:
         self.oid = oid
@@ -37,6 +37,7 @@ class Relation:
         self.loaders = list(loaders.values())
         self.key = [self.columns.index(column) for column in key if column in loaders]
         self.identity = self.key
+        self.reader_key: list[int] = []
         self.wanted: list[int] | None = None
 
     def column(self, changes: list[Change], place: int) -> list[Any]:
@@ -67,6 +68,11 @@ class Change:
     @property
     def key(self) -> tuple[bytes, ...]:
         return tuple([self.cells[place] for place in self.relation.key])
+
+    @property
+    def may_hide_old_key(self) -> bool:
+        """Whether this may be an update of the reader's key, whose old value the log lacks."""
+        return self.op == UPDATE and any(place not in self.relation.identity for place in self.relation.reader_key)
 
 
 class Parser:

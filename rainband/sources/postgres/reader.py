@@ -117,7 +117,7 @@ class ChangeReader(Reader):
         self.tables = self._find_tables()
         for table in self.tables.values():
             source.rows.check(table.name, list(table.types), list(catalog.types(table.oid, generated=True)))
-            source.check_key(self.context.task, table.name, table.key)
+            source.check_key(self.context.task, table)
         if position is not None:
             self._check_position(position, log, at_slot)
         catalog.drop_if_lost(source.slot)
@@ -226,7 +226,8 @@ class ChangeReader(Reader):
         # With REPLICA IDENTITY FULL, the log does not say which key the table had at the time of a change.
         self.keys[oid].update(table.key)
         relation = self.catalog.relation(table, types)
-        relation.identity = [at for at, name in enumerate(types) if name in self.keys[oid]]
+        relation.reader_key = [at for at, name in enumerate(types) if name in self.source.reader_columns(types)]
+        relation.identity = [at for at, name in enumerate(types) if name in self.keys[oid]] + relation.reader_key
         return relation
 
     # Reading

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from copy import deepcopy
 from dataclasses import dataclass
-from typing import Any, ClassVar, Self
+from typing import TYPE_CHECKING, Any, ClassVar, Self
 from zlib import crc32
 
 from rainband import EventTime, TopologyContext, UsageError
 from rainband.connections.addresses import POSTGRES, Address, checked_names
-from rainband.formats.fields import Decoded
+from rainband.formats.fields import Decoded, plain_name
 from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.sources.copies import is_copied
 from rainband.sources.deletions import Deletions
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata
 from rainband.sources.postgres.pgoutput import Change, lsn_text
 from rainband.sources.postgres.rows import WHOLE, RowMaker, values_of
+
+if TYPE_CHECKING:
+    from rainband.sources.postgres.catalog import Table
 
 SLOT = re.compile(r"[a-z0-9_]{0,63}")
 
@@ -129,13 +132,18 @@ class ChangeSource(MessageSource):
 
         return (PresentReader if self.ends else ChangeReader)(self, position)
 
-    def check_key(self, task: TopologyContext, table: str, key: Collection[str]) -> None:
-        """The log names the old row by the table's own `key`. Another one is right only while it never changes."""
-        if self.reader_key and {name.lower() for name in self.reader_key} != {name.lower() for name in key}:
-            own = f"the key ({', '.join(key)})" if key else "no key"
+    def reader_columns(self, columns: Iterable[str]) -> set[str]:
+        """Those of a table's columns that are in `reader_key`."""
+        wanted = set(map(plain_name, self.reader_key))
+        return {name for name in columns if plain_name(name) in wanted}
+
+    def check_key(self, task: TopologyContext, table: Table) -> None:
+        """Unless the log has whole old rows, it names them only by the table's own key."""
+        if self.reader_key and not table.is_full and not self.reader_columns(table.types) <= table.key.keys():
             task.report_notice(
-                f"the query tells the rows of {table} apart by ({', '.join(self.reader_key)}), but in PostgreSQL it "
-                f"has {own}. An update of these columns leaves the old row in the results. Declare the same PRIMARY KEY"
+                f"the query tells the rows of {table.name} apart by ({', '.join(self.reader_key)}), but PostgreSQL "
+                f"logs only ({', '.join(table.key)}) of an old row. So deleted rows stay in the results, and so do "
+                "those whose key is updated. Declare the same PRIMARY KEY, or set REPLICA IDENTITY FULL"
             )
 
     def block_of(self, changes: list[Change]) -> Block:

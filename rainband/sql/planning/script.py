@@ -287,7 +287,8 @@ class Script:
             rows = as_log(rows, op_field)
         elif rows.changes:
             table, rows = _keyed(table, insert, rows)
-        self.outputs.append(Output(rows, table, sink_of(table, rows.columns), is_log=bool(op_field)))
+        sink = sink_of(table, rows.columns, is_endless=not rows.ends)
+        self.outputs.append(Output(rows, table, sink, is_log=bool(op_field)))
 
     def _source(self, name: str, node: Node) -> Table | Node:
         """The table of that name, or the file. Its columns are known afterwards."""

@@ -189,10 +189,12 @@ class Redistribution:
             self.watermarks.setdefault(name, []).extend(rows)
         elif table == SINK:
             has_moved = len(tasks) != len(self.old.tasks[before])
+            # A batch without tuples names the last one that was written, which only a sink of tables can look for.
+            keeps_last = self.old.components[before].writes_columns
             batches = [
                 (MOVED if has_moved else number, batch, tups)
                 for number, batch, found in rows
-                if (tups := self._inputs(before, found, is_sink=True))
+                if (tups := self._inputs(before, found, is_sink=True)) or (keeps_last and not found)
             ]
             yield tasks[index % len(tasks)], SINK, batches
         elif table in (INPUTS, ORDERED):

@@ -93,6 +93,7 @@ class SinkTask(TransactionTask):
         self.longest_call_s: float | None = None
         self.last_error = ""
         self.written = 0
+        self.last_written = ""  # the name of a batch. A checkpoint has it as a batch without tuples
         self.merges = 0
         self.in_batches = 0
         self.weight_of_batches = 0
@@ -114,7 +115,10 @@ class SinkTask(TransactionTask):
         if part != SINK:
             return
         for number, name, inputs in rows:
-            self.batches.append(SinkBatch(number, name, restoring.tuples(inputs), restoring.now))
+            if inputs:
+                self.batches.append(SinkBatch(number, name, restoring.tuples(inputs), restoring.now))
+            else:
+                self.last_written = name
         self.count_batches()
         self.complete = restoring.number
         self.run_queue.mark_ready(self)
@@ -179,6 +183,8 @@ class SinkTask(TransactionTask):
                 batch.whole = gathered
             self.batches.append(batch)
             self.count_batches()
+        if self.last_written:
+            snapshot.records.append(encode_record((self.task, SINK, [(number, self.last_written, [])])))
         for batch in self.batches:
             if not batch.record:
                 batch.encode(self.task, inputs_of(batch.tups))
@@ -196,7 +202,9 @@ class SinkTask(TransactionTask):
 
     def next_call(self) -> OffLoopCall:
         batch = self.batches[0]
-        return OffLoopCall(self, partial(self.write, batch.tups, Batch(batch.name)), self.emitter.component, WRITE)
+        name = Batch(batch.name)
+        name.previous = self.last_written
+        return OffLoopCall(self, partial(self.write, batch.tups, name), self.emitter.component, WRITE)
 
     def write_next(self) -> None:
         """Write the batches whose checkpoint is complete, unless a retry is pending."""
@@ -246,7 +254,7 @@ class SinkTask(TransactionTask):
             self.failures = 0
             self.retries.succeeded(WRITE)
             self.written += batch.count
-            self.batches.popleft()
+            self.last_written = self.batches.popleft().name
         elif isinstance(error, FailTuple) and batch.whole is not None:
             batch.tups, batch.whole = batch.all_tuples(), None  # an older row may take the place of a refused one
             batch.weight = weight_of(batch.tups)

@@ -1,13 +1,11 @@
 """Once its input is processed, a result that changes is what DuckDB gives for the tables' current rows."""
 
-import sqlite3
-from contextlib import closing
 from pathlib import Path
 from random import Random
 
 import pytest
 
-from kit.changes import DELETE_IF, KEYED, Tables, logged
+from kit.changes import DELETE_IF, KEYED, Tables, into_sqlite, keyed, logged, stored
 from kit.queries import (
     append,
     bag,
@@ -31,24 +29,6 @@ QUERIES = Path(__file__).with_name("changing.sql").read_text().partition("\n")[2
 def cluster():
     with cluster_to_kill_in() as cluster:
         yield cluster
-
-
-def keyed(folder, rows=(), columns=KEYED, **options):
-    return table(
-        folder, "a", rows, **{"columns": columns, "delete_if": DELETE_IF, "delay_s": None, "follow": True, **options}
-    )
-
-
-def into_sqlite(folder, columns):
-    return (
-        f"CREATE TABLE out ({columns}) WITH (connector = 'sqlite', url = 'sqlite:///{folder}/out.db'); INSERT INTO out "
-    )
-
-
-def stored(folder):
-    with closing(sqlite3.connect(folder / "out.db")) as database:
-        exists = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'out'").fetchall()
-        return database.execute("SELECT * FROM out").fetchall() if exists else []
 
 
 @pytest.mark.parametrize("query", QUERIES, ids=range(len(QUERIES)))

@@ -48,6 +48,24 @@ def test_the_example_keeps_the_best_regions_current(url):
             assert running.wait_until(is_current, 90).dead_letters == 0
 
 
+def test_a_key_other_than_that_of_postgres_is_followed_or_reported(url):
+    script = "".join([
+        f"CREATE TABLE {name} (id INT, login TEXT PRIMARY KEY) WITH (connector = 'postgres-changes', secret = 'shop');"
+        for name in ("whole", "bare")
+    ])  # fmt: skip
+    WRITTEN.clear()
+    with psycopg.connect(url, autocommit=True) as database, LocalCluster(secrets={"shop": url}) as cluster:
+        database.execute("""
+            CREATE TABLE whole (id INT PRIMARY KEY, login TEXT); CREATE TABLE bare (id INT PRIMARY KEY, login TEXT);
+            ALTER TABLE whole REPLICA IDENTITY FULL;
+            INSERT INTO whole VALUES (1, 'a'), (2, 'b'); INSERT INTO bare VALUES (3, 'x')""")
+        running = cluster.submit(topology_of(script + "FROM whole UNION ALL FROM bare"))
+        running.wait_until(lambda _: len(logged()) == 3, 90)
+        database.execute("UPDATE whole SET login = 'c' WHERE id = 1; DELETE FROM whole WHERE id = 2")
+        running.wait_until(lambda _: logged() == bag([(1, "c"), (3, "x")]), 90)
+        assert ["rows of bare" in each.error for each in running.errors()] == [True]
+
+
 def test_tombstones_are_read_and_written(broker):
     kafka = f"WITH (connector = 'kafka', servers = '{broker.servers}')"
     stock = f"CREATE TABLE sql_stock (id INT PRIMARY KEY, shelf TEXT, row INT) {kafka};"

@@ -106,7 +106,7 @@ def test_explain_says_what_grows_and_a_rank_in_a_subquery_is_a_top_n():
     assert "  window: TUMBLE(t, 3600 s)" in per_window["result-over"]
 
 
-def test_explain_says_that_two_results_which_change_may_delete_each_others_keys():
+def test_two_results_which_change_are_merged_before_their_table():
     insert = "INSERT INTO totals SELECT k, sum(v) FROM a GROUP BY k HAVING sum(v) {} 5;"
-    assert "another INSERT" in Query(TABLES + insert.format("<") + insert.format(">=")).explain()["totals"][-1]
+    assert "totals-merge" in Query(TABLES + insert.format("<") + insert.format(">=")).explain()["totals"][-1]
     assert len(Query(TABLES + insert.format("<")).explain()["totals"]) == 1
