@@ -8,6 +8,7 @@ from kit.needs import missing
 from kit.releases import check_letters, check_position, check_shop, sample_fixture
 
 shop = sample_fixture("shop.zip")
+changes = sample_fixture("changes.zip")
 sources = sample_fixture("sources.zip")
 
 SOURCES = "iterable webhook postgres_growing mariadb_growing postgres_changes kafka redis rabbitmq mqtt".split()
@@ -31,6 +32,15 @@ def test_a_state_directory_continues_rescales_and_rolls_back(shop):
         ids = [n for n, name, *_ in job.FIRST + job.SECOND if name == "user-0"]
         ledger.wait_running(120)
         ledger.wait_until(lambda _: ledger.state("balance", "user-0")["versions"] == dict.fromkeys(ids, 1), 120)
+
+
+def test_key_groups_on_disk_continue(changes):
+    import changes_job
+    import shop_job
+
+    with shop_job.cluster_of(changes, corrected="yes") as client:
+        for name in changes_job.NAMES:
+            check_shop(client.topology(name), changes, name)
 
 
 @pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

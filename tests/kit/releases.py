@@ -1,8 +1,11 @@
-"""Opens the samples that earlier releases have stored in tests/unit/promises."""
+"""Opens the samples and the lists of public names that earlier releases have stored in tests/unit/promises."""
 
 import json
+import os
 import pickle
 import shutil
+import subprocess
+import sys
 from contextlib import suppress
 from pathlib import Path
 
@@ -12,6 +15,24 @@ from rainband import LocalCluster, NotReached
 
 PROMISES = Path(__file__).parents[1] / "unit" / "promises"
 JOBS = PROMISES / "job"
+
+
+def parse(text):
+    return {name: set(facts) for name, *facts in (line.split(" | ") for line in text.splitlines())}
+
+
+def breaks(before, now):
+    for name, facts in before.items():
+        if name in now:
+            yield from (f"{name} has lost {fact}" for fact in facts - now[name] if not fact.startswith("needs "))
+            yield from (f"{name} now {fact}" for fact in now[name] - facts if fact.startswith("needs "))
+        elif not name.startswith("pickled "):  # a class may move, as long as its old path resolves
+            yield f"{name} is gone"
+
+
+def surface_today(*arguments):
+    source = {**os.environ, "PYTHONPATH": str(PROMISES.parents[2])}  # compiled functions have no signatures
+    return parse(subprocess.check_output([sys.executable, PROMISES / "surface.py", *arguments], env=source, text=True))
 
 
 def sample_fixture(name):

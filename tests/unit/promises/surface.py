@@ -1,9 +1,11 @@
 """Prints what programs can rely on in the rainband that it imports: one name on each line, with its facts.
 
-`freeze.py` stores the output for the uncompiled source of a release.
+`freeze.py` stores the output for the uncompiled source of a release. With the argument `beam` it prints the names of
+the Beam runner instead, which need Beam's environment.
 """
 
 import inspect
+import sys
 from importlib import import_module
 
 import click
@@ -11,9 +13,10 @@ import msgspec
 
 from rainband.cli.main import rainband as commands
 from rainband.config.options import OPTIONS
+from rainband.messaging.keys import cluster_keys
 from rainband.ui.endpoints import ENDPOINTS
 
-LIBRARIES = ("drpc", "formats", "sinks", "sources", "sql", "storm", "streams", "tables", "testing")
+LIBRARIES = "drpc formats patterns sinks sources sql storm streams tables testing windows".split()
 MODULES = ("rainband", *(f"rainband.{name}" for name in LIBRARIES))
 PLAIN = (str, int, float, tuple, type(None))
 
@@ -38,8 +41,8 @@ def facts_of(value):
     return [f"={value!r}"] if isinstance(value, (str, int, float)) else []
 
 
-def names():
-    for module in map(import_module, MODULES):
+def names(modules):
+    for module in map(import_module, modules):
         exported = {name: getattr(module, name) for name in module.__all__ if not name.startswith("_")}
         for name, value in exported.items():
             if not inspect.isclass(value):
@@ -70,7 +73,21 @@ def routes():
         yield f"json {name}", schema.get("properties", schema.get("enum", []))
 
 
+def surface():
+    yield from names(MODULES)
+    yield "rainband.messaging.keys.cluster_keys", facts_of(cluster_keys)
+    yield from flags("rainband", commands)
+    yield from [(f"setting {name}", [f"={option.default!r}"]) for name, option in OPTIONS.items()]
+    yield from routes()
+
+
+def beam_surface():
+    from rainband.beam import RainbandOptions
+
+    yield from names(["rainband.beam"])
+    yield "options", [f"--{name}" for name in RainbandOptions([]).get_all_options() if name.startswith("rainband_")]
+
+
 if __name__ == "__main__":
-    settings = [(f"setting {name}", [f"={option.default!r}"]) for name, option in OPTIONS.items()]
-    for name, facts in [*names(), *flags("rainband", commands), *settings, *routes()]:
+    for name, facts in beam_surface() if sys.argv[1:] == ["beam"] else surface():
         print(name, *facts, sep=" | ")

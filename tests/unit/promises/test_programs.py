@@ -1,14 +1,12 @@
 """Programs for earlier releases keep working: the public surface may grow, but nothing in it goes or changes."""
 
-import os
 import pkgutil
-import subprocess
-import sys
 from pathlib import Path
 
 import msgspec
 import pytest
 
+from kit.releases import breaks, parse, surface_today
 from rainband import Bolt, InvalidTopology, Spout, TopologyBuilder, complete_topology
 from rainband.topology.plan import Plan
 from rainband.topology.validate import plan_of
@@ -17,23 +15,9 @@ HERE = Path(__file__).parent
 listings = pytest.mark.parametrize("listing", sorted(HERE.glob("releases/*/surface.txt")), ids=lambda p: p.parent.name)
 
 
-def parse(text):
-    return {name: set(facts) for name, *facts in (line.split(" | ") for line in text.splitlines())}
-
-
-def breaks(before, now):
-    for name, facts in before.items():
-        if name in now:
-            yield from (f"{name} has lost {fact}" for fact in facts - now[name] if not fact.startswith("needs "))
-            yield from (f"{name} now {fact}" for fact in now[name] - facts if fact.startswith("needs "))
-        elif not name.startswith("pickled "):  # a class may move, as long as its old path resolves
-            yield f"{name} is gone"
-
-
 @pytest.fixture(scope="module")
 def surface():
-    source = {**os.environ, "PYTHONPATH": str(HERE.parents[2])}  # compiled functions have no signatures
-    return parse(subprocess.check_output([sys.executable, HERE / "surface.py"], env=source, text=True))
+    return surface_today()
 
 
 @listings

@@ -7,6 +7,7 @@ from rainband import LocalCluster
 from rainband.packaging.userfile import load_topology
 
 shop = sample_fixture("shop.zip")
+changes = sample_fixture("changes.zip")
 sources = sample_fixture("sources.zip")
 
 
@@ -19,6 +20,15 @@ def test_a_savepoint(shop, name):
         check_shop(running, shop, name)
         if name == "ledger":
             check_letters(running)
+
+
+@pytest.mark.parametrize("name", ["changes", "patterns", "holds"])
+def test_a_savepoint_with_key_groups(changes, name):
+    from shop_job import secrets
+
+    with LocalCluster(virtual_clock=True, secrets=secrets(changes)) as cluster:
+        running = cluster.submit(load_topology(JOBS / "changes_job.py", name), start_from=f"{name}.savepoint")
+        check_shop(running, changes, name)
 
 
 @pytest.mark.parametrize("name", ["followed_file", "folder_of_files", "sqlite_once", "sqlite_growing"])

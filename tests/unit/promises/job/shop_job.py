@@ -155,38 +155,51 @@ def results(sample, name):
 
 
 @contextmanager
-def cluster_of(sample, corrected):
+def cluster_of(sample, corrected, **options):
     folder = Secrets(secrets(sample, corrected)).stored(sample.with_name(f"{sample.name}-secrets"))
     settings = {"supervisor.secrets.dir": str(folder), "supervisor.id": "sample"}
-    with EmbeddedCluster(sample / "state", slots=4, settings=settings) as cluster, rb.Client(cluster.address) as client:
+    cluster = EmbeddedCluster(sample / "state", slots=4, settings=settings, **options)
+    with cluster, rb.Client(cluster.address) as client:
         yield client
 
 
-def settle(client):
-    for name in NAMES:
+def settle(client, names=NAMES):
+    for name in names:
         client.topology(name).wait_running(300)
     time.sleep(20)
 
 
-def write_samples(work, target):
-    sample = work / "sample"
-    sample.mkdir()
+def begin_sample(work):
+    (sample := work / "sample").mkdir()
     offer(sample, FIRST)
+    return sample
+
+
+def save(client, sample, names):
+    settle(client, names)
+    for name in names:
+        client.topology(name).savepoint(sample / f"{name}.savepoint")
+
+
+def finish_sample(sample, names, archive):
+    for pattern in "*.log", "*.lock", "*.pyc", "history.db*":
+        for path in list(sample.rglob(pattern)):
+            path.unlink()
+    offer(sample, SECOND)
+    continued = shutil.copytree(sample, sample.with_name("continued"))
+    with cluster_of(continued, corrected="yes") as client:
+        settle(client, names)
+    (sample / "results.json").write_text(json.dumps({name: results(continued, name) for name in names}))
+    shutil.make_archive(str(archive), "zip", sample)
+
+
+def write_samples(work, target):
+    sample = begin_sample(work)
     with cluster_of(sample, corrected="no") as client:
         for topology in ("streams", []), ("query", []), ("ledger", ["1"]):
             client.submit(load_topology(__file__, *topology))
         settle(client)
         client.submit(load_topology(__file__, "ledger"), replace=True)
         offer(sample, LATE)
-        settle(client)
-        for name in NAMES:
-            client.topology(name).savepoint(sample / f"{name}.savepoint")
-    for pattern in "*.log", "*.lock", "*.pyc", "history.db*":
-        for path in list(sample.rglob(pattern)):
-            path.unlink()
-    offer(sample, SECOND)
-    continued = shutil.copytree(sample, work / "continued")
-    with cluster_of(continued, corrected="yes") as client:
-        settle(client)
-    (sample / "results.json").write_text(json.dumps({name: results(continued, name) for name in NAMES}))
-    shutil.make_archive(str(target / "shop"), "zip", sample)
+        save(client, sample, NAMES)
+    finish_sample(sample, NAMES, target / "shop")

@@ -1,0 +1,32 @@
+"""The names and the stored jobs of earlier releases keep working. tests/unit/promises has the samples."""
+
+import sqlite3
+import sys
+from contextlib import closing
+
+import pytest
+from servers import free_port
+
+from kit.releases import PROMISES, breaks, check_shop, parse, sample_fixture, surface_today
+
+sample = sample_fixture("beam.zip")
+
+
+@pytest.mark.parametrize("listing", sorted(PROMISES.glob("releases/*/beam.txt")), ids=lambda path: path.parent.name)
+def test_the_surface_has_only_grown(listing):
+    assert list(breaks(parse(listing.read_text()), surface_today("beam"))) == []
+
+
+def test_a_stored_job_starts_and_keeps_its_state_through_an_update(sample):
+    import beam_job
+    import shop_job
+
+    if (sample / "python.txt").read_text() != sys.implementation.cache_tag:
+        pytest.skip("the sample has the bytecode of another Python")
+    with closing(sqlite3.connect(sample / "shop.db")) as database, database:
+        database.execute("DELETE FROM orders WHERE second >= 20")
+    with shop_job.cluster_of(sample, corrected="yes", port=(port := free_port())) as client:
+        client.topology("beam").wait_until(lambda _: shop_job.results(sample, "beam").get("beam_groups"), 200)
+        beam_job.submit(port, "--update")
+        shop_job.offer(sample, shop_job.SECOND)
+        check_shop(client.topology("beam"), sample, "beam")
