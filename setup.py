@@ -12,12 +12,14 @@ import re
 import runpy
 import subprocess
 import sys
+import sysconfig
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 from setuptools import setup
 from setuptools.command.build_ext import build_ext
+from setuptools.errors import BaseError, CCompilerError
 
 ROOT = Path(__file__).resolve().parent
 BUILD = runpy.run_path(str(ROOT / "rainband" / "build.py"))
@@ -54,6 +56,13 @@ def progress(text: str) -> None:
             terminal.write(f"\r\x1b[K  rainband: {text} ")
 
 
+def do_without(reason: str) -> None:
+    """Say why nothing is compiled. With RAINBAND_COMPILE=1 that ends the build."""
+    if WISH == "1":
+        sys.exit(f"rainband: cannot compile, because {reason}; unset RAINBAND_COMPILE to install it uncompiled")
+    progress(f"installing uncompiled, which runs slower, because {reason}")
+
+
 def joined(sources: list[str]) -> list[str]:
     """Join our modules into a few C files, because each file has to parse the same large headers."""
     modules = [Path(source) for source in sources if Path(source).name.startswith("__native_rainband___")]
@@ -82,8 +91,16 @@ class ParallelBuild(build_ext):
         self.precompile_python_header()
         compiler.compile = compile_side_by_side
         self.parallel = os.cpu_count()
-        with ThreadPoolExecutor(self.parallel) as pool:
-            super().build_extensions()
+        try:
+            with ThreadPoolExecutor(self.parallel) as pool:
+                super().build_extensions()
+        except (BaseError, CCompilerError) as error:
+            print(error, file=sys.stderr)
+            do_without("the C compiler is missing or has failed")
+            for extension in self.extensions:  # a small one would be imported, and miss the large one
+                Path(self.get_ext_fullpath(extension.name)).unlink(missing_ok=True)
+            self.extensions = []
+            return
         package = Path(self.build_lib, "rainband")
         package.mkdir(parents=True, exist_ok=True)
         (package / BUILD["LEVEL_FILE"]).write_text(LEVEL)
@@ -139,13 +156,21 @@ def with_simple_parser(code: str) -> str:
     return FULL_PARSER.sub(r"\1Simple(", code)
 
 
-def extensions() -> list[Any]:
-    """The compiled modules; rainband works without any of them, slower."""
-    hot = [name for name in BUILD["HOT"] if (ROOT / name).exists()]
-    if WISH == "0" or not hot or not {"bdist_wheel", "build", "build_ext", "editable_wheel"} & set(sys.argv):
-        return []
-    os.chdir(ROOT)
-    sys.path.insert(0, str(ROOT))
+def patched(files: dict[str, str]) -> dict[str, str]:
+    """The C files of mypyc with our changes. Raises ValueError if they are not as those changes expect."""
+    changed = {name: without_trashcan(code) for name, code in files.items()}
+    # What comes before each trashcan that is left, from the start of its function.
+    starts = [part.rpartition("\n{\n")[2] for part in "".join(changed.values()).split("CPy_TRASHCAN_BEGIN")[:-1]]
+    if changed == files or not all("PyObject_GC_UnTrack(self);" in start for start in starts):
+        raise ValueError("its deallocators have changed, and could overwrite memory")
+    files = {name: with_simple_parser(code) for name, code in changed.items()}
+    if files == changed:
+        raise ValueError("its parsers of arguments have changed")
+    return {name: code + "\nPREFETCHING_CHECK_LAYOUT\n" for name, code in files.items()}
+
+
+def translated(hot: list[str]) -> list[Any]:
+    """Let mypyc write the C code. This uses its internals, so an untested release may raise anything."""
     from mypy.options import PER_MODULE_OPTIONS
     from mypyc.build import mypycify
 
@@ -155,29 +180,41 @@ def extensions() -> list[Any]:
     config.parent.mkdir(exist_ok=True)
     config.write_text(MYPY.format(hot=",".join(name.removesuffix(".py").replace("/", ".") for name in hot)))
     arguments = [f"--config-file={config}", *hot]
-    progress(f"translating {len(hot)} files to C")
-    try:
-        built: list[Any] = mypycify(
-            arguments, opt_level=LEVEL, debug_level="0", group_name="rainband", multi_file=LEVEL != "3"
-        )
-    except SystemExit:
-        if WISH == "1":
-            raise
-        print("rainband: the hot files could not be compiled; it works without, and runs slower", file=sys.stderr)
-        return []
-    gc.freeze()  # or Python spends seconds at its exit on collecting the syntax trees
+    built: list[Any] = mypycify(
+        arguments, opt_level=LEVEL, debug_level="0", group_name="rainband", multi_file=LEVEL != "3"
+    )
     for extension in built:
-        extension.optional = WISH != "1"  # without a C compiler the build goes on
         # Calls between our C files and into Python then need no detour through the dynamic linker's table.
         extension.extra_compile_args = [*extension.extra_compile_args, "-fvisibility=hidden", "-fno-plt", "-w"]
         if not extension.name.startswith("rainband."):  # the large one, which the others only load
             extension.extra_compile_args += [word for header in TWINS for word in ("-include", header)]
             extension.depends = [*extension.depends, *TWINS]
-            for source in map(Path, extension.sources):
-                if source.name.startswith("__native"):
-                    source.write_text(with_simple_parser(without_trashcan(source.read_text("utf-8"))), "utf-8")
+            ours = [name for name in extension.sources if Path(name).name.startswith("__native")]
+            for name, code in patched({name: Path(name).read_text("utf-8") for name in ours}).items():
+                Path(name).write_text(code, "utf-8")
+    return built
+
+
+def extensions() -> list[Any]:
+    """The compiled modules; rainband works without any of them, slower."""
+    hot = [name for name in BUILD["HOT"] if (ROOT / name).exists()]
+    if WISH == "0" or not hot or not {"bdist_wheel", "build", "build_ext", "editable_wheel"} & set(sys.argv):
+        return []
+    if sysconfig.get_config_var("Py_GIL_DISABLED"):
+        do_without("this Python is free-threaded, and rainband's C code relies on the global interpreter lock")
+        return []
+    os.chdir(ROOT)
+    sys.path.insert(0, str(ROOT))
+    progress(f"translating {len(hot)} files to C")
+    try:
+        built = translated(hot)
+    except (Exception, SystemExit) as error:
+        do_without(f"mypyc has failed, or is not the release that pyproject.toml names ({error!r})")
+        return []
+    gc.freeze()  # or Python spends seconds at its exit on collecting the syntax trees
     progress(f"compiling with -O{LEVEL}")
     return built
 
 
-setup(ext_modules=extensions(), cmdclass={"build_ext": ParallelBuild})
+if __name__ == "__main__":
+    setup(ext_modules=extensions(), cmdclass={"build_ext": ParallelBuild})

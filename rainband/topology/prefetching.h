@@ -1,5 +1,6 @@
 /* The twin of the function in prefetching.py, which describes it. setup.py includes this file in the compiled code. */
 #include <Python.h>
+#include <stddef.h>
 
 /* How mypyc lays out a Tuple. */
 typedef struct {
@@ -7,6 +8,13 @@ typedef struct {
     void *methods;
     PyObject *values, *source, *anchor;
 } PrefetchedTuple;
+
+/* setup.py puts this at the end of each file that mypyc writes, where mypyc's own struct is known. */
+#define PREFETCHING_SAME(ours, theirs) \
+    (offsetof(PrefetchedTuple, ours) == offsetof(rainband___topology___tuples___TupleObject, theirs))
+#define PREFETCHING_CHECK_LAYOUT \
+    _Static_assert(PREFETCHING_SAME(values, m__values) && PREFETCHING_SAME(anchor, m__anchor), \
+                   "mypyc lays out a Tuple otherwise than prefetching.h assumes");
 
 /* Each of three calls goes one step further from a Tuple, and reads only what the call before it has asked for.
    Unless it is inlined, GCC takes it for a function without effects, and drops its calls. */
