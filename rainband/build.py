@@ -8,7 +8,7 @@ from __future__ import annotations
 from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
 
-VERSION = "0.2.0"
+VERSION = "0.3.0"
 LEVEL_FILE = "optimisation.txt"
 
 HOT = (
