@@ -1,6 +1,8 @@
 """Information about the build: the version, the files on the hot path, and whether they are compiled.
 
 Compiled code behaves the same, but is faster. This file does not import the files that it lists.
+
+A source install uses `-O1` and all cores, because a user waits for it; wheels are optimised fully.
 """
 
 from __future__ import annotations

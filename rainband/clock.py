@@ -2,7 +2,8 @@
 
 Seconds are floats. Monotonic time is used for decisions (timeouts, rates). It stands still while the machine sleeps, so
 that no process is declared dead for that. The time since boot does not stand still, so a worker knows for how long it
-could not run. Wall time is only shown to people.
+could not run. Wall time can jump, so no timeout depends on it. It is shown to people, fires real timers, and is the
+event time of rows whose spout gives them none.
 """
 
 from __future__ import annotations

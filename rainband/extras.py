@@ -1,4 +1,8 @@
-"""The error for an optional library that is missing."""
+"""The error for an optional library that is missing.
+
+Libraries that few jobs need are extras, imported when used. SQLAlchemy is not one, because the demo must run after a
+plain install.
+"""
 
 from __future__ import annotations
 

@@ -16,4 +16,16 @@ Invariants
 
 `PendingTrees` has the trees of a worker's own spouts, `Ledger` those of a separate `__acker` task. Both are used by
 worker/.
+
+If the count of a proxy falls to zero because its last tuples leave, they carry its value along, so in a chain of
+workers only the last one sends an ack. Counting costs less than an id for every tuple, and gives the same verdicts: if
+a process dies, its counter dies with it, so the XOR never becomes zero.
+
+By default the tracker of a root is the worker of its spout, so finishing a tree needs no extra network hop. With
+`topology.acker.executors` = n there are n separate acker tasks; 0 turns tracking off. A root id contains the spout task
+(12 bits), the incarnation of its worker (11) and a counter (40), so reports for a dead worker are recognised by
+comparing ids.
+
+Time in which the loop stood still does not count towards a timeout, and each pass reads the acks before it looks at the
+clock.
 """

@@ -7,6 +7,15 @@ which Beam's own operations process (`bundles`). A tuple carries a *chunk* of ma
 Each kind of stage has an operator: `stateless`, `scripted` (TestStream), `grouping` and `triggers` (GroupByKey),
 `pardo` (side inputs), `stateful` and `splittable`. rainband's key is a *lane*, which stands for many of Beam's keys.
 What a lane remembers is in `records` and `agenda`.
+
+Beam's own operations run each fused stage, so coders, triggers, state and metrics are Beam's. Whatever waits, be it a
+timer in processing time, an element without its side input or a restriction, sets a hold. So an endless splittable DoFn
+needs no spout.
+
+A bundle and a call on a thread cost far more than an element. So tuples carry many elements, rainband's key is one of
+64 *lanes* of Beam's keys, and one timer serves all keys of a lane that are due (`agenda.py`). What grows is stored in
+small pages, so that checkpoints and the memory budget handle it piece by piece. A failure never becomes a dead letter,
+because the watermark would go on and a wrong result be written.
 """
 
 from __future__ import annotations

@@ -6,4 +6,6 @@ Results go to stdout, as text or (with `--json`) as one document per line. Every
 
 Commands with the same subject share a module, which is imported only when one of them runs. So `rainband --help` is
 fast: it imports none of them, and neither zmq nor rich.
+
+`health` exits with its verdict. Control characters in the output of user code are escaped.
 """

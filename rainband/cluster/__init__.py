@@ -17,4 +17,7 @@ Backends: `memory_store` (one process, tests), `sqlite_store` (one Nimbus, a fil
 with `zookeeper_connection` and `zookeeper_election`). `election` decides who leads, and how long a leader may rely on
 it. `positions` is a separate store for workers, with the positions of the spouts on this host. Used by nimbus/ (store,
 blobs, election), worker/ (positions) and local/ (memory). Only this package uses kazoo.
+
+A topology is accepted only after its bundle is on disk, on two Nimbuses if there are two. A leader that lacks a bundle
+gets it from another Nimbus, or from a supervisor, which uploads it as a client would.
 """

@@ -5,6 +5,8 @@
 The spout leads each request through phases, one tuple tree each: "begin" to every task of every batch bolt, then the
 request, then "finish" to one batch bolt after the other. An ack says that a phase is complete. A task that was
 restarted in between has not seen "begin" and fails the request, so a partial result never becomes an answer.
+
+Because an ack ends each phase, no bolt has to count tuples. The server shares the access rules of `ui`.
 """
 
 from rainband.drpc.builder import LinearDRPCTopologyBuilder

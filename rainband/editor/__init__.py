@@ -6,6 +6,16 @@ samples, in the process that `process` keeps warm. `deploys` calls `rainband sub
 and `routes` connects them to `ui`.
 
 Invariants: an edit changes no byte outside the statements that it concerns. The server never imports a flow's modules.
+
+The page sends the text with each action, and gets back a new text and its steps; undo is a list of texts. A statement
+fits a form only if writing the form's values gives the same tokens, so a form cannot lose a part of a query. An edit
+compares the old and the new tokens, and keeps the bytes of those that stay, and all comments (`lexing.py`).
+
+A preview uses the planner and the bolts of `sql`, but plans each step alone, over the rows of its inputs
+(`sampled.py`). So a bad row belongs to one step, and a change reruns only the steps below it. Samples end, which allows
+more than an endless stream does, so each end of the flow is also planned as it would be deployed. Previews import
+users' modules, so they run in a process that the server keeps warm and kills at its limits. A deploy is `rainband
+submit` in another process. `ui` knows the editor only as an `Extension`.
 """
 
 import rainband.sql  # noqa: F401  # says which extra to install, if its libraries are missing

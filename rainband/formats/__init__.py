@@ -1,4 +1,7 @@
-"""Formats: how rows are written as bytes, in files and in messages. Sources and sinks take one as `format=`."""
+"""Formats: how rows are written as bytes, in files and in messages. Sources and sinks take one as `format=`.
+
+A format turns bytes into rows and back, so it works with every such connector.
+"""
 
 from rainband.formats.converting import NULLS
 from rainband.formats.decoding import Decoder, named_values

@@ -14,6 +14,13 @@ Invariants
 - The same seed and the same calls give the same results. Nothing depends on a clock or on hidden randomness.
 
 Callers: the builder uses the specs, workers use the choosers. `stable_hash` is public.
+
+Fields grouping hashes the key into one of 4,096 key groups, and a table gives each group its task. The table for n
+tasks is that for n - 1 with one share taken away, so a rescaling moves the fewest groups and the plan need not store a
+table (`key_groups.py`). Plans of format 1 give each task a range instead, until their next deploy. Keys that are equal
+by `==` have the same hash in every process, so `1`, `True`, `1.0` and `Decimal(1)` go to one task. NaN and unhashable
+keys are refused. Strings are hashed every time, because a cache that does not fit into the processor's is slower; other
+keys are cached.
 """
 
 from __future__ import annotations

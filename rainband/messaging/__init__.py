@@ -17,4 +17,15 @@ its kind. When one dies, the other gets back the roots of all messages that may 
 violates the protocol is dropped and counted. The only exception that a peer can cause here is WireError. Every queue is
 bounded, and so is every map whose keys come from other processes. Only this package and `host` import `zmq`, and
 nothing here depends on bolts.
+
+A fixed set of types travels, and the receiver gets exactly what was sent. The four functions of `packing.py` have twins
+in C (`packing.h`), which `setup.py` lets mypyc call in their place. So they cost no Python call, and need no module of
+their own. The C decoder uses recent short texts again, which saves their memory and their hashes.
+`topology/prefetching.h` is such a twin, too: while a bolt runs, it has the processor load the next tuples of the inbox.
+
+A *link* numbers its frames and keeps them until they are confirmed (`link_sender.py`), and asks for missing ones
+(`link_receiver.py`). So between two living processes nothing is lost or repeated, whatever ZeroMQ drops. `link_peer.py`
+is the state machine that knows which process is at the other end. `links.py` tells peers apart by their incarnation;
+when one dies or is replaced, it returns the roots of everything that was not confirmed. Acks and credit are sent before
+tuples. Every address except loopback needs CURVE keys.
 """

@@ -31,4 +31,21 @@ The shape of `Statistics`
 A task is `busy` while user code runs. It is `blocked` while it has work but its target has no room, or, for a spout,
 while the limit of pending trees holds it back. Otherwise it is idle. The tasks of a worker take turns on one loop, so
 together they are busy for at most 1. Async and blocking tasks come on top, since they run outside the loop.
+
+Because workers report sums, a lost heartbeat loses nothing. Latencies are counted in buckets that grow by 4 %, which
+makes quantiles exact to 2 %; such histograms can be added and subtracted. Most trees of a batch take equally long, so
+they are counted together. Calls are timed one by one only when they are slow.
+
+Nimbus takes the same statistics every ten seconds and keeps their differences for a day, in an SQLite file that nothing
+else needs.
+
+`diagnosis.py` names the bottleneck. Back-pressure points to it: everything above a slow bolt waits, up to the spouts,
+while the bottleneck itself never waits. A test plants causes in random topologies and checks that the diagnosis finds
+them.
+
+A list of symptoms misses the faults that nobody has thought of, so a topology is healthy only while it passes the four
+checks of `proofs.py`: fresh reports, rows that do not keep ageing, complete checkpoints, and event time that moves.
+`health.py` puts a known cause in the place of a failed proof. `terms.py` tells both what waits on purpose, and which
+advice Nimbus would accept. Only Nimbus computes the verdict, so no two displays differ. The totals of dead letters and
+late rows are part of each checkpoint, and go back with it.
 """

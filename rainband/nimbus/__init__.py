@@ -34,4 +34,39 @@ Invariants
 - One bad topology stops neither the others nor Nimbus. A stored row that cannot be read is set aside. Its workers keep
   running, and its name stays in use, until the row is repaired or the topology is killed.
 - Nothing here unpickles or imports user code.
+
+The scheduler is a pure function: it moves as few tasks as possible, spreads the executors of a component over the
+workers, and keeps neighbours in the graph together. The table (`lifecycle.py`) is keyed by the *phase* of a topology,
+which follows from its stored row: running, saving, rebalancing, copying, moving, rescaling, replacing or killing. All
+but running and copying pause the spouts. `waits.py` ends each as soon as it can, for example when nothing is pending.
+So the phases survive a restart of Nimbus. Heartbeats stay in memory, which is why a new leader waits for one lease.
+
+When a topology is replaced, the new one is stored in the row of the old one. So the old one ends and the new one begins
+in a single write, and no crash in between can lose the positions of the spouts. The earlier versions pass on in the
+same row. Before that, supervisors load the new code, and then the savepoint, in a process that needs no slot:
+`client/deploys.py` has the steps.
+
+Large state moves as a virtual machine does in a live migration (`early_copies.py`). While rows flow, Nimbus collects
+ordinary checkpoints in rounds, has the new code load them, and has future workers load the key groups that they gain.
+The pause then handles only the last files. A successor still starts from a complete savepoint at Nimbus, so nothing
+about the rounds is stored, and no crash needs a new rule. Staying in place is a local shortcut: tasks keep their slots,
+and a new worker takes the database and the files that its host has (`worker/process/warm_up.py`, `savepoint_files.py`).
+If they are stale or gone, it only starts more slowly.
+
+Resources change a placement only if the even one does not fit; then `packing.py` searches. A drain stores nothing but
+the supervisor's name, and moves each topology by an ordinary rebalance. So it adds no protocol between workers, and any
+leader can continue it.
+
+Task ids are part of frames, files and the names of batches. So a rebalance that changes the tasks is a handover to a
+successor too (`rescaling.py`), which Nimbus drives alone. Autoscaling only orders such rebalances. Each is a pause, so
+it does not feel its way: `demand.py` computes the work that the input asks for, and `sizing.py` goes to that size in
+one step.
+
+Whether everything has been processed is proved, not guessed. Links number their frames, heartbeats say how many were
+sent and received, and `QuiescenceProof` compares them for all pairs of workers.
+
+A question about state goes to the workers that have its keys (`state_queries.py`). The client sends the canonical bytes
+of each key, so Nimbus can hash it without decoding a value. Nimbus holds the request until the answers have come, which
+supervisors pass on without a heartbeat. It keeps nothing else: the client asks again if a worker is away, and a scan's
+cursor is a place in an order that all workers share.
 """

@@ -2,6 +2,9 @@
 
 `pattern.py` is what users write, `attempts.py` decides what an element does to an attempt, and `operator.py` keeps the
 attempts of each key.
+
+A pattern keeps each attempt as an immutable tuple, so that state need not copy it. A match has the time of the tuple or
+timer that completes it, so open attempts hold no watermark back.
 """
 
 from rainband.patterns.bolt import PatternBolt

@@ -1,4 +1,14 @@
-"""Sinks write each result of a topology, exactly once where the destination allows it. They use only the public API."""
+"""Sinks write each result of a topology, exactly once where the destination allows it. They use only the public API.
+
+Sinks for databases write the number of a batch in the same transaction as its rows, which takes one number per task,
+however long it runs. A keyed `SqlSink` keeps replaced rows only as its task has packed them for the checkpoint, and
+unpacks them if the database refuses a newer one.
+
+Sinks convert by column: one check of a column's types lets most values pass without Python code. Databases and Arrow
+round in silence, so a value is compared with its column first. A refused row is found by halving the batch. A rolling
+`FileSink` stages each batch at the destination, and notes a merge before it begins, so that a successor repeats it with
+the same result.
+"""
 
 from rainband.sinks.files import FileSink
 from rainband.sinks.http import HttpSink

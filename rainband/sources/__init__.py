@@ -1,4 +1,24 @@
-"""Sources: spouts that read from other systems, and the contract for more. They use only the public API of rainband."""
+"""Sources: spouts that read from other systems, and the contract for more. They use only the public API of rainband.
+
+A source only lists partitions and reads batches; `partitions.py` drives all of them. It hands each batch to the
+engine's *feed* (`worker/tasks/feeding.py`), which emits it whole where checkpoints replay, and says when it is safe to
+commit. Reading is apart from decoding: records are cut without being parsed, so positions are exact and a bad record is
+alone. `formats` converts a tidy batch by column, and looks at single values only if that fails. Files are known by
+checksums of their content, because names and inodes are reused.
+
+A bounded run wraps each source (`bounding.py`), so that no source can commit by mistake. A source only learns where to
+stop. The plan stays that of the endless job, so the run shows what a deploy would compute. A live feed receives nothing
+while rows wait, and counts silence only while it listens. So back-pressure reaches the server, and a pause never looks
+like a stall.
+
+`KafkaSpout` never waits on the worker's loop: librdkafka fetches ahead on its own threads. It does not join a consumer
+group, because a checkpoint must hold all positions at one moment, and a group moves partitions at any time.
+
+Queues and webhooks cannot go back, so they are acknowledged when the feed says that a batch is safe. At half their
+limit of unacknowledged messages they ask for a checkpoint; otherwise that limit per interval would be their rate.
+`PostgresChanges` copies tables in the order of their keys, so one key says how far a snapshot has come, and a new
+snapshot can continue it (`postgres/reader.py`).
+"""
 
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.deletions import Deletions

@@ -9,4 +9,15 @@ call raises, its changes are simply dropped: there is nothing to undo, and value
     call.commit()                  # or call.rollback()
 
 Nothing here depends on workers or clocks. The caller passes `time`.
+
+The emits of a call also wait until it has returned. So a failed call can be tried again in place, without an undo.
+
+State is pickled with the names of members and fields (`pickles.py`), so that it means the same to later code.
+
+An `Operator` drives a kind of bolt from outside, so that it can be compiled, and its names never meet those of users'
+subclasses. Timers are stored by key, so that they move with their keys. In memory, all timers of one time share one
+entry of the heap.
+
+Holds, and timers on real time, checkpoints and side inputs, are all rows like those of timers (`waits.py`), so they
+need no format or protocol of their own.
 """

@@ -2,6 +2,10 @@
 
 The methods of `stream` and `keyed` only record `steps`. `stages` groups these into bolts, and `assembly` adds the bolts
 to an ordinary topology. Within a bolt, an element goes from function to function along `links`.
+
+The bolt that combines elements before a window has a watermark although it keeps nothing. With it, it knows which
+elements may be late, and sends those alone, so that each is kept as itself. Which kind a `lookup` is, and how its table
+marks deletions, depends on the spouts above it, so `lookups.py` fits it once all bolts are known.
 """
 
 from rainband.streams.builder import StreamBuilder

@@ -12,4 +12,23 @@ Invariants
 
 Used by the command line and LocalCluster(processes=True). Workers and Nimbus are other processes, and this package
 communicates with them only through messaging. No other package starts processes or asks psutil about them.
+
+`core.py` decides for the whole supervisor and `slot.py` for one slot; the daemon and the simulator carry out the
+decisions. An exit is noticed at once through a pidfd; where Python or the kernel has none, a thread polls every 50 ms.
+A healthy worker that was killed is restarted at once; a worker that keeps crashing is restarted after growing delays of
+up to 60 s.
+
+`environments.py` lets uv build one environment for each set of required packages. It does so during the load check, so
+a build that fails changes nothing that runs. rainband itself comes from the supervisor's Python, so a worker always has
+its supervisor's version.
+
+A worker proves that it is alive by a counter in shared memory that its loop increments. A thread could not prove that,
+because it would go on while the loop is stuck. Beside the counter is the number of the task that is running, so the
+supervisor knows whom to name when the counter stands still. A signal makes the worker print its stack, even out of a C
+call.
+
+Nothing can guarantee that a task never runs in two places: a machine may sleep in the middle of a call. So each owner
+of a task gets a higher fencing token (`worker/fencing.py`), and whatever the component writes to can refuse the former
+owner. The token is made of what exists anyway: the submission, the version of the assignment, and a count of the
+workers that the supervisor has started.
 """

@@ -2,7 +2,7 @@
 
     <state>/supervisor.lock       locked while a supervisor runs; contains its pid
     <state>/supervisor.json       the memory below, always replaced as a whole
-    <state>/topologies/           homes of the topologies assigned here (see topology.home)
+    <state>/topologies/           homes of the topologies assigned here (see host/directories.py)
     <state>/logs/<topology>/      output of the workers, worker-<port>.log
 """
 

@@ -2,6 +2,12 @@
 
 A table is a function from a list of keys to their rows. `sql` and `redis` have those of servers, and `functions` wraps
 the user's own. `cache` keeps the answers. `EnrichBolt`, `Stream.enrich` and SQL's lookup join are built on them.
+
+`EnrichBolt` keeps nothing, but is a blocking bolt with an operator: so no tuple times out, and during an outage the
+engine puts the whole batch back, which keeps the order and bounds the memory. Only `TableUnavailable` counts as an
+outage. A user's function does not say whose fault an error is, so it is asked again for keys that it has answered
+before. The cache is not state, because a row that was saved in a checkpoint would be older than one that is asked for
+again.
 """
 
 from rainband.tables.bolt import EnrichBolt

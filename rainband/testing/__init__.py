@@ -11,6 +11,8 @@ Invariants
 
 The names below are imported when they are first used. Every run of pytest loads the plugin, so importing this package
 must take no time.
+
+A thread interrupts a call that never returns, which virtual time cannot do.
 """
 
 from __future__ import annotations

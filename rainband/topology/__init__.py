@@ -12,4 +12,9 @@ Invariants
 
 Users' programs, clients and workers use this package. It does not depend on how a topology runs. This file imports
 nothing, so that Nimbus can read plans without loading the rest.
+
+`set_spout` and `set_bolt` pickle the component at once and refuse what cannot work. Everything else is checked by
+`create_topology()`, which reports all problems together. The *plan* is everything that Nimbus and supervisors need to
+know; it contains only digests of components and custom groupings. Secrets are not part of it: a worker reads them on
+its own host.
 """

@@ -1,8 +1,9 @@
 """The base classes of users' components. They are plain: no `__init__`, no `__slots__`, no abstract methods.
 
 When a task starts, the runtime binds its own `emit`, `ack` and so on to the instance. Until then the methods below
-raise EmitRefused. Every callback may be `async def`. Optional callbacks (`tick`, `on_end`, `execute_batch`, `position`,
-`seek`, `unread`, `reads_from`) are declared here only for type checkers. A component has them if it defines them.
+raise EmitRefused. Callbacks may be `async def`, except in a StatefulBolt, which can set `blocking = True` instead.
+Optional callbacks (`tick`, `on_end`, `execute_batch`, `position`, `seek`, `unread`, `reads_from`) are declared here
+only for type checkers. A component has them if it defines them.
 """
 
 from __future__ import annotations

@@ -1,1 +1,15 @@
-"""watermarks: computes how far event time has come in each spout and bolt."""
+"""watermarks: computes how far event time has come in each spout and bolt.
+
+`progress` has the rules for one spout and for one bolt, and `exchange` the messages between workers. Both are told the
+time. worker/watermarks.py feeds them in each pass, and gives the results to the tasks.
+
+Workers tell each other how far their spouts have come in event time. The watermark of a bolt is the lowest time of
+everything above it. Silence moves only a provisional watermark. A task with work before that time asks all workers to
+let its watermark, and those above it, follow that far. So no watermark ever goes back, which would race with a timer
+that fires in another worker.
+
+The output watermark of a task is the lower of its input watermark and its *holds*. Each call that begins under a hold
+gets a tree of its own at that time, so a release takes effect only after the call's emits. Event time does not pass
+through a side input, which has its own watermark. Tuples that wait for one give up their trees, because they would use
+up the credit that the side input needs; the task's watermark stands still instead.
+"""

@@ -1,1 +1,23 @@
-"""checkpointing: the worker's part of the checkpoint protocol, and its restore from a checkpoint."""
+"""checkpointing: the worker's part of the checkpoint protocol, and its restore from a checkpoint.
+
+    state_keeper     the one object that the worker calls. It does nothing in a topology without state
+    protocol         sends and receives barriers, takes the snapshot, writes it, and confirms it
+    restore_point    the checkpoint or savepoint from which the worker starts, and the ways to read it
+    restoring        gives its records to the tasks
+    savepoints       redistributes the records of another topology among the tasks of this one
+
+With `topology.state.memory.mb`, `disk_state` drives three more. `disk_tables` puts the caches of state/disk in front of
+a database, `budget` keeps them small, and `disk_chain` writes checkpoints whose size depends on what has changed. The
+stored format is in rainband/checkpoints.
+
+Nothing pauses for a checkpoint. This is Chandy and Lamport's snapshot, with unaligned barriers.
+
+With a budget, the database gets only confirmed checkpoints, from a thread, so after a crash it is at most one
+checkpoint behind. The checkpoint files remain the truth. Instead of starting their chain over with all rows, a
+*compaction* copies the database in slices. So checkpoints share old files, and the second copy that guards against
+damage is the database: each can be rebuilt from the other. It is not synced, which would more than double the time of a
+write, and is therefore not trusted after a boot.
+
+A new worker links the old files into its chain, with a note of which of their rows count and for whom (`Inherited`).
+The next compaction ends that.
+"""
