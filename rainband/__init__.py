@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from rainband.testing import complete_topology, run_bolt
     from rainband.topology.batches import Batch
     from rainband.topology.builder import TopologyBuilder
+    from rainband.topology.combining import Combiner
     from rainband.topology.components import (
         Bolt,
         DirectStream,
@@ -105,6 +106,7 @@ _HOMES = {
     "rainband.testing": ("complete_topology", "run_bolt"),
     "rainband.topology.batches": ("Batch",),
     "rainband.topology.builder": ("TopologyBuilder",),
+    "rainband.topology.combining": ("Combiner",),
     "rainband.joins": ("JoinBolt", "LatestBolt", "LookupBolt"),
     "rainband.topology.components": (
         "Bolt",
@@ -142,6 +144,7 @@ __all__ = [
     "Bolt",
     "Client",
     "ClusterUnavailable",
+    "Combiner",
     "Config",
     "CustomGrouping",
     "Days",

@@ -59,6 +59,7 @@ HOT = (
     "rainband/worker/tasks/stateful.py",
     "rainband/worker/tasks/loads.py",
     "rainband/worker/flow/bulk.py",
+    "rainband/worker/flow/combining.py",
     "rainband/worker/flow/flush.py",
     "rainband/worker/flow/edge_ids.py",
     "rainband/worker/flow/outbox.py",

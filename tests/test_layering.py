@@ -33,7 +33,7 @@ LAYERS = (
     ("worker", "supervisor", "nimbus", "client"),
     ("local", "testing"),
     ("formats", "connections"),
-    ("windows", "joins", "patterns", "sinks", "sources"),
+    ("aggregates", "windows", "joins", "patterns", "sinks", "sources"),
     ("tables",),
     ("sql",),
     ("streams",),

@@ -1,10 +1,10 @@
-"""The spout that stored topologies of earlier releases name. New ones use FileSpout."""
+"""The components that stored topologies of earlier releases name. New ones use FileSpout and `aggregates.Count`."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rainband import ReliableSpout, TopologyContext
+from rainband import ReliableSpout, State, StatefulBolt, TopologyContext, Tuple
 
 
 class Lines(ReliableSpout):
@@ -39,3 +39,14 @@ class Lines(ReliableSpout):
             self.line += 1
         else:
             self.file, self.line, self.lines = self.file + 1, 0, None
+
+
+class Count(StatefulBolt):
+    """Counts each word."""
+
+    outputs = ("word", "n")
+    n = State(0)
+
+    def execute(self, tup: Tuple) -> None:
+        self.n += 1
+        self.emit([*self.key, self.n])

@@ -9,8 +9,9 @@ import sysconfig
 from collections.abc import Sequence
 from pathlib import Path
 
-from rainband import Bolt, State, StatefulBolt, Topology, TopologyBuilder, Tuple
-from rainband.demo.lines import Lines as Lines  # stored pickles look for it here
+from rainband import Bolt, Topology, TopologyBuilder, Tuple, aggregates
+from rainband.demo.lines import Count as Count  # stored pickles look for these here
+from rainband.demo.lines import Lines as Lines
 from rainband.sinks import SqlSink
 from rainband.sources import FileSpout
 
@@ -25,17 +26,6 @@ class Split(Bolt):
     def execute(self, tup: Tuple) -> None:
         for word in tup["line"].split():
             self.emit([word])
-
-
-class Count(StatefulBolt):
-    """Counts each word."""
-
-    outputs = ("word", "n")
-    n = State(0)
-
-    def execute(self, tup: Tuple) -> None:
-        self.n += 1
-        self.emit([*self.key, self.n])
 
 
 def library_files() -> list[str]:
@@ -55,7 +45,7 @@ def word_count(directory: str, files: Sequence[str] | None = None, workers: int 
     lines = FileSpout(library_files() if files is None else files, encoding="utf-8", errors="replace")
     builder.set_spout("lines", lines)
     builder.set_bolt("split", Split(), parallelism=2).shuffle_grouping("lines")
-    builder.set_bolt("count", Count(), parallelism=3).fields_grouping("split", ["word"])
+    builder.set_bolt("count", aggregates.Count(output="n"), parallelism=3).fields_grouping("split", ["word"])
     store = SqlSink("counts", url=f"sqlite:///{directory}/{DATABASE}", key=["word"])
     builder.set_bolt("store", store).global_grouping("count")
     return builder.create_topology()

@@ -29,7 +29,7 @@ import msgspec
 from rainband.errors import InvalidTopology, UsageError, VersionMismatch
 from rainband.topology import advice
 from rainband.topology.plan import ComponentPlan, Plan, StreamPlan
-from rainband.topology.streams import DEAD_LETTERS, LATE
+from rainband.topology.streams import DEAD_LETTERS, LATE, with_key_fields
 
 if TYPE_CHECKING:
     from rainband.topology.graph import Topology
@@ -373,7 +373,7 @@ def check_component(component: object, plan: ComponentPlan) -> None:
 
     kind = f"{type(component).__module__}:{type(component).__qualname__}"
     declared, problems = streams_of(component)
-    if problems or without_letters(declared) != without_letters(plan.streams):
+    if problems or without_letters(with_key_fields(declared, plan.key_fields)) != without_letters(plan.streams):
         raise InvalidTopology(
             f"component '{plan.id}' ({kind}) declares other streams than when it was submitted",
             "Its code has changed: submit the topology again",

@@ -29,6 +29,7 @@ ACKER = "__acker"
 PLAN_FORMAT = 2
 PARALLELISM_MAX = 10_000
 KEY_GROUPS_PER_TASK = 64
+PARTIAL_FIELDS = ("__partial", "__rows")  # follow those of the key, in the partial result of some rows
 
 
 class StreamPlan(msgspec.Struct, frozen=True):
@@ -43,6 +44,7 @@ class InputPlan(msgspec.Struct, frozen=True):
 
     `fields` is set for fields and partial_key. `custom` is the digest of a pickled CustomGrouping. `cyclic` edges are
     not limited by credit. The event time of a side input does not count for the clock of its bolt, or of those below.
+    With `combines`, senders may send one partial result for many rows of a key: see `Combiner`.
     """
 
     component: str
@@ -52,6 +54,7 @@ class InputPlan(msgspec.Struct, frozen=True):
     custom: str = ""
     cyclic: bool = False
     is_side: bool = False
+    combines: bool = False
 
 
 class ElementKey(msgspec.Struct, frozen=True):
@@ -151,8 +154,30 @@ class Plan(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def stream_names(self) -> list[tuple[str, str]]:
-        """All streams as (component, stream), in the order of their numbers in messages."""
-        return sorted((name, stream) for name, component in self.components.items() for stream in component.streams)
+        """All streams as (component, stream), in the order of their numbers in messages.
+
+        Those in `partial_streams` come last, each under the name of the stream whose rows it combines.
+        """
+        names = sorted((name, stream) for name, component in self.components.items() for stream in component.streams)
+        return names + [(source.component, source.stream) for _, source in self.partial_streams.values()]
+
+    @cached_property
+    def partial_streams(self) -> dict[int, tuple[str, InputPlan]]:
+        """The bolt and the subscription of each stream of partial results, by its number."""
+        first = sum([len(component.streams) for component in self.components.values()])
+        inputs = [(name, source) for name, one in sorted(self.components.items()) for source in one.inputs]
+        return dict(enumerate([(name, source) for name, source in inputs if source.combines], first))
+
+    def partial_streams_of(self, bolt: str) -> dict[int, InputPlan]:
+        """The subscriptions of a bolt that combine, by the number of the stream of their partial results."""
+        return {number: source for number, (name, source) in self.partial_streams.items() if name == bolt}
+
+    def fields_of(self, number: int) -> tuple[str, ...]:
+        """The fields of the stream with this number."""
+        if number in self.partial_streams:
+            return (*self.partial_streams[number][1].fields, *PARTIAL_FIELDS)
+        component, stream = self.stream_names[number]
+        return self.components[component].streams[stream].fields
 
     @cached_property
     def spout_tasks(self) -> list[int]:

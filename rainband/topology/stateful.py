@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
+from rainband.topology.combining import combiner_of
 from rainband.topology.components import (
     WAITING_RUNTIME,
     MailboxBolt,
@@ -168,7 +169,7 @@ def problems_of_topology(declaration: Declaration) -> Iterator[str]:
         assert isinstance(component, StatefulBolt)
         for problem in (*problems_of_bolt(component), *_problems_of_keys(declared, component)):
             yield f"bolt '{declared.id}': {problem}{where}"
-        for problem in _problems_of_sides(declared, component):
+        for problem in (*_problems_of_sides(declared, component), *_problems_of_fields(declared, known)):
             yield f"bolt '{declared.id}': {problem}{where}"
         if waits_for_clock(component):
             yield from _problems_of_dates(declared, known, where)
@@ -181,6 +182,19 @@ def _problems_of_sides(declared: DeclaredComponent, bolt: StatefulBolt) -> Itera
             yield f"side_inputs has {side!r:.80}, but it subscribes to {named(inputs)}: name one of these"
     if sides and not _main_sources(declared):
         yield "all its inputs are side inputs, so its watermark would never move: take one out of side_inputs"
+
+
+def _problems_of_fields(declared: DeclaredComponent, known: Mapping[str, DeclaredComponent]) -> Iterator[str]:
+    """What is wrong with the field that an aggregate reads, and with those that it emits."""
+    combiner = combiner_of(declared.snapshot.original)
+    for subscription in declared.subscriptions if combiner is not None and combiner.field else ():
+        source = known.get(str(subscription.source))
+        stream = source.streams.get(subscription.stream) if source is not None else None
+        if combiner is not None and stream is not None and combiner.field not in stream.fields:
+            yield f"it reads the field {combiner.field!r}, but '{subscription.source}' emits {list(stream.fields)}"
+    for stream in declared.streams.values():
+        if stream.fields and stream.fields[-1] in stream.fields[:-1]:
+            yield f"both its key and its result have the field {stream.fields[-1]!r}: rename the result with output="
 
 
 def _main_sources(declared: DeclaredComponent) -> list[str]:

@@ -12,6 +12,7 @@ DEFAULT = "default"
 LATE = "late"
 DEAD_LETTERS = "dead_letters"
 DEAD_LETTER_FIELDS = ("message_id", "stream", "values", "retries", "reason")
+KEY_FIELDS = "*key"  # in the outputs of an `Aggregate`, stands for the fields by which it is grouped
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}", re.ASCII)
 NAME_RULE = "[A-Za-z0-9][A-Za-z0-9_.-]{0,63}"
@@ -92,6 +93,14 @@ def _stream(name: str, declared: object, problems: list[str]) -> StreamPlan:
         if not wrong:
             return StreamPlan(tuple(fields), direct)
     return StreamPlan((), direct)
+
+
+def with_key_fields(streams: Mapping[str, StreamPlan], key: Sequence[str]) -> dict[str, StreamPlan]:
+    """The streams of a bolt, with the fields of its key in the place of KEY_FIELDS."""
+    return {
+        name: StreamPlan((*key, *one.fields[1:]), one.direct) if one.fields[:1] == (KEY_FIELDS,) else one
+        for name, one in streams.items()
+    }
 
 
 def is_field(name: object) -> bool:

@@ -15,8 +15,9 @@ from rainband.config.settings import Config
 from rainband.errors import InvalidTopology, did_you_mean
 from rainband.groupings.hashing import HASH_VERSION
 from rainband.groupings.key_groups import groups_for
-from rainband.groupings.specs import DIRECT, KEYED_KINDS
+from rainband.groupings.specs import DIRECT, FIELDS, GLOBAL, KEYED_KINDS
 from rainband.topology import stateful
+from rainband.topology.combining import combiner_of
 from rainband.topology.components import MailboxBolt, Sink, can_seek, input_of, operator_of
 from rainband.topology.declared import Declaration, DeclaredComponent, Subscription
 from rainband.topology.inspection import UNTRACKED
@@ -31,7 +32,7 @@ from rainband.topology.plan import (
     StreamPlan,
     key_groups,
 )
-from rainband.topology.streams import DEAD_LETTERS, LATE, NAME_RULE, is_name
+from rainband.topology.streams import DEAD_LETTERS, LATE, NAME_RULE, is_name, with_key_fields
 
 TASKS_MAX = 100_000
 COMPONENTS_MAX = 10_000
@@ -40,6 +41,7 @@ TICK = "topology.tick.tuple.freq.secs"
 
 def plan_of(declaration: Declaration) -> Plan:
     """The plan of a declaration. Raises InvalidTopology with all problems, in the order of the declarations."""
+    declaration = replace(declaration, components=tuple(map(_with_key_fields, declaration.components)))
     problems = list(stateful.problems_of_topology(declaration))
     declaration = with_letters(declaration)
     problems += _problems(declaration)
@@ -61,6 +63,11 @@ def plan_of(declaration: Declaration) -> Plan:
         packages={"cloudpickle": cloudpickle.__version__, "msgspec": msgspec.__version__, "rainband": VERSION},
         hash_version=HASH_VERSION,
     )
+
+
+def _with_key_fields(declared: DeclaredComponent) -> DeclaredComponent:
+    key = next((one.fields for one in declared.subscriptions if one.kind == FIELDS and not one.problem), ())
+    return replace(declared, streams=with_key_fields(declared.streams, key))
 
 
 def with_letters(declaration: Declaration) -> Declaration:
@@ -228,6 +235,8 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
     tracked = config["topology.acker.executors"] != 0
     component = declared.snapshot.original
     operator, sides = operator_of(component), stateful.side_inputs_of(component)
+    combiner = combiner_of(component)
+    layout = {"aggregate": str(combiner.kind)} if combiner is not None and combiner.kind != "custom" else {}
     return ComponentPlan(
         id=declared.id,
         kind=declared.kind,
@@ -236,6 +245,8 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
             InputPlan(
                 s.source, s.stream, s.kind, tuple(s.fields), s.custom.digest if s.custom else "",
                 is_side=(s.source, s.stream) in sides,
+                combines=combiner is not None and s.kind in (FIELDS, GLOBAL) and s.stream not in (LATE, DEAD_LETTERS)
+                and (s.source, s.stream) not in sides,
             )
             for s in declared.subscriptions
         ]),
@@ -253,7 +264,7 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
         dated=stateful.is_dated(component),
         states=stateful.states_of(component),
         has_records=operator is not None,
-        layout={} if operator is None else operator.layout(),
+        layout=layout if operator is None else operator.layout(),
         replaces_rows=isinstance(component, Sink) and bool(component.key),
         state_kinds=stateful.state_kinds_of(component),
         sink_key=tuple(component.key) if isinstance(component, Sink) else None,

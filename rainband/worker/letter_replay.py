@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 from rainband.errors import Refused, describe_error
 from rainband.records.letters import Replayed, ReplayLetters, ReplayProgress
+from rainband.topology.plan import PARTIAL_FIELDS
 from rainband.topology.streams import DEAD_LETTERS
 from rainband.topology.tuples import make_tuple
 from rainband.worker.flow.spout_turns import time_of
@@ -108,7 +109,9 @@ class LetterReplays:
             fields = local_task.runner.emitter.plain_output(letter.stream).source.fields
             spout.reliable.letters.replay(kept.id, rows_of(local_task, letter, fields), letter.stream)
             return
-        if bolt is None or letter.consumer:
+        if letter.fields[-2:] == PARTIAL_FIELDS:
+            self.send_partial(local_task, letter, kept.at, self.watermarks)
+        elif bolt is None or letter.consumer:
             self.send(local_task, letter, self.watermarks)
         elif letter.timer is not None:
             bolt.runner.replay_timer(letter)
@@ -142,6 +145,18 @@ class LetterReplays:
             emitter.deliver(out, row, picked, tree)
         if tree is not None:
             emitter.run_queue.release(tree)
+
+    def send_partial(self, local_task: LocalTask, letter: Letter, given_up_at: float, watermarks: WorkerWatermarks) -> None:
+        """Give the partial result of several rows to its bolt again."""
+        wiring, bolt = self.wiring, letter.consumer or local_task.component
+        streams = wiring.plan.partial_streams_of(bolt)
+        number = next((one for one in streams if len(wiring.plan.fields_of(one)) == len(letter.values)), None)
+        if number is None or letter.consumer:
+            raise Refused(f"it stands for {letter.values[-1]} rows, which '{bolt}' cannot take in that form")
+        source = wiring.source(number, wiring.plan.tasks[streams[number].component][0])
+        time = (given_up_at if letter.time is None else letter.time,) * source.timed
+        tup = make_tuple((*letter.values, *time), source, None)
+        wiring.local_bolts[local_task.task].runner.take_back([tup], watermarks.hold_back(local_task.task))
 
     def has_saved(self, task: int, version: int) -> bool:
         """Whether a crash would no longer bring back the letters that were replayed up to this version of the store."""

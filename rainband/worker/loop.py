@@ -102,6 +102,9 @@ class WorkerLoop:
         # This comes before the spouts run, because each finished tree makes room under the pending limit.
         self.tracker.process_trees()
         more = self.spouts_wait(now) or self.run_spouts(now)
+        partials_at = NEVER
+        if run_queue.partials.rows > 0:
+            partials_at = run_queue.partials.step(worker.clock.now(), more or received or run_queue.ready_count > 0)
         if self.has_state and worker.keeper.advance_watermarks(now):
             more = True
         if worker.probes.is_busy:
@@ -118,7 +121,7 @@ class WorkerLoop:
             deadline = now
         elif deadline > now:
             deadline = min(min(deadline, self.timer_at), min(self.wake_at, links.next_at))
-            deadline = min(deadline, worker.offloop.deadline())
+            deadline = min(min(deadline, partials_at), worker.offloop.deadline())
         # Read the clock again, because the pass itself may have taken long, and that counts as a stall.
         self.stalls.paused(worker.clock.now(), deadline)
         return deadline

@@ -19,6 +19,7 @@ from rainband.groupings.specs import ALL, CUSTOM, FIELDS, GLOBAL, KEYED_KINDS, L
 from rainband.metrics.histogram import Histogram
 from rainband.metrics.keys import HotKeys
 from rainband.state.tables import Call
+from rainband.topology.combining import Combiner, combiner_of
 from rainband.topology.components import (
     Bolt,
     MailboxBolt,
@@ -34,6 +35,7 @@ from rainband.topology.plan import ACKER, ComponentPlan, InputPlan, Plan
 from rainband.topology.stateful import FAILS, FAILS_WITHOUT_STATE
 from rainband.topology.tuples import Source
 from rainband.watermarks.progress import SpoutProgress
+from rainband.worker.flow.combining import CombiningTarget, Merging
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter, SpoutEmitter
 from rainband.worker.flow.outbox import Outbox
 from rainband.worker.flow.outputs import OutputStream, Route
@@ -68,6 +70,8 @@ from rainband.worker.tasks.stateful import StatefulTask
 from rainband.worker.tasks.transactions import TransactionEmitter
 from rainband.worker.trees.pending_limit import PendingLimit
 from rainband.worker.trees.tracker import TreeTracker
+
+DEBUG = "topology.debug"
 
 
 class Wiring:
@@ -127,9 +131,12 @@ class Wiring:
         self.queues: dict[str, dict[int, Histogram]] = {}
         # By the id of the edge, which lives as long as this object.
         self.shared_choosers: dict[int, Chooser] = {}
+        self.combiners: dict[str, Combiner | None] = {}  # of the bolts that tasks here send to
         self.executor_of: dict[int, int] = {}
         self.streams = plan.stream_names
-        self.stream_numbers: dict[tuple[str, str], int] = {pair: number for number, pair in enumerate(self.streams)}
+        self.stream_numbers: dict[tuple[str, str], int] = {
+            pair: number for number, pair in enumerate(self.streams) if number not in plan.partial_streams
+        }
         self.targets: dict[int, Target] = {
             # There is a target for every task of the topology, because any of them may move here or away.
             task: Target(task, self.credit_limit, run_queue) for ids in plan.tasks.values() for task in ids
@@ -150,15 +157,14 @@ class Wiring:
     def source(self, number: int, task: int) -> Source:
         """The source of a tuple that another worker sent, from the stream's number and the emitting task."""
         component, stream = self.streams[number]
-        fields = self.plan.components[component].streams[stream].fields
+        fields = self.plan.fields_of(number)
         return Source(component, stream, task, fields, number, component in self.plan.timed, self.wall)
 
     def width(self, number: int) -> int:
         """How many fields stream `number` has, or -1 if there is no such stream."""
         if not 0 <= number < len(self.streams):
             return -1
-        component, stream = self.streams[number]
-        return len(self.plan.components[component].streams[stream].fields) + (component in self.plan.timed)
+        return len(self.plan.fields_of(number)) + (self.streams[number][0] in self.plan.timed)
 
     def tuples_between_workers_max(self) -> int:
         """How many tuples may be in transit between two workers. It is limited by credit, and by two per pending tree.
@@ -201,7 +207,7 @@ class Wiring:
         )  # fmt: skip
         setup.letters.keeping = self.keeping(local_task, component)
         instruments = self.instruments
-        if context.config["topology.debug"]:
+        if context.config[DEBUG]:
             instruments = TupleLog(instruments, self.errors.mask, local_task.outputs)
         if isinstance(local_task, LocalSpout):
             self.add_spout(local_task, setup, instruments)
@@ -300,6 +306,10 @@ class Wiring:
             instruments, self.counts_every_try(local_task.instance), local_task.context.config["topology.batch.size"],
             partial(self.offloop.make_stateful_task, local_task.instance, executor) if blocks else None,
         )  # fmt: skip
+        partial_streams = self.plan.partial_streams_of(component.id)
+        if partial_streams and (combiner := combiner_of(local_task.instance)) is not None:
+            merging = Merging(task.execute, combiner, min(partial_streams), local_task.context.metrics)
+            task.execute = merging.execute
         patience_s = float(local_task.context.config["topology.batch.timeout.ms"]) / 1000.0
         if task.execute_batch is not None:
             with_batches(task, task.batch_size, patience_s)
@@ -394,6 +404,9 @@ class Wiring:
                 fields = self.plan.components[source.component].streams[source.stream].fields
                 number = self.stream_numbers[source.component, source.stream]
                 found[number] = tuple([fields.index(name) for name in source.fields])
+        for number, source in self.plan.partial_streams_of(component.id).items():
+            if source.kind in KEYED_KINDS:
+                found[number] = tuple(range(len(source.fields)))
         return found
 
     def outputs(
@@ -403,7 +416,7 @@ class Wiring:
         for stream, plan in component.streams.items():
             source = self.source(self.stream_numbers[local_task.component, stream], local_task.task)
             routes = [
-                self.route(local_task, edge, subscription, local)
+                self.combining(self.route(local_task, edge, subscription, local), subscription, source)
                 for edge, subscription in self.edges_of(local_task.component, stream, gate)
             ]
             outputs[stream] = OutputStream(source, plan.direct, routes)
@@ -457,8 +470,29 @@ class Wiring:
             edge.choosers.append(chooser)
         return Route(edge, chooser)
 
+    def combining(self, route: Route, subscription: InputPlan, source: Source) -> Route:
+        """The route, with targets that combine the rows of each key if its bolt allows that."""
+        bolt = route.edge.consumer
+        # The log of `topology.debug` shows each row where it is executed.
+        if not subscription.combines or subscription.cyclic or self.config_of(self.plan.components[bolt])[DEBUG]:
+            return route
+        if bolt not in self.combiners:
+            self.combiners[bolt] = combiner_of(self.load(bolt))
+        if (combiner := self.combiners[bolt]) is None:
+            return route
+        number = next(number for number, one in self.plan.partial_streams_of(bolt).items() if one == subscription)
+        positions = tuple([source.index[name] for name in subscription.fields])
+        parts = self.run_queue.partials, combiner, source, self.source(number, source.task), positions
+        targets = [CombiningTarget(target, *parts, self.pickle_types) for target in route.targets]
+        if self.instruments is not None:
+            for target in targets:
+                target.record = self.instruments.wrap_execute(bolt, target.task, lambda tups: None)
+        route.targets = [*targets]
+        return route
+
     def remove_task(self, task: int) -> LocalTask | None:
         """Remove a task. The caller closes the instance, and forwards the rest of its inbox."""
+        self.run_queue.partials.flush()
         self.tracker.ledgers.pop(task, None)
         self.tracker.spouts.pop(task, None)
         self.tracker.due_trees.pop(task, None)

@@ -337,7 +337,7 @@ class Worker:
         component, stream = self.wiring.streams[batch.stream_number]
         where = f"'{component}' emitted on stream '{stream}'"
         if error.field is not None:
-            where += f", field '{self.plan.components[component].streams[stream].fields[error.field]}'"
+            where += f", field '{self.plan.fields_of(batch.stream_number)[error.field]}'"
         refused = ValueRefused(f"{where}: {error.reason}", error.fix)
         task, tree = batch.source_task_at(position), batch.anchors[position]
         self.user_errors.report(task, refused, None)

@@ -266,7 +266,7 @@ class Redistribution:
                 if source.kind == ALL and len(tasks) != len(self.old.tasks[before]):
                     return tasks if index == 0 else []
                 if source.kind == FIELDS:
-                    fields = self.new.components[component].streams[stream].fields
+                    fields = self.new.fields_of(found[0])
                     key = tuple([found[2][fields.index(field)] for field in source.fields])
                     return [self.task_of_key(name, key[0] if len(key) == 1 else key)]
         return [tasks[index % len(tasks)]]
@@ -296,6 +296,8 @@ class Redistribution:
         source, stream = self.old.stream_names[number]
         if (source, "") in self.mapping.dropped:
             return None
+        if number in self.old.partial_streams:
+            return self._new_partials(before, number)
         fields = self.old.components[source].streams[stream].fields
         known = [(self.mapping.component(each.component), each.stream) for each in self.old.components[before].inputs]
         inputs = {
@@ -316,6 +318,16 @@ class Redistribution:
         if pair[0] in self.new.timed:
             positions.append(len(fields) if source in self.old.timed else NO_TIME)
         return self.new.stream_names.index(pair), self.new.tasks[pair[0]], positions
+
+    def _new_partials(self, before: str, number: int) -> NewInput | None:
+        """The stream for partial results that waited in a bolt. Any of its inputs will do, as they have only a key."""
+        width = len(self.old.fields_of(number))
+        for new, source in self.new.partial_streams_of(self.claims.component(before)).items():
+            if len(self.new.fields_of(new)) == width:
+                time_at = width if self.old.stream_names[number][0] in self.old.timed else NO_TIME
+                positions = [*range(width), *[time_at] * (source.component in self.new.timed)]
+                return new, self.new.tasks[source.component], positions
+        return None
 
 
 def positions_of(old: tuple[str, ...], new: tuple[str, ...]) -> list[int]:

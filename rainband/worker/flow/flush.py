@@ -76,6 +76,7 @@ class Flusher:
         """Send a checkpoint's barrier to all other workers, and return their addresses."""
         # Everything emitted so far must be in front of the barrier, including tuples that wait for credit or a fuller
         # frame. So their receivers save them, because a host cannot read the files of another.
+        self.run_queue.partials.flush()
         while True:  # a tuple that cannot be sent leaves a dead letter to send
             for target in list(self.run_queue.overflowing.values()):
                 target.drain_overflow(beyond_credit=True)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from mypy_extensions import i64
 
 from rainband.acker.tree import Tree, TreeGroup
+from rainband.worker.flow.combining import HeldPartials
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.receive_credit import ReceiveCredit
 from rainband.worker.flow.targets import BackPressureGate, Target
@@ -61,6 +62,7 @@ class RunQueue:
         self.grants: list[ReceiveCredit] = []  # credit that must be sent
         self.outboxes: list[Outbox] = []
         self.overflowing: dict[int, Target] = {}  # targets whose tuples wait for credit, by task
+        self.partials = HeldPartials()
         self.current_task = memoryview(bytearray(8)).cast("q")
 
     def mark_ready(self, runner: TaskRunner) -> None:

@@ -277,7 +277,7 @@ def task_towards(address: str, tasks: list[LocalTask]) -> int:
     """A task here that sends tuples to the worker at `address`, or any task if only acks go there."""
     for local_task in tasks:
         for out in local_task.outputs.values():
-            for target in [target for route in out.routes for target in route.targets]:
+            for target in [target for route in out.routes for target in route.edge.targets]:
                 if target.outbox is not None and target.outbox.address == address:
                     return local_task.task
     return tasks[0].task if tasks else 0

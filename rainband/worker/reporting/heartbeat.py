@@ -48,8 +48,9 @@ def held_errors(wiring: Wiring) -> tuple[HeldErrors, ...]:
 
 
 def tuples_in_flight(wiring: Wiring) -> int:
-    """How many tuples are queued in this worker, in a call, or wait for credit."""
+    """How many tuples are queued in this worker, in a call, or wait for credit or for more rows of their key."""
     overflow = sum(len(target.overflow) for target in wiring.run_queue.overflowing.values())
+    overflow += int(wiring.run_queue.partials.rows)
     return sum(bolt.queued for bolt in wiring.bolts()) + wiring.offloop.in_flight + overflow
 
 

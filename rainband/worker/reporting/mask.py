@@ -13,7 +13,7 @@ from itertools import takewhile
 from typing import Any
 
 from rainband.models import family_of, field_names
-from rainband.topology.plan import Plan
+from rainband.topology.plan import PARTIAL_FIELDS, Plan
 from rainband.topology.streams import DEAD_LETTERS, LATE
 from rainband.topology.tuples import Tuple
 
@@ -48,6 +48,7 @@ class Mask:
         if not self.names:
             return self.names
         others = {"values", "reason"} if stream in (DEAD_LETTERS, LATE) else {"raw"} if fields == ("raw",) else set()
+        others |= {PARTIAL_FIELDS[0]} & {*fields}
         return self.names | others | ({"key"} if fields in KEYED_ELEMENTS else set())
 
     def value(self, value: Any, found: list[Any] | None = None, depth: int = 0) -> Any:

@@ -17,7 +17,9 @@ from rainband.clock import Clock
 from rainband.errors import UsageError
 from rainband.records.questions import AskTuples, TappedTuple, TappedTuples
 from rainband.topology.conditions import Condition
+from rainband.topology.plan import PARTIAL_FIELDS
 from rainband.topology.tuples import Tuple
+from rainband.worker.flow.combining import CombiningTarget
 from rainband.worker.reporting.mask import MASKED, Mask
 from rainband.worker.reporting.tuple_log import observed
 from rainband.worker.tasks.binding import bind_methods
@@ -129,6 +131,8 @@ class Taps:
                 self._watch_emits(local_task, tap, now)
             elif local_task.component == tap.component and (bolt := self._bolts.get(local_task.task)) is not None:
                 bolt.runner.tap = partial(self._received, bolt)
+            if not tap.emitted:
+                self._watch_combining(local_task, tap.component)
         return tap.take(question.token)
 
     def _watch_emits(self, local_task: LocalTask, tap: WorkerTap, now: float) -> None:
@@ -144,13 +148,30 @@ class Taps:
         tell = partial(self._emitted, local_task)
         bind_methods(instance, {name: tapped(emit, name, tell) for name, emit in before.items()})
 
+    def _watch_combining(self, sender: LocalTask, bolt: str) -> None:
+        """Let a sender show the rows that it combines, because the bolt gets only their partial results."""
+        routes = [route for out in sender.outputs.values() for route in out.routes if route.edge.consumer == bolt]
+        for target in [target for route in routes for target in route.targets]:
+            if isinstance(target, CombiningTarget):
+                target.watch = partial(self._combined, bolt, target)
+
+    def _combined(self, bolt: str, target: CombiningTarget, tups: list[Tuple]) -> None:
+        if not self._show_input(bolt, target.task, tups):
+            target.watch = None
+
     def _received(self, local_task: LocalBolt, tups: list[Tuple]) -> None:
-        now = self._clock.now()
-        taps = self._open_taps(local_task.component, False, now)
-        for tap in taps:
-            tap.see(local_task.task, tups, now)
-        if not taps:
+        if any(source.combines for source in local_task.context._plan.components[local_task.component].inputs):
+            tups = [tup for tup in tups if tup.fields[-2:] != PARTIAL_FIELDS]
+        if not self._show_input(local_task.component, local_task.task, tups):
             local_task.runner.tap = None
+
+    def _show_input(self, bolt: str, task: int, tups: list[Tuple]) -> bool:
+        """Returns whether any tap is still open."""
+        now = self._clock.now()
+        taps = self._open_taps(bolt, False, now)
+        for tap in taps:
+            tap.see(task, tups, now)
+        return bool(taps)
 
     def _emitted(self, local_task: LocalTask, stream: str, values: Any) -> None:
         """Pass an emit to the taps. Wrapping doubles the cost of emits, so unwrap them when no tap needs them."""

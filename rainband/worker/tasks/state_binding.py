@@ -42,6 +42,8 @@ class Inputs:
                 self.key_fields[number] = ()
             elif source.kind == ALL:
                 broadcasts.add(number)
+        for number, source in plan.partial_streams_of(component.id).items():
+            self.key_fields[number] = tuple(range(len(source.fields)))
         self.broadcasts = frozenset(broadcasts)
 
 

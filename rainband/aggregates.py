@@ -1,0 +1,203 @@
+"""Bolts that keep one result per key: `Count`, `Sum`, `Min`, `Max`, `Mean`, and `Aggregate` for your own.
+
+    builder.set_bolt("count", Count(), parallelism=3).fields_grouping("split", ["word"])
+
+Such a bolt emits the fields of its key, and `value`. Its senders combine the rows of each key, so at high rates it
+skips updates. The last update of a key is always emitted.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from decimal import Decimal
+from typing import Any
+
+from rainband.errors import InvalidTopology, ValueRefused
+from rainband.topology.combining import Combiner
+from rainband.topology.components import StatefulBolt
+from rainband.topology.state import State
+from rainband.topology.streams import KEY_FIELDS, is_field
+from rainband.topology.tuples import Tuple
+
+__all__ = ["Aggregate", "Count", "Max", "Mean", "Min", "Sum"]
+
+
+class Aggregate(StatefulBolt, ABC):
+    """Keeps a total per key, and emits the key's fields and `output`. Define `start`, `add` and `merge`.
+
+    Senders call `start` and `add` on copies of the bolt that are not prepared. So these must depend only on their
+    arguments and on what `__init__` has set, and the order of the rows must not matter.
+    """
+
+    outputs = (KEY_FIELDS, "value")
+    value: State[Any] = State(None)
+    """The total of the key, or None before its first row."""
+
+    def __init__(self, *, output: str = "value") -> None:
+        self.outputs = (KEY_FIELDS, output)
+
+    @abstractmethod
+    def start(self) -> Any:
+        """Return the total of no rows. Merging it with another total must not change that one."""
+
+    @abstractmethod
+    def add(self, total: Any, tup: Tuple) -> Any:
+        """Return the total with one more row. It may change `total`. If it raises, the row becomes a dead letter."""
+
+    @abstractmethod
+    def merge(self, total: Any, other: Any) -> Any:
+        """Return the total of the rows of both. It may change `total`."""
+
+    def result(self, total: Any) -> Any:
+        """Return the value to emit. By default it is the total itself."""
+        return total
+
+    def execute(self, tup: Tuple) -> None:
+        """Add a row that its sender has not combined. If you override this, no rows are combined."""
+        total = self.value
+        self.value = total = self.add(self.start() if total is None else total, tup)
+        self.emit([*self.key, self.result(total)])
+
+    def _receive(self, partial: Any) -> None:
+        total = self.value
+        self.value = total = self.merge(self.start() if total is None else total, partial)
+        self.emit([*self.key, self.result(total)])
+
+    def __combiner__(self) -> Combiner | None:
+        if type(self).execute is not Aggregate.execute:
+            return None
+        return Combiner("custom", self._receive, start=self.start, add=self.add)
+
+
+class _BuiltIn(Aggregate):
+    """Senders compute its `kind` without calling it, unless a subclass has changed what it computes."""
+
+    kind: Any
+    field = ""
+
+    def __combiner__(self) -> Combiner | None:
+        original = next(base for base in type(self).__mro__ if base.__module__ == __name__ and "kind" in vars(base))
+        if all(getattr(type(self), name) is getattr(original, name) for name in ("start", "add", "merge", "execute")):
+            return Combiner(self.kind, self._receive, self.field)
+        return super().__combiner__()
+
+
+class Count(_BuiltIn):
+    """Counts the rows of each key."""
+
+    kind = "count"
+
+    def start(self) -> int:
+        """No rows."""
+        return 0
+
+    def add(self, total: int, tup: Tuple) -> int:
+        """One more row."""
+        return total + 1
+
+    def merge(self, total: int, other: int) -> int:
+        """The sum of both counts."""
+        return total + other
+
+
+class _OfField(_BuiltIn):
+    def __init__(self, field: str, *, output: str = "value") -> None:
+        super().__init__(output=output)
+        if not is_field(field):
+            name = type(self).__name__
+            raise InvalidTopology(
+                f"{name}({field!r:.80}) does not name a field", f'Write, for example, {name}("cents")'
+            )
+        self.field = field
+
+    def _value_of(self, tup: Tuple) -> Any:
+        value = tup[self.field]
+        if getattr(value, "shape", None) == () and value.dtype.kind in "biuf":
+            value = value.item()  # NumPy's numbers overflow
+        # NaN would spoil a sum for ever, and make a minimum depend on the order of the rows.
+        if value is None or value != value:
+            fix = "Leave such rows out in a bolt before it, or give them a value"
+            raise ValueRefused(f"{type(self).__name__} got {value!r} in the field '{self.field}'", fix)
+        return value
+
+
+class Sum(_OfField):
+    """Adds up the numbers in `field`. A row with None, NaN or something that is no number becomes a dead letter."""
+
+    kind = "sum"
+
+    def start(self) -> Any:
+        """Zero."""
+        return 0
+
+    def add(self, total: Any, tup: Tuple) -> Any:
+        """The sum with the row's number."""
+        return _plus(total, self._value_of(tup))
+
+    def merge(self, total: Any, other: Any) -> Any:
+        """The sum of both."""
+        return _plus(total, other)
+
+
+class Mean(_OfField):
+    """The mean of the numbers in `field`. Its state is their sum and their count. It refuses the same as `Sum`."""
+
+    kind = "mean"
+
+    def start(self) -> tuple[Any, int]:
+        """The sum and the count of no rows."""
+        return 0, 0
+
+    def add(self, total: tuple[Any, int], tup: Tuple) -> tuple[Any, int]:
+        """The sum and the count with the row's number."""
+        return _plus(total[0], self._value_of(tup)), total[1] + 1
+
+    def merge(self, total: tuple[Any, int], other: tuple[Any, int]) -> tuple[Any, int]:
+        """The sum and the count of both."""
+        return _plus(total[0], other[0]), total[1] + other[1]
+
+    def result(self, total: tuple[Any, int]) -> Any:
+        """The sum divided by the count."""
+        return total[0] / total[1]
+
+
+class _Extreme(_OfField):
+    def start(self) -> Any:
+        """None, which stands for no value."""
+        return None
+
+    def add(self, total: Any, tup: Tuple) -> Any:
+        """The total or the row's value."""
+        value = self._value_of(tup)
+        # A first value that cannot be compared must fail now. Otherwise all later ones would.
+        return self.merge(value if total is None else total, value)
+
+
+class Min(_Extreme):
+    """The lowest value in `field`. None, NaN and a value that cannot be compared with it become dead letters."""
+
+    kind = "min"
+
+    def merge(self, total: Any, other: Any) -> Any:
+        """The lower of both."""
+        return other if total is None else total if other is None else min(total, other)
+
+
+class Max(_Extreme):
+    """The highest value in `field`. It refuses the same as `Min`."""
+
+    kind = "max"
+
+    def merge(self, total: Any, other: Any) -> Any:
+        """The higher of both."""
+        return other if total is None else total if other is None else max(total, other)
+
+
+def _plus(one: Any, other: Any) -> Any:
+    """Python refuses to add a Decimal and a float. Then the order of the rows would decide which of them count."""
+    try:
+        return one + other
+    except TypeError:
+        if isinstance(one, Decimal | float) and isinstance(other, Decimal | float):
+            return float(one) + float(other)
+        raise
