@@ -109,6 +109,7 @@ class _OfField(_BuiltIn):
                 f"{name}({field!r:.80}) does not name a field", f'Write, for example, {name}("cents")'
             )
         self.field = field
+        self.required_input_fields = (field,)
 
     def _value_of(self, tup: Tuple) -> Any:
         value = tup[self.field]

@@ -20,6 +20,8 @@ class Combiner:
 
     A `kind` other than "custom" reads the numbers in `field`. Its partial result is a number, or for "mean" the sum
     and the count. That of "custom" is `add(... add(start(), first) ..., last)`, computed in the sender's worker.
+    Inputs that lack `field` are not combined. With `span(time)`, which returns the start and the end of the period
+    that a time is in, only rows of the same period are.
     """
 
     kind: Literal["count", "sum", "min", "max", "mean", "custom"]
@@ -27,6 +29,7 @@ class Combiner:
     field: str = ""
     start: Callable[[], Any] | None = None
     add: Callable[[Any, Tuple], Any] | None = None
+    span: Callable[[float], tuple[float, float]] | None = None
 
 
 def combiner_of(component: object) -> Combiner | None:

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
-from rainband.topology.combining import combiner_of
 from rainband.topology.components import (
     WAITING_RUNTIME,
     MailboxBolt,
@@ -186,12 +185,14 @@ def _problems_of_sides(declared: DeclaredComponent, bolt: StatefulBolt) -> Itera
 
 def _problems_of_fields(declared: DeclaredComponent, known: Mapping[str, DeclaredComponent]) -> Iterator[str]:
     """What is wrong with the field that an aggregate reads, and with those that it emits."""
-    combiner = combiner_of(declared.snapshot.original)
-    for subscription in declared.subscriptions if combiner is not None and combiner.field else ():
+    bolt = declared.snapshot.original
+    needed = getattr(bolt, "required_input_fields", ()) if hasattr(bolt, "__combiner__") else ()
+    for subscription in declared.subscriptions:
         source = known.get(str(subscription.source))
         stream = source.streams.get(subscription.stream) if source is not None else None
-        if combiner is not None and stream is not None and combiner.field not in stream.fields:
-            yield f"it reads the field {combiner.field!r}, but '{subscription.source}' emits {list(stream.fields)}"
+        for name in needed:
+            if stream is not None and name not in stream.fields:
+                yield f"it reads the field {name!r}, but '{subscription.source}' emits {list(stream.fields)}"
     for stream in declared.streams.values():
         if stream.fields and stream.fields[-1] in stream.fields[:-1]:
             yield f"both its key and its result have the field {stream.fields[-1]!r}: rename the result with output="

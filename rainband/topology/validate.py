@@ -17,7 +17,7 @@ from rainband.groupings.hashing import HASH_VERSION
 from rainband.groupings.key_groups import groups_for
 from rainband.groupings.specs import DIRECT, FIELDS, GLOBAL, KEYED_KINDS
 from rainband.topology import stateful
-from rainband.topology.combining import combiner_of
+from rainband.topology.combining import Combiner, combiner_of
 from rainband.topology.components import MailboxBolt, Sink, can_seek, input_of, operator_of
 from rainband.topology.declared import Declaration, DeclaredComponent, Subscription
 from rainband.topology.inspection import UNTRACKED
@@ -48,7 +48,8 @@ def plan_of(declaration: Declaration) -> Plan:
     if problems:
         raise InvalidTopology(problems)
     config = Config(declaration.config)
-    plans = {declared.id: _component(declared, config) for declared in declaration.components}
+    known = {declared.id: declared for declared in declaration.components}
+    plans = {declared.id: _component(declared, config, known) for declared in declaration.components}
     if config["topology.acker.executors"]:
         count = config["topology.acker.executors"]
         plans[ACKER] = ComponentPlan(ACKER, "system", {}, (), count, count, key_groups(count))
@@ -226,7 +227,13 @@ def _problems_of_fit(subscription: Subscription, stream: StreamPlan) -> Iterator
             yield f"there is no field {_shown(field)} in stream '{subscription.stream}'. {hint}"
 
 
-def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
+def _combines(combiner: Combiner, subscription: Subscription, known: Mapping[str, DeclaredComponent]) -> bool:
+    if subscription.kind not in (FIELDS, GLOBAL) or subscription.stream in (LATE, DEAD_LETTERS):
+        return False
+    return not combiner.field or combiner.field in known[subscription.source].streams[subscription.stream].fields
+
+
+def _component(declared: DeclaredComponent, config: Config, known: Mapping[str, DeclaredComponent]) -> ComponentPlan:
     layered = Config.layer(config.plain(), declared.config)
     cap = layered["topology.max.task.parallelism"]
     executors = min(declared.parallelism, cap) if cap else declared.parallelism
@@ -245,8 +252,7 @@ def _component(declared: DeclaredComponent, config: Config) -> ComponentPlan:
             InputPlan(
                 s.source, s.stream, s.kind, tuple(s.fields), s.custom.digest if s.custom else "",
                 is_side=(s.source, s.stream) in sides,
-                combines=combiner is not None and s.kind in (FIELDS, GLOBAL) and s.stream not in (LATE, DEAD_LETTERS)
-                and (s.source, s.stream) not in sides,
+                combines=combiner is not None and (s.source, s.stream) not in sides and _combines(combiner, s, known),
             )
             for s in declared.subscriptions
         ]),

@@ -146,7 +146,7 @@ class LetterReplays:
         if tree is not None:
             emitter.run_queue.release(tree)
 
-    def send_partial(self, local_task: LocalTask, letter: Letter, given_up_at: float, watermarks: WorkerWatermarks) -> None:
+    def send_partial(self, local_task: LocalTask, letter: Letter, kept_at: float, watermarks: WorkerWatermarks) -> None:
         """Give the partial result of several rows to its bolt again."""
         wiring, bolt = self.wiring, letter.consumer or local_task.component
         streams = wiring.plan.partial_streams_of(bolt)
@@ -154,7 +154,7 @@ class LetterReplays:
         if number is None or letter.consumer:
             raise Refused(f"it stands for {letter.values[-1]} rows, which '{bolt}' cannot take in that form")
         source = wiring.source(number, wiring.plan.tasks[streams[number].component][0])
-        time = (given_up_at if letter.time is None else letter.time,) * source.timed
+        time = (kept_at if letter.time is None else letter.time,) * source.timed
         tup = make_tuple((*letter.values, *time), source, None)
         wiring.local_bolts[local_task.task].runner.take_back([tup], watermarks.hold_back(local_task.task))
 

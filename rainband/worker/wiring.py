@@ -72,6 +72,7 @@ from rainband.worker.trees.pending_limit import PendingLimit
 from rainband.worker.trees.tracker import TreeTracker
 
 DEBUG = "topology.debug"
+Siblings = dict[int, list[CombiningTarget]]  # those of one sending task, by receiving task
 
 
 class Wiring:
@@ -413,12 +414,13 @@ class Wiring:
         self, local_task: LocalTask, component: ComponentPlan, gate: BackPressureGate, local: frozenset[int]
     ) -> dict[str, OutputStream]:
         outputs: dict[str, OutputStream] = {}
+        siblings: Siblings = {}
         for stream, plan in component.streams.items():
             source = self.source(self.stream_numbers[local_task.component, stream], local_task.task)
-            routes = [
-                self.combining(self.route(local_task, edge, subscription, local), subscription, source)
-                for edge, subscription in self.edges_of(local_task.component, stream, gate)
-            ]
+            routes = []
+            for edge, subscription in self.edges_of(local_task.component, stream, gate):
+                routes.append(self.route(local_task, edge, subscription, local))
+                self.combine(routes[-1], subscription, local_task.task, siblings)
             outputs[stream] = OutputStream(source, plan.direct, routes)
         return outputs
 
@@ -470,25 +472,26 @@ class Wiring:
             edge.choosers.append(chooser)
         return Route(edge, chooser)
 
-    def combining(self, route: Route, subscription: InputPlan, source: Source) -> Route:
-        """The route, with targets that combine the rows of each key if its bolt allows that."""
+    def combine(self, route: Route, subscription: InputPlan, task: int, siblings: Siblings) -> None:
+        """Give the route targets that combine the rows of each key, if its bolt allows that."""
         bolt = route.edge.consumer
+        numbers = {one: number for number, one in self.plan.partial_streams_of(bolt).items()}
         # The log of `topology.debug` shows each row where it is executed.
-        if not subscription.combines or subscription.cyclic or self.config_of(self.plan.components[bolt])[DEBUG]:
-            return route
+        if not numbers or subscription.cyclic or self.config_of(self.plan.components[bolt])[DEBUG]:
+            return
         if bolt not in self.combiners:
             self.combiners[bolt] = combiner_of(self.load(bolt))
-        if (combiner := self.combiners[bolt]) is None:
-            return route
-        number = next(number for number, one in self.plan.partial_streams_of(bolt).items() if one == subscription)
-        positions = tuple([source.index[name] for name in subscription.fields])
-        parts = self.run_queue.partials, combiner, source, self.source(number, source.task), positions
-        targets = [CombiningTarget(target, *parts, self.pickle_types) for target in route.targets]
+        if (combiner := self.combiners[bolt]) is None or subscription.kind not in (FIELDS, GLOBAL):
+            return
+        rows = self.source(self.stream_numbers[subscription.component, subscription.stream], task)
+        partials = self.source(numbers[subscription], task) if subscription in numbers else None
+        positions = tuple([rows.index[name] for name in subscription.fields])
+        parts = self.run_queue.partials, combiner, rows, partials, positions, self.pickle_types
+        targets = [CombiningTarget(real, siblings.setdefault(real.task, []), *parts) for real in route.targets]
         if self.instruments is not None:
             for target in targets:
                 target.record = self.instruments.wrap_execute(bolt, target.task, lambda tups: None)
         route.targets = [*targets]
-        return route
 
     def remove_task(self, task: int) -> LocalTask | None:
         """Remove a task. The caller closes the instance, and forwards the rest of its inbox."""

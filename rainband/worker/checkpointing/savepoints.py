@@ -322,7 +322,7 @@ class Redistribution:
     def _new_partials(self, before: str, number: int) -> NewInput | None:
         """The stream for partial results that waited in a bolt. Any of its inputs will do, as they have only a key."""
         width = len(self.old.fields_of(number))
-        for new, source in self.new.partial_streams_of(self.claims.component(before)).items():
+        for new, source in self.new.partial_streams_of(self.mapping.component(before)).items():
             if len(self.new.fields_of(new)) == width:
                 time_at = width if self.old.stream_names[number][0] in self.old.timed else NO_TIME
                 positions = [*range(width), *[time_at] * (source.component in self.new.timed)]

@@ -3,7 +3,8 @@
     emit ann 2, ben 1, ann 5        held: ann 7 of two rows, ben 1 of one row
     flush                           the tuples (ann, 7, 2) and (ben, 1, 1), which belong to the trees of all three rows
 
-A row that cannot be combined travels as itself. So its bolt retries it, and makes it a dead letter of its own.
+A row that cannot be combined travels as itself, behind the earlier rows of its key. So its bolt retries it, and makes
+it a dead letter of its own.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from decimal import Decimal
 from math import inf
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from mypy_extensions import i64, mypyc_attr
 
@@ -36,6 +37,7 @@ MEAN: Final = 2
 MIN: Final = 3
 MAX: Final = 4
 CUSTOM: Final = 5
+NOTHING: Final = 6
 KINDS: Final = {"count": COUNT, "sum": SUM, "mean": MEAN, "min": MIN, "max": MAX, "custom": CUSTOM}
 
 
@@ -47,6 +49,7 @@ class Partial:
         self.value: Any = value
         self.rows: i64 = 0
         self.time = -inf
+        self.is_spoilt = False
         self.kept: list[Tuple] | None = None  # the rows themselves, if they may be needed again
 
 
@@ -81,37 +84,46 @@ class HeldPartials:
 
 
 class CombiningTarget(Target):
-    """Stands before the `real` target, for one stream of one sending task. The key of a row is at `positions`.
+    """Stands before the `real` target, for the stream `rows` of one sending task, whose key is at `positions`.
 
-    Partial results have the source `partials`. `watch` gets the rows that they stand for while a tap is open, and
-    `record` if a test kit observes the bolt.
+    Partial results have the source `partials`. Without one it combines nothing, and only keeps its rows behind the
+    partial results of its `siblings`, which serve the task's other streams. `watch` gets the rows that were combined
+    while a tap is open, and `record` if a test kit observes the bolt.
     """
 
     def __init__(
         self,
         real: Target,
+        siblings: list[CombiningTarget],
         held: HeldPartials,
         combiner: Combiner,
         rows: Source,
-        partials: Source,
+        partials: Source | None,
         positions: tuple[int, ...],
         pickle_types: frozenset[str],
     ) -> None:
         Target.__init__(self, real.task, 0, real.run_queue)
+        siblings.append(self)
         self.real = real
+        self.siblings = siblings
         self.held = held
-        self.kind: i64 = KINDS[combiner.kind]
+        self.kind: i64 = NOTHING if partials is None else KINDS[combiner.kind]
         self.start: Any = combiner.start
         self.add: Any = combiner.add
-        self.partials = partials
+        self.span: Any = combiner.span
+        self.rows = rows
+        self.partials = partials or rows
+        self.rows.keeps_order = self.partials.keeps_order = True
         self.positions = positions
         self.key_position: i64 = positions[0] if len(positions) == 1 else -1
-        self.value_position: i64 = rows.index[combiner.field] if combiner.field else -1
+        self.value_position: i64 = rows.index.get(combiner.field, -1)
         self.pickle_types = pickle_types
-        self.by_key: dict[object, Partial] = {}
+        self.by_span: dict[float, dict[object, Partial]] = {}  # by the start of a period. Without `span` there is one
+        self.by_key: dict[object, Partial] = {}  # those of the period from `span_start` to `span_end`
+        self.span_start = self.span_end = inf
+        self.odd_keys: set[object] = set()  # whose minimum or maximum may be something that is no number
         self.trees: list[Tree] = []  # each is held once
         self.last_tree: Tree | None = None
-        self.is_listed = False
         self.watch: Callable[[list[Tuple]], object] | None = None
         self.record: Callable[[list[Tuple]], object] | None = None
 
@@ -119,26 +131,21 @@ class CombiningTarget(Target):
         key = row[self.key_position] if self.key_position >= 0 else tuple([row[at] for at in self.positions])
         if type(key) is not str:
             key = plain_key(key)
-        known = self.by_key.get(key)
-        partial = self.with_row(known, row, source)
-        if partial is None:
-            if known is not None and self.kind == CUSTOM:  # `add` may have changed it before it raised
-                self.send_rows(self.by_key.pop(key), anchor_of_all(self.trees))
-            self.real.deliver(row, source, anchor, credited)
-            return
-        held = self.held
-        if known is None:
-            self.by_key[key] = partial
-            held.size += 1
-            if not self.is_listed:
-                self.is_listed = True
-                held.targets.append(self)
-        partial.rows += 1
-        held.rows += 1
+        time = 0.0
         if source.timed:
-            time = row[-1]
-            assert isinstance(time, float)
-            partial.time = max(partial.time, time)
+            time = cast(float, row[-1])
+        partial = None
+        if self.kind != NOTHING and (self.span_start <= time < self.span_end or self.turn_to(time)):
+            partial = self.with_row(key, row)
+        if partial is None:
+            for sibling in self.siblings:
+                sibling.send_key(key)
+            self.real.deliver(row, self.rows, anchor, credited)
+            return
+        self.held.rows += 1
+        partial.rows += 1
+        if time > partial.time:
+            partial.time = time
         if anchor is not self.last_tree and anchor is not None:
             self.last_tree = anchor
             anchor.count += 1
@@ -146,50 +153,89 @@ class CombiningTarget(Target):
         if self.kind == CUSTOM or self.watch is not None or self.record is not None:
             if partial.kept is None:
                 partial.kept = []
-            partial.kept.append(make_tuple(row, source, None))
-            held.size += 1
+            partial.kept.append(make_tuple(row, self.rows, None))
+            self.held.size += 1
 
-    def with_row(self, partial: Partial | None, row: tuple[object, ...], source: Source) -> Partial | None:
-        """The partial result after adding a row to it, or None if the row cannot be added."""
-        kind = self.kind
+    def turn_to(self, time: float) -> bool:
+        """Go on with the partial results of the period that has this time. Returns False if there is none."""
+        try:
+            self.span_start, self.span_end = (-inf, inf) if self.span is None else self.span(time)
+        except Exception:
+            self.span_start = self.span_end = inf
+            return False
+        if not self.by_span:
+            self.held.targets.append(self)
+        self.by_key = self.by_span.setdefault(self.span_start, {})
+        return True
+
+    def with_row(self, key: object, row: tuple[object, ...]) -> Partial | None:
+        """The partial result of the key after adding a row to it, or None if the row cannot be added."""
+        kind, partial = self.kind, self.by_key.get(key)
         if kind == COUNT:
-            return Partial(None) if partial is None else partial
+            return self.begin(key, None) if partial is None else partial
         try:
             if kind == CUSTOM:
+                total = self.add(self.start() if partial is None else partial.value, make_tuple(row, self.rows, None))
                 if partial is None:
-                    partial = Partial(self.start())
-                partial.value = self.add(partial.value, make_tuple(row, source, None))
+                    return self.begin(key, total)
+                partial.value = total
                 return partial
             # Only numbers are sure to merge with the total that the bolt has, which is unknown here.
             value: Any = row[self.value_position]
             of = type(value)
             if of is not int and of is not bool and ((of is not float and of is not Decimal) or value != value):
+                if kind >= MIN and value is not None and of is not float:
+                    self.note_odd(key)
                 return None
             if partial is None:
-                return Partial(value)
-            if kind == SUM or kind == MEAN:
+                return None if self.odd_keys and key in self.odd_keys else self.begin(key, value)
+            if kind < MIN:
                 partial.value = partial.value + value
             elif value < partial.value if kind == MIN else value > partial.value:
                 partial.value = value
         except BaseException:
+            if kind == CUSTOM and partial is not None:
+                partial.is_spoilt = True  # `add` may have changed it before it raised
             return None
         return partial
 
+    def begin(self, key: object, value: object) -> Partial:
+        self.by_key[key] = partial = Partial(value)
+        self.held.size += 1
+        return partial
+
+    def note_odd(self, key: object) -> None:
+        if len(self.odd_keys) >= HELD_MAX:
+            self.odd_keys.clear()
+        self.odd_keys.add(key)
+
+    def send_key(self, key: object) -> None:
+        """Send the partial results of one key now, because a later row of it travels as itself."""
+        for by_key in self.by_span.values():
+            if key in by_key:
+                self.send_partials({key: by_key.pop(key)})
+
     def flush(self) -> None:
-        """Send the partial results, and release the trees of their rows."""
-        by_key, trees = self.by_key, self.trees
-        self.by_key, self.trees, self.last_tree, self.is_listed = {}, [], None, False
-        anchor = anchor_of_all(trees)
-        if anchor is not None:
-            anchor.count += 1
-            trees = [*trees, anchor]
+        """Send all partial results, and release the trees of their rows."""
+        for by_key in self.by_span.values():
+            self.send_partials(by_key)
+        for tree in self.trees:
+            self.run_queue.release(tree)
+        self.by_span, self.by_key, self.trees, self.last_tree = {}, {}, [], None
+        self.span_start = self.span_end = inf
+
+    def send_partials(self, by_key: dict[object, Partial]) -> None:
+        if not by_key:
+            return
+        anchor = anchor_of_all(self.trees)
         kind, timed = self.kind, self.partials.timed
         seen: list[Tuple] = []
         for key, partial in by_key.items():
             rows: object = int(partial.rows)
             value = rows if kind == COUNT else (partial.value, rows) if kind == MEAN else partial.value
-            if kind == CUSTOM and not surely_sendable(value) and check_value(value, self.pickle_types) is not None:
-                self.send_rows(partial, anchor)
+            if kind == CUSTOM and (partial.is_spoilt or not self.can_send(value)):
+                for tup in partial.kept or []:
+                    self.real.deliver(tup._values, self.rows, anchor, True)
                 continue
             if partial.kept is not None:
                 seen += partial.kept
@@ -200,16 +246,12 @@ class CombiningTarget(Target):
                 assert isinstance(key, tuple)
                 row = (*key, value, rows)
             self.real.deliver((*row, partial.time) if timed else row, self.partials, anchor, True)
-        for tree in trees:
-            self.run_queue.release(tree)
         for observer in (self.watch, self.record):
             if observer is not None and seen:
                 observer(seen)
 
-    def send_rows(self, partial: Partial, anchor: Tree | None) -> None:
-        """Send the rows of a partial result in its place."""
-        for tup in partial.kept or []:
-            self.real.deliver(tup._values, tup._source, anchor, True)
+    def can_send(self, value: object) -> bool:
+        return surely_sendable(value) or check_value(value, self.pickle_types) is None
 
 
 class Merging:

@@ -139,7 +139,7 @@ class Outbox:
         # Tuples with and without credit need separate batches, because a message has one flag for all its tuples.
         key = source.number * 2 + credited
         batch = self.open_batches.get(key)
-        if batch is None or batch.is_full:
+        if batch is None or batch.is_full or (source.keeps_order and batch is not self.batches[-1]):
             batch = TupleBatch(source.number, credited)
             self.open_batches[key] = batch
             self.batches.append(batch)

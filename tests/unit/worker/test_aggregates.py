@@ -1,5 +1,6 @@
 """The bolts of `rainband.aggregates`, and how their senders combine rows."""
 
+from dataclasses import replace
 from datetime import UTC, datetime
 from decimal import Decimal
 from math import inf
@@ -108,6 +109,26 @@ def test_each_bad_value_is_one_dead_letter(bolt, value, bad):
 def test_a_first_value_that_cannot_be_compared_is_not_kept(bad):
     run = emitted(Min("n"), [bad, 3, 2], raise_errors=False)
     assert (run[-1], len(run.emitted("dead_letters"))) == (("ann", 2), 1)
+
+
+@pytest.mark.parametrize("workers", [1, 3])
+@pytest.mark.parametrize(
+    ("values", "value", "bad"),
+    [([5, "n/a", 3], 3, ["n/a"]), (["a", 5, 3, "b"], "a", [5, 3]), ([None, 5, "a"], 5, [None, "a"])],
+)
+def test_a_row_that_travels_as_itself_keeps_its_place(values, value, bad, workers):
+    topology = building(Min("n"), [("ann", "/", n) for n in values], workers=workers).create_topology()
+    done = complete_topology(topology, raise_errors=False)
+    assert done.state("total", "ann") == {"value": value}
+    assert [letter[2][2] for letter in done.emitted("total", "dead_letters")] == bad
+
+
+def test_only_rows_of_one_period_are_combined():
+    class ByTens(Count):
+        def __combiner__(self):
+            return replace(super().__combiner__(), span=lambda time: (time // 10 * 10, time // 10 * 10 + 10))
+
+    assert emitted(ByTens(), [1, 11, 2, 12, 13, 25], event_time="n") == [("ann", 2), ("ann", 5), ("ann", 6)]
 
 
 def test_values_of_other_types_count_too():
