@@ -18,6 +18,8 @@ END = 250_000_000_000 * SECOND
 
 LARGEST_VALUE = {"topology.max.value.bytes": 1023 << 20}  # a bucket is released as one tuple
 
+NO_TIME = "its time is NULL, so it belongs to no window. Drop such rows with WHERE, or fill the time in with coalesce"
+
 INPUT = "__input"  # the table that a branch reads
 
 # Columns that accompany every row through a branch.

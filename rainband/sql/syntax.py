@@ -27,7 +27,11 @@ OF_OTHER_ENGINES = {
     r"\bDESCRIPTOR(?=\s*\()|\bWINDOW\s+(TUMBLING|HOPPING|SESSION)(?=\s*\()": f"Write FROM {WINDOW_FORMS}",
     r"\bTABLE(?=\s+[\w.]+\s*,(?!\s*DESCRIPTOR))": f"Write FROM {WINDOW_FORMS}",
     r"\bEMIT\s+(CHANGES|FINAL|ON\s+WINDOW)\b": "Leave EMIT out: a window gives its results once, when it closes",
-    r"\bMATCH_RECOGNIZE\b": "Join the stream with itself, or write a StatefulBolt",
+    r"\bMATCH_RECOGNIZE\b": "In Python, describe the sequence as a Pattern: stream.key_by(k).match(pattern, within_s)",
+    r"\bCURRENT_WATERMARK(?=\s*\()": (
+        "A query cannot read its watermark. Windows leave late rows out by themselves, and "
+        "rainband dead-letters NAME --late lists them"
+    ),
     r"`[^`]*`": 'Write names in "double quotes"',
 }
 

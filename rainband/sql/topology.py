@@ -39,6 +39,8 @@ PENDING_ENDLESS = 4
 # The batches of a source that is ahead wait in memory for the others, and are then released at once.
 BESIDE_OTHERS = {"batch_rows": 40_000}
 COLLECTING = {"topology.batch.timeout.ms": 200}
+ALL_PAIRS = "cost: it has no equal key, so one task compares each row that comes with all kept rows of the other side"
+ALL_PAIRS_AGAIN = f"{ALL_PAIRS}. When a row's partners may have changed, it compares all pairs again"
 
 
 def component_name(name: str) -> str:
@@ -239,6 +241,8 @@ class Assembly:
         )
         above = self._add_run(f"{name}-input", bolt, f"computes what {name} keeps")
         self._describe(name, "state:", *[f"  {entry}: {text}" for entry, text in holding.layout().items()])
+        if holding.kind == "join" and not holding.sides[0].keys:
+            self.described[name].append(ALL_PAIRS)
         if holding.kind == "totals" and (keys := holding.sides[0].keys):
             self._note_growth(name, f"every distinct {', '.join(keys)}")
         keeper = STAGE_BOLTS.get(holding.kind, Hold)(holding, self.script.buckets, self.lateness_s)
@@ -257,6 +261,8 @@ class Assembly:
         self._describe(name, "state:", *[f"  {entry}: {text}" for entry, text in revision.layout().items()])
         if revision.grows:
             self._note_growth(name, revision.grows)
+        if revision.kind == "join" and not revision.sides[0].keys:
+            self.described[name].append(ALL_PAIRS_AGAIN if any(revision.rereads) else ALL_PAIRS)
         if revision.caveat:
             self.builder.warn(f"'{name}' {revision.caveat}")
         statics, digest = self._statics([], revision.output), self.digest if step.deletes else "any"

@@ -6,7 +6,7 @@ other aggregate is computed anew from all rows of the groups that a batch touche
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from sqlglot import exp
@@ -66,10 +66,12 @@ def aggregated(rows: Relation, keys: Sequence[str], calls: Mapping[str, Node]) -
     return rows.keep(keys, finished)
 
 
-def recomputed(rows: Relation, keys: Sequence[str], selected: str, rest: str, meaning: str) -> Relation:
-    """`SELECT selected FROM (all rows of the keys) rest`, again whenever one of these rows changes."""
+def recomputed(
+    rows: Relation, keys: Sequence[str], selected: str, rest: str, meaning: str, through: Callable[[str], str] = str
+) -> Relation:
+    """`SELECT selected FROM through(all rows of the keys) rest`, again whenever one of these rows changes."""
     select = f"SELECT {selected}, {HASH if keys else f'0::UBIGINT AS {HASH}'}, 1 AS {WEIGHT}"
-    new = f"({select} FROM {rows.live()} {rest})"
+    new = f"({select} FROM {through(rows.live())} {rest})"
     side = Side(rows.columns, tuple(keys))
     columns = rows.binder.kept(new, [side])
     revision = Revision(

@@ -38,7 +38,6 @@ from rainband.sql.planning.windows import seconds
 from rainband.sql.syntax import (
     NeedsAllRows,
     Node,
-    QueryRefused,
     all_of,
     at,
     cast,
@@ -82,19 +81,32 @@ class Bound:
 
 
 def joined(left: Relation, right: Relation, item: Item, needed: set[str]) -> Relation:
-    """The `needed` columns of the join. Raises QueryRefused if an endless one has no equal key."""
+    """The `needed` columns of the join. Without an equal key, all its rows are in one bucket. Raises QueryRefused."""
     if item.kind not in KEEPS_UNMATCHED:
-        fix = "Join by an equal key"
+        fix = "Number the rows of each side with row_number() OVER (ORDER BY ...), and join by that"
         raise NeedsAllRows(at(item.node, f"{item.kind} JOIN of endless streams is not supported"), fix)
     sides, keys, conditions = _prepared([left.noting(item.on), right.noting(item.on)], item, needed)
     bound = _bound(sides, conditions)
     has_key = any(key not in sides[0].times for key in keys[0])
-    if not (left.ends and right.ends) and not (bound and (bound.window or has_key)):
-        if not keys[0] and not item.is_single:
-            if shared := [part for condition in item.on for part in _in_every_case(condition) if part not in item.on]:
-                return joined(left, right, replace(item, on=[*item.on, *shared]), needed)
-            raise QueryRefused(at(item.node, "this join of streams has no equal key"), "Add one, as in ON a.id = b.id")
-        return _without_bound(sides, keys, conditions, item, needed)
+    if (left.ends and right.ends) or (bound and (bound.window or has_key)):
+        return _within(bound, sides, keys, conditions, item, needed)
+    if not keys[0] and not item.is_single:
+        if shared := [part for condition in item.on for part in _in_every_case(condition) if part not in item.on]:
+            return joined(left, right, replace(item, on=[*item.on, *shared]), needed)
+        if bound:
+            return _within(bound, sides, keys, conditions, item, needed)
+    return _without_bound(sides, keys, conditions, item, needed)
+
+
+def _within(
+    bound: Bound | None,
+    sides: list[Relation],
+    keys: list[list[str]],
+    conditions: list[Node],
+    item: Item,
+    needed: set[str],
+) -> Relation:
+    """A stage that gives each pair once no partner can come any more. Without a `bound`, that is at the end."""
     schedules, lingers, times, meaning = [Schedule(), Schedule()], [0, 0], dict[str, Time](), "all input"
     if bound is not None:
         schedules, lingers, times = _timing(sides, bound, item.kind)

@@ -4,18 +4,25 @@ end of the input, and otherwise by `waiting` or `ranking`.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from sqlglot import exp
 
 from rainband.sql.plan import DUE, TIME, Holding, Side
 from rainband.sql.planning.arguments import Arguments
+from rainband.sql.planning.binder import aggregates_in
 from rainband.sql.planning.clauses import Clauses
-from rainband.sql.planning.ranking import RANKS, highest, order_of, over_all_rows, top_rows
+from rainband.sql.planning.ranking import BY_POSITION, RANKS, highest, order_of, over_all_rows, top_rows
 from rainband.sql.planning.relations import Relation, Schedule, compacting, released, staged
 from rainband.sql.planning.times import after_waiting
 from rainband.sql.planning.waiting import looks_back, over_earlier_rows
 from rainband.sql.syntax import Node, QueryRefused, at, column, columns_in, function_name, label, listed, quote, text
 
 TOP_N = "For the top n of each window, write QUALIFY row_number() OVER (PARTITION BY window_end ORDER BY ...) <= n"
+BY_ORDER = (
+    *("list", "array_agg", "string_agg", "group_concat", "listagg", "json_group_array", "json_group_object"),
+    *("first", "last", "any_value", "arbitrary", "first_value", "last_value", "nth_value", "fill", *BY_POSITION),
+)
 
 
 def with_window_functions(rows: Relation, clauses: Clauses) -> Relation:
@@ -84,6 +91,53 @@ def check_unordered(query: Node, rows: Relation) -> None:
             problem = f"{words} needs all rows, but this stream is endless"
             fix = f"Leave it out, or for the top n write ORDER BY ... LIMIT n, with a plain number as n. {TOP_N}"
             raise QueryRefused(at(query.args[clause], problem), fix)
+
+
+def only_sorts(query: Node) -> bool:
+    """Whether it has an ORDER BY that has no effect on which rows it gives."""
+    order, distinct = query.args.get("order"), query.args.get("distinct")
+    if not order or query.args.get("limit") or query.args.get("offset"):
+        return False
+    if isinstance(distinct, exp.Distinct) and distinct.args.get("on"):
+        return False
+    return bool(query.args.get("group") or aggregates_in(*query.expressions) or not aggregates_in(order))
+
+
+def drop_sorting(query: Node) -> None:
+    """Take out the ORDER BY of an endless query that `only_sorts`. Raises QueryRefused if another one relies on it."""
+    for outer in _readers_of(query):
+        if outer.args.get("limit") and not outer.args.get("order"):
+            problem = "a LIMIT would depend on this ORDER BY, but an endless stream cannot be sorted"
+            raise QueryRefused(at(query.args["order"], problem), "Write both in the same SELECT")
+        values = [part for part in outer.iter_expressions() if part.arg_key not in ("from_", "joins")]
+        if reader := next(filter(_reads_order, _calls_in(values)), None):
+            problem = f"{label(reader)} would depend on this ORDER BY, but an endless stream cannot be sorted"
+            fix = "Put the ORDER BY where it is used: list(x ORDER BY y), OVER (ORDER BY y) or DISTINCT ON ... ORDER BY"
+            raise QueryRefused(at(query.args["order"], problem), fix)
+    query.set("order", None)
+
+
+def _readers_of(query: Node) -> Iterator[Node]:
+    """The SELECTs that get its rows in their order."""
+    while (outer := query.parent_select) and query.find_ancestor(exp.From, exp.Join, exp.Select) is not outer:
+        yield outer
+        if outer.args.get("group") or outer.args.get("order"):
+            return
+        query = outer
+
+
+def _calls_in(values: list[Node]) -> list[Node]:
+    others = [part for value in values for part in value.walk() if isinstance(part, exp.Window | exp.Distinct)]
+    return [*aggregates_in(*values), *others]
+
+
+def _reads_order(call: Node) -> bool:
+    if isinstance(call, exp.Distinct):
+        return bool(call.args.get("on")) and not (call.parent and call.parent.args.get("order"))
+    if call.find(exp.Order) or call.args.get("alias"):  # the latter names a window, which is checked itself
+        return False
+    function = call.this.find(exp.Anonymous) if isinstance(call, exp.Window | exp.Filter) else call
+    return function is None or bool(call.args.get("spec")) or function_name(function) in BY_ORDER
 
 
 def in_order(rows: Relation, order: list[Node], query: Node) -> Relation:

@@ -23,13 +23,13 @@ from rainband.sql.planning.grouping import Grouping
 from rainband.sql.planning.joins import joined, key_check
 from rainband.sql.planning.keyed import current_rows, versions, versions_where
 from rainband.sql.planning.lookups import looked_up, read_whole
-from rainband.sql.planning.ordering import check_unordered, in_order, with_window_functions
+from rainband.sql.planning.ordering import check_unordered, drop_sorting, in_order, only_sorts, with_window_functions
 from rainband.sql.planning.ranking import limit_ranks
 from rainband.sql.planning.relations import Relation, Schedule, released, staged, union
 from rainband.sql.planning.subqueries import USE_JOIN, Subqueries, has_one_row_at_most, in_order_of_keys, where_in
 from rainband.sql.planning.times import Time
 from rainband.sql.planning.waiting import joined_as_of
-from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, with_sessions, with_windows
+from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, in_a_window, with_sessions, with_windows
 from rainband.sql.syntax import (
     NeedsAllRows,
     NeedsChanges,
@@ -73,6 +73,10 @@ class Planner:
     def plan_statement(self, query: Node) -> Relation:
         """The rows of a whole query. Raises QueryRefused."""
         self._check_uncorrelated(query)
+        query = query.copy()
+        for part in list(query.find_all(*QUERIES, exp.Subquery)):
+            if only_sorts(part) and not self._ends(part):
+                drop_sorting(part)
         self.has_groups = bool(query.find(exp.Group, exp.Window, exp.Distinct, exp.Join))
         return self.plan(query)
 
@@ -192,8 +196,8 @@ class Planner:
                 # These are constants, so there is one group, even without rows.
                 clauses.groups = []
         groups, calls, window = clauses.groups, aggregates_in(*clauses.results), _deferred_window(clauses)
-        if window and window.kind == "hop" and subqueries.values:  # rows that can be deleted share no panes
-            window = None
+        if window and window.kind == "hop" and (subqueries.values or self._has_changing_windows(clauses)):
+            window = None  # rows that can be deleted share no panes
         rows = self._from(clauses, window)
         if window and window.kind == "session":
             rows = _in_sessions(rows, window, clauses, keys_in(groups))
@@ -201,10 +205,16 @@ class Planner:
             apart = dict.fromkeys(BOUNDS, Time(grain=window.size, window=str(window)))
             groups = [*groups, column(STOP)] if any(bounds_behind(group, apart) for group in groups) else groups
         rows = subqueries.joined_to(_filtered(rows, clauses, subqueries), clauses, [*groups, *calls])
+        if self._has_changing_windows(clauses) and (bounds := sorted(columns_in(*groups) & set(BOUNDS))):
+            rows = in_a_window(rows, bounds[0]) if all(item.kind in BY_BATCH for item in clauses.items) else rows
         grouping = Grouping(rows, groups, calls, window if window and window.kind == "hop" else None)
         rows = grouping.result(self.as_totals)
         clauses.substitute(grouping.computed)
         return rows
+
+    def _has_changing_windows(self, clauses: Clauses) -> bool:
+        windowed = window_of(clauses.items[0].node)
+        return windowed is not None and self._final(windowed[1]).changes
 
     def _ungrouped(self, clauses: Clauses) -> Relation:
         """Without GROUP BY, sessions are per PARTITION BY, or per value of DISTINCT."""

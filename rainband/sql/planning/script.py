@@ -30,6 +30,7 @@ from rainband.sql.planning.guessing import check_header, guessed_columns
 from rainband.sql.planning.inner_tables import InnerTable
 from rainband.sql.planning.keyed import as_source
 from rainband.sql.planning.lookups import as_looked_up
+from rainband.sql.planning.ordering import check_unordered, only_sorts
 from rainband.sql.planning.planner import Planner, fitted
 from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.size import SizeLimit
@@ -188,6 +189,8 @@ class Script:
             if any(output.table is None for output in self.outputs):
                 raise QueryRefused(at(statement, "only one SELECT can be shown"), "INSERT the others into tables")
             rows = self._plan(query := self._expanded(statement), as_totals=False)
+            if only_sorts(query) and not rows.changes:  # a terminal sorts a result that changes
+                check_unordered(query, rows)
             order = tuple(_sorted_by(query, list(rows.columns)))
             rows = rows.renamed(_field_names(rows.columns))
             logged = as_log(rows, unique("op", rows.columns)) if rows.changes else rows
@@ -272,6 +275,8 @@ class Script:
         elif op_field and (declared := spelling(op_field, table.columns)):
             op_field, others = declared, {name: kind for name, kind in table.columns.items() if name != declared}
             table = replace(table, columns=others)
+        if only_sorts(insert.expression) and not (rows.changes or rows.running or table.key or table.is_database):
+            check_unordered(insert.expression, rows)
         columns = _filled(table, insert, rows.columns)
         rows = fitted(rows, columns)
         if rows.running and not (

@@ -11,7 +11,8 @@ import duckdb
 from sqlglot import exp
 
 from rainband.sql.database import micros
-from rainband.sql.plan import GROUP, LAST, SECOND, TIME, WATERMARK, Holding, Revising, Side
+from rainband.sql.plan import GROUP, LAST, NO_TIME, SECOND, TIME, WATERMARK, Holding, Revising, Side
+from rainband.sql.planning.aggregates import recomputed
 from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.relations import Relation, Schedule, released, staged
 from rainband.sql.planning.times import NO_WATERMARK, Time, after_waiting, floored
@@ -24,6 +25,7 @@ from rainband.sql.syntax import (
     label,
     listed,
     literal,
+    quote,
     text,
     unwrapped,
     verbatim,
@@ -97,9 +99,6 @@ class Window:
             return time
         if rows.ends:
             return NO_WATERMARK
-        if rows.changes:
-            fix = "GROUP BY time_bucket(size, time) instead, which gives a result that changes too"
-            raise QueryRefused(at(self.time, "these rows can be replaced or deleted, so no window is ever final"), fix)
         known = [name for name, time in rows.times.items() if not time.is_optional]
         problem = f"{label(self.time)} has no watermark, so a window over this endless stream would never close"
         fix = f"Use {' or '.join(known)}" if known else ADD_WATERMARK
@@ -150,12 +149,18 @@ def lengths_of(call: Node, binder: Binder) -> tuple[int, int, int, str]:
     step, size = lengths[0], lengths[-1]
     if size % step:
         problem = f"the size of this HOP, {seconds(size)}, is no multiple of its step, {seconds(step)}"
-        fix = "Write the step before the size" if size < step else f"Use a size such as {seconds(size // step * step)}"
-        raise QueryRefused(at(call.expressions[3], problem), fix)
+        raise QueryRefused(at(call.expressions[3], problem), _for_uneven_hop(step, size, offset % step, zone))
     if zone and (step % HOUR or offset % HOUR):
         fix = "Leave the zone out: shorter windows begin at the same moments in every zone"
         raise QueryRefused(at(call.expressions[-1], "windows in a time zone must be made of whole hours"), fix)
     return step, size, offset % step, zone
+
+
+def _for_uneven_hop(step: int, size: int, offset: int, zone: str) -> str:
+    """How to get the same windows from a HOP with a finer step."""
+    start = f"{START} AT TIME ZONE {literal(zone)}" if zone else START
+    finer = f"use the step INTERVAL '{seconds(gcd(step, size))}' and WHERE epoch_us({start}) % {step} = {offset}"
+    return f"{'The step comes before the size. ' * (size < step)}For these windows, {finer}"
 
 
 def _zone(name: Node, binder: Binder) -> str:
@@ -168,27 +173,41 @@ def _zone(name: Node, binder: Binder) -> str:
 
 
 def with_windows(rows: Relation, window: Window) -> Relation:
-    """Each row once for each of its tumbling or hopping windows. That needs no state."""
-    times = window.times(rows)
+    """Each row once for each of its tumbling or hopping windows. That needs no state.
+
+    The windows of rows that change never close. Their bounds are ordinary columns, so a correction revises them.
+    """
+    times = {} if rows.changes else window.times(rows)
     others = [name for name in rows.columns if name.lower() not in BOUNDS]
     bounds = {name: verbatim(sql) for name, sql in window.bounds("__end").items()}
     return replace(rows.keep(others, {"__end": verbatim(window.ends)}).keep(others, bounds), times=times)
 
 
+def in_a_window(rows: Relation, bound: str) -> Relation:
+    """For changing rows that are grouped by this bound. One without a time fails, as it does where windows close."""
+    return rows.where([verbatim(f"CASE WHEN {quote(bound)} IS NULL THEN error({literal(NO_TIME)}) ELSE true END")])
+
+
 def with_sessions(rows: Relation, window: Window, keys: Mapping[str, Node], needed: set[str]) -> Relation:
     """The `needed` columns of each row, with the bounds of its session among the rows with the same `keys`."""
-    time, gap = window.time_in(rows), window.size
+    time, gap = None if rows.changes else window.time_in(rows), window.size
     rows = rows.keep(needed - set(BOUNDS), {**keys, "__at": verbatim(window.micros)})
     names = [name for name in rows.columns if name != "__at"]
     rows = rows.keep(rows.columns, {GROUP: group_text(list(keys))})
     in_order = f"OVER (PARTITION BY {GROUP} ORDER BY __at)"
     whole = f"OVER (PARTITION BY {GROUP}, __start)"
     bounds = [f"{sql} AS {name}" for name, sql in window.bounds(f"max(__at) {whole} + {gap}", "__start").items()]
-    release = f"""
-        SELECT {listed(names, *bounds)}, max({LAST}) {whole} - 1 AS {TIME} FROM (
+
+    def with_starts(source: str) -> str:
+        return f"""(
             SELECT *, max(__begins) {in_order} AS __start FROM (
                 SELECT *, CASE WHEN __at - lag(__at) {in_order} < {gap} THEN NULL ELSE __at END AS __begins
-                FROM {released(rows.columns, where="true")}))"""
+                FROM {source}))"""
+
+    if time is None:
+        return recomputed(in_a_window(rows, "__at"), list(keys), listed(names, *bounds), "", str(window), with_starts)
+    source = with_starts(released(rows.columns, where="true"))
+    release = f"SELECT {listed(names, *bounds)}, max({LAST}) {whole} - 1 AS {TIME} FROM {source}"
     holding = Holding("all", str(window), (Side(rows.columns, tuple(keys)),), release)
     due = time.due(f"__at + {gap - 1}")
     if not time.follows_clock:

@@ -18,6 +18,7 @@ from rainband.sql.plan import (
     DEADLINE,
     END,
     IS_LATE,
+    NO_TIME,
     ORIGINS,
     SECOND,
     SINCE,
@@ -39,7 +40,6 @@ from rainband.tables import TableUnavailable
 Stream = tuple[str, str]
 SMALL_ROWS = 50_000
 ENDLESS_RETRIES = 10**9
-NO_TIME = "its time is NULL, so it belongs to no window. Drop such rows with WHERE, or fill the time in with coalesce"
 
 
 @dataclass

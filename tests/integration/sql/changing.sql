@@ -34,3 +34,7 @@ SELECT (SELECT max(v) FROM b), count(*) FROM a GROUP BY ALL;
 SELECT DISTINCT ON (id > 20) id FROM s ORDER BY if(id % 2 = 0, to_days(id::INT + 1), to_hours(500 - id));
 SELECT id FROM a WHERE (k, v) NOT IN (SELECT k, v FROM b WHERE id < 4);
 SELECT id, v + 1 AS w FROM a WHERE w IN (SELECT v FROM b) AND 3 IN (SELECT v FROM s) AND row(k, 1) IN (SELECT k, 1 FROM b);
+SELECT window_start, k, count(*), max(v) FROM TUMBLE(a, t, INTERVAL 10 SECOND) GROUP BY ALL ORDER BY 1;
+SELECT window_end, sum(v) FROM HOP(a, t, INTERVAL 5 SECOND, INTERVAL 15 SECOND) GROUP BY 1 QUALIFY rank() OVER (ORDER BY sum(v)) < 4;
+SELECT a.id, b.id, count(*) OVER () FROM a FULL JOIN b ON a.v BETWEEN b.v AND b.v + 1 OR a.k = b.k;
+SELECT count(*) FROM (FROM a ORDER BY v), s;

@@ -41,3 +41,4 @@ SELECT window_end, list(id ORDER BY id)[2], list(v ORDER BY id)[:2] FROM TUMBLE(
 SELECT list[1], s.array[2], map['k'], interval - 1, force, drop FROM (
 SELECT tags AS list, {'array': tags} AS s, MAP {'k': k} AS map, v AS interval, id AS force, k AS drop FROM a);
 SELECT (v / 3)::FLOAT(24), (v / 3)::FLOAT(53), (v / 3)::FLOAT FROM a;
+SELECT a.id, b.id FROM a LEFT JOIN b ON b.t BETWEEN a.t AND a.t + INTERVAL 2 SECOND;

@@ -89,6 +89,19 @@ def test_generated_queries_with_any_batches_and_tasks_a_kill_and_a_deploy(tmp_pa
             assert bag(stored(tmp_path)) == tables.expected(query), (event, query)
 
 
+def test_a_correction_revises_its_sessions_and_a_row_without_a_time_has_no_window(tmp_path, cluster):
+    query = "SELECT second(window_start), count(*) FROM {} GROUP BY window_start"
+    windows = ["SESSION(a, t, INTERVAL 5 SECOND)", "HOP(a, t, INTERVAL 30 SECOND, INTERVAL 1 MINUTE) WHERE id < 3"]
+    rows = [{"id": 1, "t": moment(0)}, {"id": 2}, {"id": 3, "t": moment(4)}, {"id": 4, "t": moment(8)}]
+    running = cluster.submit(topology_of(keyed(tmp_path, rows) + " UNION ALL ".join(map(query.format, windows))))
+    cluster.advance(3)
+    assert logged() == bag([[0, 3], [0, 1], [30, 1]])
+    append(tmp_path / "a.jsonl", [{"id": 3, "t": moment(12)}, {"id": 1, **DELETE_IF}])
+    cluster.advance(3)
+    assert logged() == bag([[8, 2]])
+    assert ["belongs to no window" in letter.error for letter in outcome(running).dead] == [True, True]
+
+
 def test_the_top_is_read_again_when_its_reserve_is_used_up(tmp_path, cluster):
     cluster.submit(
         topology_of(keyed(tmp_path, [{"id": n} for n in range(100)]) + "SELECT id FROM a ORDER BY id LIMIT 2")

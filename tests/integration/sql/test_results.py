@@ -35,7 +35,7 @@ def test_queries_over_finite_files(tmp_path, query):
     script = tables(tmp_path, Random(2), batch_rows=25) + query
     rows, expected = run(script).rows, in_duckdb(tmp_path, query)
     assert rows == expected if "ORDER BY" in query else bag(rows) == bag(expected)
-    if not re.search("range|median|avg|LIMIT|DISTINCT ON|ASOF|FULL", query):  # which also run on endless streams
+    if not re.search("range|median|avg|LIMIT|DISTINCT ON|ASOF|FULL|UNION", query):  # which also run on endless streams
         with pytest.raises(QueryRefused, match=r"^line [45], column \d+: "):
             Query(script.replace("batch_rows", "follow = true, batch_rows"))
 
@@ -55,6 +55,12 @@ def test_queries_over_finite_files(tmp_path, query):
             QUALIFY rank() OVER (PARTITION BY window_end ORDER BY n) = 1""",
         ),
         (
+            "SELECT id, window_end FROM HOP(a, t, '1 s', '3 s') WHERE epoch_us(window_start) % 2000000 = 0",
+            """SELECT id, start + INTERVAL 3 SECOND FROM a, range(TIMESTAMPTZ '2024-02-29 23:59:00Z',
+            TIMESTAMPTZ '2024-03-01 00:10:00Z', INTERVAL 2 SECOND) AS r(start)
+            WHERE t >= start AND t < start + INTERVAL 3 SECOND""",
+        ),
+        (
             "SELECT id FROM SESSION(a, t, '5 s') QUALIFY rank() OVER (PARTITION BY k, window_end ORDER BY t, id) = 1",
             "SELECT id FROM a QUALIFY (t - lag(t) OVER (PARTITION BY k ORDER BY t, id) < INTERVAL '5 s') IS NOT TRUE",
         ),
@@ -65,7 +71,7 @@ def test_queries_over_finite_files(tmp_path, query):
             None,
         ),
     ],
-    ids=["offset", "top of all groups", "top of a session", "table without a connector"],
+    ids=["offset", "top of all groups", "advice for an uneven hop", "top of a session", "table without a connector"],
 )
 def test_queries_that_duckdb_spells_otherwise(tmp_path, query, same):
     script = tables(tmp_path, Random(1), batch_rows=15) + query

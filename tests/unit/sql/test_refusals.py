@@ -20,8 +20,13 @@ REFUSED = {
     "SELECT * FROM TUMBLE(plain, ^t, INTERVAL 1 HOUR)": "WATERMARK FOR",
     "SELECT * FROM TUMBLE(a, ^v, INTERVAL 1 HOUR)": "to_timestamp",
     "SELECT * FROM ^TUMBLE(a, t, INTERVAL 1 MONTH)": "fixed interval",
-    "SELECT * FROM ^HOP(a, t, INTERVAL 2 HOUR, INTERVAL 3 HOUR)": "no multiple",
-    "SELECT * FROM a JOIN ^a b ON b.t BETWEEN a.t AND a.t + INTERVAL 1 HOUR": "no equal key",
+    "SELECT * FROM ^HOP(a, t, INTERVAL 2 HOUR, INTERVAL 3 HOUR)": "step INTERVAL '3600 s' and WHERE",
+    "FROM a ^MATCH_RECOGNIZE (PATTERN (x y))": ".match(pattern",
+    "FROM a WHERE t > ^CURRENT_WATERMARK(t)": "--late",
+    "SELECT list(k) FROM (FROM a ORDER BY ^v)": "list(x ORDER BY y)",
+    "SELECT row_number() OVER () FROM (SELECT k FROM (FROM a ORDER BY ^v))": "OVER (ORDER BY y)",
+    "FROM (FROM a ORDER BY ^v) LIMIT 1": "the same SELECT",
+    "CREATE TABLE x WITH (connector = 'print'); INSERT INTO x FROM a ORDER BY ^v": "Leave it out",
     "SELECT * FROM a ORDER BY ^t": "QUALIFY",
     "INSERT INTO ^totals SELECT k FROM a": "takes 2 columns",
     "WITH RECURSIVE ^r AS (SELECT 1) FROM r": "recursive",
@@ -51,7 +56,6 @@ REFUSED = {
     "FROM TUMBLE(a, ^'t', INTERVAL 1 HOUR)": "not in 'quotes'",
     "CREATE TABLE x WITH (connector = 'print'); INSERT INTO ^x SELECT median(v) FROM a": "op_field = 'op'",
     "SELECT k, ^random() FROM a GROUP BY k": "its deletion",
-    "FROM TUMBLE((SELECT max(t) AS t FROM a), ^t, INTERVAL 1 HOUR)": "time_bucket",
     "SELECT 1 FROM a x ASOF JOIN ^plain y ON x.t >= y.t": "WATERMARK FOR",
     "FROM a x JOIN ^a FOR SYSTEM_TIME AS OF x.t AS y ON x.k = y.k": "ASOF JOIN a y ON x.k = y.k AND x.t >= y.t",
     "WITH y AS (FROM a) FROM a JOIN ^y FOR SYSTEM_TIME AS OF a.t USING (k)": "ASOF JOIN y ON a.k = y.k AND a.t >= y.t",
@@ -97,6 +101,32 @@ def test_the_key_of_a_running_total_may_have_another_type(kind):
     sink = f"CREATE TABLE sums (v {kind} PRIMARY KEY, n INT, seen DATE) WITH (connector = 'print');"
     query = Query(TABLES + sink + "INSERT INTO sums SELECT v, count(*), max(now()) FROM a GROUP BY v")
     assert "sums-totals" in query.explain()
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "INSERT INTO totals SELECT k, count(*) FROM a GROUP BY k{}",
+        "INSERT INTO totals SELECT k, v FROM a{}",
+        "CREATE VIEW x AS FROM a{}; SELECT k FROM x",
+    ],
+)
+def test_an_order_that_cannot_matter_leaves_the_plan_as_it_is(script):
+    assert Query(TABLES + script.format(" ORDER BY k DESC")).explain() == Query(TABLES + script.format("")).explain()
+
+
+@pytest.mark.parametrize(
+    ("join", "cost"),
+    [
+        ("JOIN a b ON a.k = b.k", None),
+        ("JOIN a b ON a.v < b.v", "all kept rows of the other side"),
+        ("LEFT JOIN a b ON a.v = b.v OR a.k = b.k", "all pairs again"),
+        ("JOIN a b ON b.t BETWEEN a.t AND a.t + INTERVAL 1 HOUR", "all kept rows of the other side"),
+    ],
+)
+def test_explain_names_the_cost_of_a_join_without_a_key(join, cost):
+    lines = Query(f"{TABLES} SELECT a.v FROM a {join}").explain()["result-join"]
+    assert [line.endswith(cost) for line in lines if line.startswith("cost:")] == [True] * bool(cost)
 
 
 def test_explain_says_what_grows_and_a_rank_in_a_subquery_is_a_top_n():
