@@ -1,7 +1,9 @@
 # make demo           count the words of Python's standard library on a real cluster
-# make test           lint, types, unit tests, examples, the seed corpus and a real kill; needs only Python
+# make test           lint, types, the seed corpus, a real kill, and the unit tests and examples that are not slow; needs only Python
 # make test-deps      install the servers of test-full: Debian's packages (asks for root), and jars in ~/.cache
-# make test-full      all other tests: uncompiled, real servers, simulations and faults
+# make test-full      all other tests: slow, uncompiled, real servers, simulations and faults; and lint-js
+# make lint-js        lint the JavaScript; needs npx, of Node.js 20.19 or later
+# make coverage       which lines the unit tests miss: PACKAGES=rainband/state TESTS=tests/unit/state narrow it
 # make test-beam      Apache Beam's own tests on this runner, and ours; writes the manual's capability matrix
 # make test-kubernetes  install and upgrade the chart against a real API server; needs micromamba and openssl
 # make docs           build the manual as a searchable site
@@ -50,7 +52,7 @@ BUILT := RAINBAND_EXPECT=$(EXPECT) $(BIN)/python -P -m pytest
 BENCH := mkdir -p .venv/bench && ln -sfn ../../benchmarks .venv/bench/benchmarks && \
 	PYTHONPATH=$(CURDIR)/.venv/bench $(BIN)/python -P -m benchmarks
 
-.PHONY: help docs demo test test-deps test-full test-beam test-beam-quick bench-beam test-kubernetes smoke wheel release lock bench-faults lint types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery series exactly-once exact bench bench-peers install clean
+.PHONY: help docs demo test test-deps test-full test-beam test-beam-quick bench-beam test-kubernetes smoke wheel release lock bench-faults lint lint-js coverage types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery series exactly-once exact bench bench-peers install clean
 
 help:
 	@sed -n 's/^# \(make .*\)/\1/p' Makefile
@@ -61,11 +63,12 @@ demo: $(INSTALLED)
 
 test: lint types smoke
 
-# `make test` has run all unit tests on the compiled build. Those of these packages run once more without it.
-COMPILED_PACKAGES := acker groupings joins messaging metrics state streams topology windows worker
+# All unit tests run on the compiled build: the slow ones here, the others in `make test`. Those of these packages run once more without it.
+COMPILED_PACKAGES := acker checkpoints groupings joins messaging metrics state streams topology watermarks windows worker
 
 # Tests with real processes mostly wait. The simulations know no real time, so they can use what is left of the cores.
-test-full: .venv/full $(INSTALLED)
+test-full: lint-js .venv/full $(INSTALLED)
+	$(BUILT) -q -n $(JOBS) --dist worksteal -m slow tests/examples tests/unit
 	$(PURE) -q -n $(JOBS) --dist worksteal $(addprefix tests/unit/,$(COMPILED_PACKAGES))
 	PYTEST_ADDOPTS=--timeout=2400 nice -n 19 $(MAKE) simulation > .venv/simulation.log 2>&1 & \
 	$(BUILT) -q -n $$(($(JOBS) + 1)) --dist loadfile -m 'not (slow and faults)' tests/faults tests/integration; real=$$?; \
@@ -102,7 +105,7 @@ CORPUS := tests/simulation/test_simulation.py::test_seeds_that_failed_once_do_no
 KILL := tests/integration/test_exactly_once.py::test_counts_are_exact_whatever_is_killed
 
 smoke: .venv/tools $(INSTALLED)
-	$(BUILT) -q -n $(JOBS) --dist worksteal $(KILL) tests/examples tests/unit tests/test_*.py
+	$(BUILT) -q -n $(JOBS) --dist worksteal -m 'not slow' $(KILL) tests/examples tests/unit tests/test_*.py
 	$(PURE) -q $(CORPUS)
 
 docs: $(INSTALLED)
@@ -133,6 +136,17 @@ lint: .venv/tools
 	$(BIN)/ruff check .
 	$(BIN)/ruff check --show-files . | sed -n 's|^$(CURDIR)/\(.*\.py\)$$|\1|p' \
 		| grep -vxFf tools/older-than-the-formatter.txt | xargs $(BIN)/ruff format --check
+
+# Like a test without its server, it is skipped outside CI if Node.js is missing.
+lint-js:
+	@if command -v npx > /dev/null || [ -n "$(CI)" ]; then npx --yes oxlint@1.97.0; else echo 'lint-js is skipped: there is no npx'; fi
+
+# On the files here, because compiled code cannot be traced. Processes that tests start are not measured.
+coverage: .venv/tools $(INSTALLED)
+	$(BIN)/python -m pip install --quiet 'pytest-cov>=7'
+	mkdir -p build
+	COVERAGE_FILE=build/coverage $(PURE) -q -n $(JOBS) --dist worksteal --timeout=1800 $(addprefix --cov=,$(or $(PACKAGES),rainband)) \
+		--cov-branch --cov-report=term-missing:skip-covered --cov-report=html:build/coverage-html $(or $(TESTS),tests/unit)
 
 types: .venv/tools $(INSTALLED)
 	$(BIN)/mypy
