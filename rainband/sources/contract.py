@@ -58,7 +58,8 @@ class Block:
     spout names no field, and `ids` their message ids. `state` is kept in dead letters, for `Source.decode_again`.
 
     `layout` is their format if any parser of it reads them correctly, and `columns` the field of each column in CSV.
-    If records are whole tables, these have `more_rows` than there are records.
+    If records are whole tables, these have `more_rows` than there are records. Without `proves_decoding`, its rows
+    were only made up for bad records, so they do not show that the source can decode anything.
     """
 
     records: Any
@@ -72,6 +73,7 @@ class Block:
     layout: Format | None = None
     columns: Sequence[str] = ()
     more_rows: int = 0
+    proves_decoding: bool = True
 
     def __len__(self) -> int:
         return len(self.records)

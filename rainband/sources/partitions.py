@@ -201,7 +201,8 @@ class Partitions:
         raw = block.raw or block.records.__getitem__
         if not self.probation.is_passed:
             bad = [index for index, row in enumerate(rows) if isinstance(row, Exception)]
-            self.probation.note(rows, sum([len(str(raw(index))) for index in bad]))
+            noted = rows if block.proves_decoding else [rows[index] for index in bad]
+            self.probation.note(noted, sum([len(str(raw(index))) for index in bad]))
             self.first_error = self.first_error or "".join([f"{block.origin(at)}: {rows[at]}" for at in bad[:1]])
             self._note_probation()
         name = partition.name if self.dating.is_dated else ""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal
@@ -28,6 +29,9 @@ WATERMARK = "__watermark"  # of that row; NULL if it does not come straight from
 TIME = "__time"  # the event time that it has as a tuple; NULL for that of its batch
 WEIGHT = "__weight"  # 1 adds the row, and -1 takes it back. In a source with a key, -1 deletes that key
 TRUNCATE = 0  # the weight of the row by which a source deletes all others
+# Between a source with a key and the step that has its current rows, further bits of a positive weight have a meaning.
+MAY_HIDE_KEY = 2  # it is an update whose old key is not known, so a row with its key should exist
+KEPT_BITS = 60  # each says that a column is unchanged, and that the source has not sent its value
 
 # Columns and tables of the steps whose results change.
 HASH = "__hash"  # of the row's key in that step
@@ -212,11 +216,10 @@ class Revision:
     A join has only `output`, which also finds the kept rows that have the other side's hashes. For a side that it
     `rereads`, it finds those with that side's hashes as well.
 
-    `grows` says what the state grows with. With `answers_empty` there is a result even without rows. `caveat` is a
-    warning for the user, shown before the start.
+    `grows` says what the state grows with. With `answers_empty` there is a result even without rows.
     """
 
-    kind: Literal["latest", "aggregate", "top", "recompute", "join", "tail", "computed", "keys", "versions"]
+    kind: Literal["latest", "aggregate", "top", "recompute", "join", "tail", "computed", "keys", "versions", "whole"]
     meaning: str
     sides: tuple[Side, ...]
     grows: str
@@ -227,7 +230,6 @@ class Revision:
     rereads: tuple[bool, ...] = ()
     is_numbered: bool = False
     answers_empty: bool = False
-    caveat: str = ""
 
     def layout(self) -> dict[str, str]:
         """What must stay the same when a changed query takes over the state."""
@@ -242,6 +244,13 @@ class Revising:
     inputs: tuple[tuple[Branch, ...], ...]
     columns: Columns
     deletes: bool
+
+
+def unchanged_bits(columns: Columns, key: Sequence[str]) -> dict[str, int]:
+    """The bit of a weight for each column of a table. If there are too many, those that can be large come first."""
+    names = sorted(columns.keys() - {*key, EXPIRES})
+    names.sort(key=lambda name: not re.search(r"VARCHAR|BLOB|JSON|MAP|STRUCT|\[", columns[name]))
+    return {name: 4 << place for place, name in enumerate(names[:KEPT_BITS])}
 
 
 def side_name(number: int) -> str:

@@ -13,6 +13,7 @@ from rainband.groupings.bucket_keys import bucket_key
 from rainband.sources import IterableSpout
 from rainband.sql.connectors import own_option, place_of, poll_ms, sink_of
 from rainband.sql.plan import TIME, Branch, Revising, Stage, Static, Table
+from rainband.sql.planning.aliases import unescaped
 from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.script import Output, Script
 from rainband.sql.running.hold import Hold, StageBolt
@@ -31,6 +32,7 @@ STAGE_BOLTS: dict[str, type[StageBolt]] = {"session": HoldSessions, "totals": To
 KEEP_BOLTS: dict[str, type[Keep]] = {
     "latest": KeepLatest,
     "versions": KeepVersions,
+    "whole": KeepVersions,
     "join": KeepJoined,
     "computed": KeepComputed,
 }
@@ -79,7 +81,7 @@ class Assembly:
             sink, table = output.sink or show, output.table
             self.query = name if table is None else component_name(table.state_name)
             self.is_keyed = bool(table and table.key)
-            recipe = "\n".join(sorted(output.rows.recipe))
+            recipe = "\n".join(sorted(map(unescaped, output.rows.recipe)))
             self.digest = f"expressions {sha256(recipe.encode()).hexdigest()[:8]}" if recipe else "any"
             if sink is None:
                 self._add_results(name, output.rows)
@@ -263,8 +265,6 @@ class Assembly:
             self._note_growth(name, revision.grows)
         if revision.kind == "join" and not revision.sides[0].keys:
             self.described[name].append(ALL_PAIRS_AGAIN if any(revision.rereads) else ALL_PAIRS)
-        if revision.caveat:
-            self.builder.warn(f"'{name}' {revision.caveat}")
         statics, digest = self._statics([], revision.output), self.digest if step.deletes else "any"
         self.described[name][:0] = _asks(statics)
         keeper = KEEP_BOLTS.get(revision.kind, Keep)(revision, statics, script.functions, script.buckets, digest)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
 
 from rainband.sql.database import typed
 from rainband.sql.plan import HASH, SUMMARY, WEIGHT, Columns
-from rainband.sql.syntax import listed
+from rainband.sql.syntax import listed, quote
 
 
 def scan(table: str, columns: Columns, *more: str) -> str:
@@ -22,10 +22,21 @@ def negated(source: str) -> str:
     return f"(SELECT * REPLACE (-{WEIGHT} AS {WEIGHT}) FROM {source})"
 
 
-def netted(source: str, names: Iterable[str]) -> str:
-    """Equal rows become one, and those whose weights cancel disappear."""
-    by, total = listed(names, HASH), f"sum({WEIGHT})"
-    return f"(SELECT {by}, CAST({total} AS BIGINT) AS {WEIGHT} FROM {source} GROUP BY {by} HAVING {total} <> 0)"
+def exactly(columns: Columns, *more: str) -> str:
+    """What to GROUP BY so that only the same rows meet. 30 days equal 1 month, and 0.0 equals -0.0, but are not it."""
+    apart = [
+        f"signbit({quote(name)})" if kind in ("DOUBLE", "FLOAT") else f"CAST({quote(name)} AS VARCHAR)"
+        for name, kind in columns.items()
+        if re.search(r"\b(INTERVAL|DOUBLE|FLOAT)\b", kind)
+    ]
+    return listed(columns, *more, *apart)
+
+
+def netted(source: str, columns: Columns) -> str:
+    """The same rows become one, and those whose weights cancel disappear."""
+    total = f"sum({WEIGHT})"
+    items = listed(columns, HASH, f"CAST({total} AS BIGINT) AS {WEIGHT}")
+    return f"(SELECT {items} FROM {source} GROUP BY {exactly(columns, HASH)} HAVING {total} <> 0)"
 
 
 def repeated(source: str) -> str:

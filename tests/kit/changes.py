@@ -9,6 +9,7 @@ from kit.queries import COLUMNS, append, bag, in_duckdb, random_rows, table, wri
 
 KEYED = COLUMNS.replace("id BIGINT", "id BIGINT PRIMARY KEY")
 DELETE_IF = {"op": "delete"}
+UNAVAILABLE = "__debezium_unavailable_value"
 
 
 class Tables:
@@ -42,6 +43,53 @@ class Tables:
             (folder / f"{name}.jsonl").write_text("")
             append(folder / f"{name}.jsonl", rows.values())
         return bag(in_duckdb(folder, query))
+
+
+class Edges(Tables):
+    """`a` has Debezium's events in all their forms. Both `a` and `b` get updates that cannot be decoded."""
+
+    def __init__(self, folder, dice, **options):
+        super().__init__(folder, dice, **options)
+        self.script = self.script.replace(f"delete_if = {DELETE_IF}", "format = 'debezium'", 1)
+        self.bad = 0
+
+    def change(self, count, ids=8):
+        for name, event in (("a", self.event), ("b", self.update)):
+            rows = [{**row, "id": self.dice.randrange(ids)} for row in random_rows(self.dice, count)]
+            append(self.folder / f"{name}.jsonl", [event(self.current[name], row) for row in rows])
+
+    def update(self, current, row):
+        current[row["id"]] = dict(row)
+        if self.dice.random() < 0.2:
+            self.bad += 1
+            del current[row["id"]]
+            return row | self.dice.choice([{"v": "many"}, {"v": 2**70}, {"t": "soon"}, {"tags": 5}])
+        return row
+
+    def event(self, current, row):
+        dice, old = self.dice, current.get(row["id"])
+        kind = dice.choices(["truncate", "delete", "move", "leave", "put"], [1, 3, 3, 6, 12])[0]
+        if kind == "truncate":
+            current.clear()
+            event = {"op": "t"}
+        elif old is None:
+            event = {"op": dice.choice("cr"), "after": row}
+            current[row["id"]] = row
+        elif kind == "delete":
+            event = {"op": "d", "before": dice.choice([current.pop(row["id"]), {"id": row["id"]}])}
+        elif kind == "move":
+            row["id"] = dice.choice([key for key in range(len(current) + 1) if key not in current])
+            del current[old["id"]]
+            event = {"op": "u", "before": old, "after": self.update(current, row)}
+        elif kind == "leave":
+            marks = dice.choice(
+                [{"k": UNAVAILABLE}, {"tags": [UNAVAILABLE]}, {"k": UNAVAILABLE, "tags": [UNAVAILABLE]}]
+            )
+            current[row["id"]] = row | {name: old[name] for name in marks}
+            event = {"op": "u", "before": dice.choice([None, old]), "after": row | marks}
+        else:
+            event = {"op": "u", "before": dice.choice([None, old]), "after": self.update(current, row)}
+        return dice.choice([event, {"schema": {}, "payload": event}])
 
 
 def into_sqlite(folder, columns, options=""):

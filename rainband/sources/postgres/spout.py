@@ -152,8 +152,10 @@ class ChangeSource(MessageSource):
         return block
 
     def decode(self, records: Sequence[Any]) -> list[Decoded]:
-        is_replay = isinstance(records[0], dict)
-        return [self.rows.row(**raw) for raw in records] if is_replay else self.rows.rows(records)
+        if not isinstance(records[0], dict):
+            return self.rows.rows(records)
+        again = RowMaker(self.context.decoder, self.op_field, as_dict=self.as_dict)
+        return [again.row(**raw) for raw in records]
 
 
 def _raw(change: Change) -> dict[str, Any]:

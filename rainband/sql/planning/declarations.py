@@ -13,6 +13,7 @@ from sqlglot import exp
 from rainband.sql.connectors import CONNECTORS, OWN_OPTIONS, option_names
 from rainband.sql.database import Function, empty
 from rainband.sql.plan import Table
+from rainband.sql.planning.aliases import unescaped
 from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.relations import COMPANIONS
 from rainband.sql.syntax import Node, QueryRefused, at, cast, spelling, text, unwrapped, verbatim
@@ -107,7 +108,7 @@ def _add_column(table: Table, definition: Node, binder: Binder) -> None:
     name, kind, formula = definition.name, definition.args.get("kind"), _formula(definition)
     if spelling(name, table.columns):
         raise QueryRefused(at(definition, f"there are two columns {name}"), "Rename one")
-    if spelling(name, COMPANIONS):
+    if spelling(unescaped(name), COMPANIONS):
         raise QueryRefused(at(definition, f"the name {name} is reserved"), f"Write {name[2:]}, which reads that field")
     if formula is not None:
         formula = formula if kind is None else cast(formula, text(kind))

@@ -52,7 +52,7 @@ from rainband.sql.syntax import (
     verbatim,
 )
 from rainband.sql.types import is_number
-from rainband.sql.weights import negated, netted, scan, together
+from rainband.sql.weights import exactly, negated, netted, scan, together
 
 KEEPS_UNMATCHED = {
     "INNER": (False, False),
@@ -171,7 +171,8 @@ def _without_bound(
     output = f"SELECT {listed(columns, WEIGHT)} FROM {together(*parts)}"
     if deletes:
         total = f"CAST(sum({WEIGHT}) AS BIGINT)"
-        output = f"SELECT {listed(columns, f'{total} AS {WEIGHT}')} FROM ({output}) GROUP BY ALL HAVING {total} <> 0"
+        groups = f"GROUP BY {exactly(columns) or 'ALL'} HAVING {total} <> 0"
+        output = f"SELECT {listed(columns, f'{total} AS {WEIGHT}')} FROM ({output}) {groups}"
     kept = tuple([Side(rows.columns, tuple(names)) for rows, names in zip(sides, keys, strict=True)])
     meaning = f"{kind} JOIN" + (f" ON {' AND '.join(sorted(map(label, conditions)))}" if deletes else "")
     revision = Revision(

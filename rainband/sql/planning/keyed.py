@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Literal
 
 from sqlglot import exp
 
@@ -33,7 +34,7 @@ from rainband.sql.planning.times import Time
 from rainband.sql.planning.windows import ADD_WATERMARK, seconds
 from rainband.sql.syntax import Node, all_of, column, columns_in, listed, quote, spelling, verbatim
 from rainband.sql.types import SQL_TYPES
-from rainband.sql.weights import negated, netted, scan, together
+from rainband.sql.weights import exactly, negated, netted, scan, together
 
 
 def as_source(table: Table, ends: bool, is_written: bool) -> Table:
@@ -99,11 +100,11 @@ def _latest(rows: Relation, table: Table) -> Relation:
 
 def _at_the_end(rows: Relation, table: Table) -> Relation:
     """The rows that are left. Those with a time to live are measured against the last watermark."""
-    names = list(rows.columns)
+    names, by = list(rows.columns), exactly(rows.columns)
     rows = replace(rows.keep(names, {"__copies": verbatim(WEIGHT)}), changes=False)
     total = "CAST(sum(__copies) AS BIGINT) AS __copies"
-    compact = f"SELECT {listed(names, DUE, LAST, total)} FROM {compacting(rows.columns)} GROUP BY ALL"
-    left = f"SELECT {listed(names, total)} FROM {released(rows.columns)} GROUP BY ALL"
+    compact = f"SELECT {listed(names, DUE, LAST, total)} FROM {compacting(rows.columns)} GROUP BY {by}, {DUE}, {LAST}"
+    left = f"SELECT {listed(names, total)} FROM {released(rows.columns)} GROUP BY {by}"
     if table.ttl:
         watermark = f"max({EXPIRES}) OVER () - {table.ttl + table.delay}"
         left = f"SELECT * FROM ({left}) QUALIFY ({EXPIRES} <= {watermark}) IS NOT TRUE"
@@ -114,14 +115,16 @@ def _at_the_end(rows: Relation, table: Table) -> Relation:
     return staged(holding, [rows.scheduled(Schedule(), rows.columns)], [rows], {})
 
 
-def versions(binder: Binder, table: Table) -> Relation:
+def versions(binder: Binder, table: Table, whole_deletions: bool = False) -> Relation:
     """All rows of a table with a key, for an ASOF JOIN. A deletion is no older than the newest time so far.
 
     `running` of the result says which columns are the key, also after a view has renamed them.
     """
     rows = Relation.of(binder, table, table.columns, table.ends)
     if table.truncation or is_debezium(table):
-        rows = _with_truncations_as_deletions(rows.keep(table.shown), table)
+        rows = _with_whole_deletions(rows.keep(table.shown), table, "versions")
+    elif whole_deletions:  # a step of another name, so that it shifts no names of steps that have state already
+        rows = _with_whole_deletions(rows.keep(table.shown), table, "whole")
     values = {name: column(name) for name in table.shown}
     for name in table.times:
         newest = f"CAST(make_timestamp({WATERMARK} + {table.delay}) AS {table.columns[name]})"
@@ -150,10 +153,10 @@ def versions_where(rows: Relation, conditions: Sequence[Node]) -> Relation:
     return rows
 
 
-def _with_truncations_as_deletions(rows: Relation, table: Table) -> Relation:
+def _with_whole_deletions(rows: Relation, table: Table, kind: Literal["versions", "whole"]) -> Relation:
     """The same rows, through a step that knows the current ones."""
     passing = rows.keep(rows.columns, {kept: verbatim(name) for name, kept in PASSING.items()})
     side, meaning = Side(passing.columns, tuple(table.key)), f"the current rows of {table.state_name}"
     fold, grows = _newest(rows.columns, table.key), "" if table.ends else f"every distinct {', '.join(table.key)}"
-    revision = Revision("versions", meaning, (side,), grows, rows.columns, fold, is_numbered=True)
+    revision = Revision(kind, meaning, (side,), grows, rows.columns, fold, is_numbered=True)
     return revised(revision, [passing], rows.columns, deletes=False)

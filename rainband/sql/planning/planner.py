@@ -28,7 +28,7 @@ from rainband.sql.planning.ranking import limit_ranks
 from rainband.sql.planning.relations import Relation, Schedule, released, staged, union
 from rainband.sql.planning.subqueries import USE_JOIN, Subqueries, has_one_row_at_most, in_order_of_keys, where_in
 from rainband.sql.planning.times import Time
-from rainband.sql.planning.waiting import joined_as_of
+from rainband.sql.planning.waiting import joined_as_of, joins_beside_key
 from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, in_a_window, with_sessions, with_windows
 from rainband.sql.syntax import (
     NeedsAllRows,
@@ -260,7 +260,9 @@ class Planner:
         return rows
 
     def _joined(self, left: Relation, item: Item, needed: set[str]) -> Relation:
-        if item.kind.startswith("ASOF") and (right := self._versions(item.node)):
+        if item.kind.startswith("ASOF") and (right := self._versions(item.node.copy())):
+            if joins_beside_key(right.renamed(item.names.values()), item):
+                right = self._versions(item.node, whole_deletions=True) or right
             return joined_as_of(left, right.renamed(item.names.values()), item, needed)
         right = self._final(item.node).renamed(item.names.values())
         if item.is_in_subquery:
@@ -268,14 +270,14 @@ class Planner:
         is_temporal = item.kind.startswith("ASOF") and not (left.ends and right.ends)
         return (joined_as_of if is_temporal else joined)(left, right, item, needed)
 
-    def _versions(self, node: Node) -> Relation | None:
+    def _versions(self, node: Node, whole_deletions: bool = False) -> Relation | None:
         """Those of a table with a key, also through views that only filter and compute. None for anything else."""
         if any(map(node.args.get, ("joins", "pivots", "sample"))):
             return None
         if isinstance(node, exp.Table):
             table = self.tables.get(node.name)
             is_versioned = table and table.replaces and (table.times or not table.ends)
-            return versions(self.binder, table) if table and is_versioned else None
+            return versions(self.binder, table, whole_deletions) if table and is_versioned else None
         select = node.this if isinstance(node, exp.Subquery) and not self._ends(node) else None
         if not isinstance(select, exp.Select) or any(select.args[key] for key in select.args.keys() - ROW_BY_ROW):
             return None
@@ -285,7 +287,7 @@ class Planner:
         if clauses.groups is not None or any(map(_repeats_or_ranks, clauses.values)):
             return None
         (source,), values = clauses.items, {f"__{place}": value for place, value in enumerate(clauses.values)}
-        rows = self._versions(source.node)
+        rows = self._versions(source.node, whole_deletions)
         return rows and versions_where(rows.renamed(source.names.values()), clauses.where).select(values)
 
     def _with_static(self, rows: Relation, item: Item, conditions: list[Node]) -> Relation:

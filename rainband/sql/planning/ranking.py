@@ -12,7 +12,7 @@ from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.expansion import window_of
 from rainband.sql.planning.relations import Relation, revised
 from rainband.sql.syntax import Node, column, conjuncts, function_name, label, listed, quote, spelling, text, unwrapped
-from rainband.sql.weights import netted, repeated, replacing, scan, summary, together
+from rainband.sql.weights import exactly, netted, repeated, replacing, scan, summary, together
 
 RANKS = ("rank", "dense_rank", "row_number")
 BY_POSITION = ("row_number", "lag", "lead", "ntile")
@@ -137,7 +137,8 @@ def top_rows(rows: Relation, keys: Sequence[str], name: str, call: Node, top: in
             return replacing(f"({ranked} QUALIFY {place} <= {2 * top + RESERVE_ROWS})", columns)
 
         both = together(f"(SELECT *, true AS __was FROM {summary(columns)})", batch)
-        merged = f"SELECT {names}, sum({WEIGHT})::BIGINT AS __copies, bool_or(__was) AS __was FROM {both} GROUP BY ALL"
+        merged = f"SELECT {names}, sum({WEIGHT})::BIGINT AS __copies, bool_or(__was) AS __was FROM {both}"
+        merged += f" GROUP BY {exactly(rows.columns, HASH)}"
         onwards = f"PARTITION BY {by} {order} RANGE BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING"
         known = f"SELECT {names}, if(bool_or(__was) OVER ({onwards}), __copies, 0) AS {WEIGHT} FROM ({merged})"
         marks = f"SELECT {HASH} FROM __known GROUP BY {by} HAVING sum({WEIGHT}) < {top}"

@@ -16,6 +16,7 @@ from rainband import Sink, UsageError
 from rainband.sql.connectors import sink_of, spout_of, takes_deletions
 from rainband.sql.database import Function, not_null, reason
 from rainband.sql.plan import Columns, Static, Table
+from rainband.sql.planning.aliases import escape, names_in_plan, suspect_names, unescaped, with_source_names
 from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.declarations import (
     column_of,
@@ -56,18 +57,27 @@ class Output:
 
 
 def planned(text: str, inputs: Sequence[Table] = (), functions: Sequence[Function] = ()) -> Script:
-    """Raises QueryRefused.
+    """Raises QueryRefused."""
+    escapes = suspect_names(parse(text)) if "__" in text else frozenset()
+    if escapes:
+        with suppress(QueryRefused):  # then it is refused again, in the user's own words
+            trial = _planned(text, inputs, functions, escapes)
+            used = names_in_plan([branch for output in trial.outputs for branch in output.rows.branches])
+            asked = {field for table in trial.tables.values() if table.is_looked_up for _, field in table.renamed}
+            return _planned(text, inputs, functions, escapes & used - asked)
+    return _planned(text, inputs, functions, frozenset())
 
-    One bad cell makes a column of numbers look like text. If the query makes no sense then, such cells are bad rows.
-    """
+
+def _planned(text: str, inputs: Sequence[Table], functions: Sequence[Function], escapes: frozenset[str]) -> Script:
+    """One bad cell makes numbers look like text. If the query makes no sense then, such cells are bad rows."""
     script = Script(inputs, functions)
     try:
-        return script.read(text)
+        return script.read(text, escapes)
     except QueryRefused:
         if not any(table.is_guessed for table in script.tables.values()):
             raise
     names = {name.name.lower() for statement in parse(text) for name in statement.find_all(exp.Column)}
-    return Script(inputs, functions, frozenset(names)).read(text)
+    return Script(inputs, functions, frozenset(names)).read(text, escapes)
 
 
 @contextmanager
@@ -90,7 +100,7 @@ def _field_names(columns: Iterable[str]) -> list[str]:
     """Names that tuples can have. A column without an alias is named after its expression, which may be long."""
     names: list[str] = []
     for name in columns:
-        names.append(unique(re.sub("^__+", "_", " ".join(name.split()))[:200], names))
+        names.append(unique(re.sub("^__+", "_", " ".join(unescaped(name).split()))[:200], names))
     return names
 
 
@@ -157,13 +167,16 @@ class Script:
         for function in functions:
             self._add_function(function)
 
-    def read(self, text: str) -> Script:
+    def read(self, text: str, escapes: frozenset[str] = frozenset()) -> Script:
+        """`escapes` are the names that would collide with those of the plan."""
         self.expansion.limit = SizeLimit(text)
         statements = parse(text)
         writers = [one for one in statements if isinstance(one, exp.Insert | exp.Create) and one.expression]
         self.written = {table.name.lower() for one in writers if (table := one.this.find(exp.Table))}
         for statement in statements:
             self.expansion.weight = 0
+            if escapes:
+                escape(statement, escapes)
             with located(statement):
                 self._statement(statement)
         for inner in self.inner.values():
@@ -227,7 +240,7 @@ class Script:
         if name in self.tables or (name in self.views and not create.args.get("replace")):
             raise QueryRefused(at(create, f"{name} exists already"), "Choose another name")
         if create.expression is None or any(option.name == "connector" for option in create.find_all(exp.Property)):
-            table = self.tables[name] = declared_table(create, self._guess, self.binder)
+            table = self.tables[name] = with_source_names(declared_table(create, self._guess, self.binder))
             if not table.connector:
                 self.inner[table] = InnerTable(table, create)
             if create.expression is not None:
@@ -288,6 +301,10 @@ class Script:
         rows = rows.keep(
             rows.columns, {name: verbatim(not_null(name)) for name in table.required if name in rows.columns}
         )
+        if name := next((unescaped(name) for name in rows.columns if unescaped(name).startswith("__")), None):
+            raise UsageError(
+                f"the column {name} cannot be written", "Give it a name that begins without two underscores"
+            )
         if op_field:
             rows = as_log(rows, op_field)
         elif rows.changes:
@@ -329,7 +346,7 @@ class Script:
         if table.hidden and table.spout is not None:
             table.spout = spout_of(table.as_in_source())
         if table.spout is not None:
-            check_header(table)
+            check_header(table.as_in_source())
             if table.replaces and table.connector == "postgres-changes":
                 table.spout.make_source().reader_key = [dict(table.renamed).get(name, name) for name in table.key]
         return table

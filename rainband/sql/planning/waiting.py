@@ -37,6 +37,7 @@ from rainband.sql.types import python_type
 from rainband.sql.weights import repeated, replacing, scan, summary, together
 
 LOOKS_AHEAD = ("lead", "ntile", "percent_rank", "cume_dist", "fill")
+OWNER = "__owner"  # stands for the PRIMARY KEY of a version, if that is known
 ASOF_FORM = "Write ASOF JOIN r ON a.k = r.k AND a.time >= r.time, and put other conditions into WHERE"
 
 
@@ -171,6 +172,12 @@ def over_earlier_rows(rows: Relation, keys: Sequence[str], calls: Mapping[str, N
     return replace(revised(revision, [rows], {**rows.columns, **kinds}, deletes=False), times=rows.times)
 
 
+def joins_beside_key(right: Relation, item: Item) -> bool:
+    """Whether an ASOF JOIN finds the versions of a table by a column that a deletion need not have."""
+    equal = [condition for condition in item.on if isinstance(condition, exp.EQ)]
+    return bool(right.running and right.running.changing & columns_in(*equal))
+
+
 def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) -> Relation:
     """Each left row with the version of its key at its time. A right row with a negative weight ends a version."""
     if left.changes or right.changes:
@@ -180,7 +187,7 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
         problem = f"the {which} side of this ASOF JOIN changes, so its rows have no order in time"
         raise QueryRefused(at(item.node, problem), fix)
     pairs, moments, comparison = _as_of_conditions(left, right, item)
-    uses_other_columns = right.running and right.running.changing & columns_in(*[other for _, other in pairs])
+    uses_other_columns = joins_beside_key(right, item)
     if right.running and item.node.find(exp.Where):
         compared = {other.name if isinstance(other, exp.Column) else None for _, other in pairs}
         if right.running.keys - compared or uses_other_columns:
@@ -199,15 +206,20 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
         values = {name: cast(exp.null(), kind) for columns in own for name, kind in columns.items()}
         values |= {name: column(name) for name in own[number]}
         values |= {name: cast(pair[number], kinds[name]) for name, pair in shared.items()}
+        values |= {OWNER: verbatim(f"nullif(abs({WEIGHT}), 1)")} if uses_other_columns else {}
         parts.append(rows.select({**values, "__is_left": exp.convert(not number), "__ends": verbatim(f"{WEIGHT} < 0")}))
     awaited = either([times[0], times[1]])
     meaning = " AND ".join([f"{label(one)} = {label(other)}" for one, other in pairs])
     meaning = f"{item.kind} JOIN, {meaning or 'no key'}, {label(moments[0])} {comparison} {label(moments[1])}"
     rows = _in_order(replace(union(parts), times={"__at": awaited}), keys, "__at", meaning)
-    columns = {name: rows.columns[name] for name in [*own[1], *keys, "__at", "__ends"]}
+    columns = {name: rows.columns[name] for name in [*own[1], *keys, "__at", "__ends", OWNER] if name in rows.columns}
     batch, by = scan(side_name(0), rows.columns, SEQUENCE), listed(keys, HASH)
     added = f"(SELECT {listed(columns, HASH, WEIGHT, SEQUENCE)} FROM {batch} WHERE NOT __is_left)"
     both = together(summary(columns), added)
+    if uses_other_columns:  # several rows may have the same value there, and a deletion ends only its own version
+        so_far = f"PARTITION BY {by} ORDER BY __at, {SEQUENCE} NULLS FIRST ROWS UNBOUNDED PRECEDING"
+        standing = f"last_value(CASE WHEN NOT __ends THEN [{OWNER}] END IGNORE NULLS) OVER ({so_far})"
+        both = f"(SELECT * FROM {both} QUALIFY NOT __ends OR ({OWNER} = ({standing})[1]) IS NOT FALSE)"
     newest = f"row_number() OVER (PARTITION BY {by}{{}} ORDER BY __at DESC, {SEQUENCE} DESC NULLS LAST) = 1"
     fold = replacing(f"(SELECT * FROM {both} QUALIFY {newest.replace('{}', '')} AND NOT __ends)", columns)
     versions = f"(SELECT * FROM {both} QUALIFY {newest.replace('{}', ', __at')})"
@@ -221,9 +233,6 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
     grows = f"every distinct {', '.join([label(other) for _, other in pairs])}" * bool(pairs)
     side = Side(rows.columns, tuple(keys))
     revision = Revision("tail", meaning, (side,), grows, columns, fold, output=output, is_numbered=True)
-    if uses_other_columns:
-        problem = "joins by a column outside the PRIMARY KEY, so a deletion that has only that key ends no version"
-        revision = replace(revision, caveat=f"{problem}. Join by the key, or let deletions carry the whole row")
     waited = after_waiting(left.times, times[0], awaited.lag - times[0].lag)
     result = revised(revision, [rows], own[0] | own[1], deletes=False)
     return replace(result, times={name: time for name, time in waited.items() if name in own[0]})

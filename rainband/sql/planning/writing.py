@@ -11,7 +11,7 @@ from sqlglot import exp
 from rainband.sql.plan import CHANGED, HASH, SEQUENCE, TIME, WEIGHT, Branch, Revision, Side, side_name
 from rainband.sql.planning.relations import Relation, revised
 from rainband.sql.syntax import cast, column, listed, quote, text, verbatim
-from rainband.sql.weights import replacing, scan, summary, together
+from rainband.sql.weights import exactly, replacing, scan, summary, together
 
 INSERT, DELETE = "insert", "delete"
 
@@ -21,9 +21,10 @@ def as_log(rows: Relation, op_field: str) -> Relation:
     if not rows.changes:
         return rows.keep(rows.columns, {op_field: exp.Literal.string(INSERT)})
     names, op = listed(rows.columns), f"if(__total > 0, '{INSERT}', '{DELETE}') AS {quote(op_field)}"
+    by = exactly(rows.columns)
 
     def logged(sql: str) -> str:
-        net = f"SELECT {names}, CAST(sum({WEIGHT}) AS BIGINT) AS __total FROM ({sql}) GROUP BY ALL"
+        net = f"SELECT {names}, CAST(sum({WEIGHT}) AS BIGINT) AS __total FROM ({sql}) GROUP BY {by}"
         copies = f"SELECT *, unnest(range(abs(__total))) AS __copy FROM ({net})"
         return f"SELECT {names}, {op}, NULL::BIGINT AS {TIME} FROM ({copies}) ORDER BY __total > 0"
 
@@ -48,13 +49,14 @@ def by_key(rows: Relation, keys: Sequence[str], marks: Mapping[str, Any]) -> Rel
     arrived = f"if(sum(__copies) FILTER (__is_new) > 0, max(__arrived), {arrived}) AS __arrived"
     live = f"""
         SELECT {listed(names, HASH, arrived)}, sum(__copies) AS __copies FROM {together(summary(columns), added)}
-        GROUP BY {listed(names, HASH)} HAVING sum(__copies) > 0"""
+        GROUP BY {exactly(rows.columns, HASH)} HAVING sum(__copies) > 0"""
     key = f"PARTITION BY {listed(keys)}"
     new = f"(SELECT *, __arrived = max(__arrived) OVER ({key}) AS __stands, 1 AS {WEIGHT} FROM ({live}))"
     has_key = " AND ".join([f"{quote(name)} IS NOT NULL" for name in keys])  # or else its insertion was a dead letter
     output = f"""
         SELECT {listed(names)}, CAST(__total AS BIGINT) AS {WEIGHT} FROM (
-            SELECT {listed(names)}, sum({WEIGHT}) AS __total FROM {scan(CHANGED, columns)} WHERE __stands GROUP BY ALL)
+            SELECT {listed(names)}, sum({WEIGHT}) AS __total FROM {scan(CHANGED, columns)} WHERE __stands
+            GROUP BY {exactly(rows.columns)})
         WHERE __total > 0 OR (__total < 0 AND {has_key}) QUALIFY __total = max(__total) OVER ({key})"""
     revision = Revision(
         "keys", "what is written", (side,), "every row of the result", columns, replacing(new, columns), output=output

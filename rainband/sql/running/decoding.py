@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import reduce
+from functools import partial, reduce
 from itertools import product
 from typing import Any
 
@@ -17,7 +17,7 @@ from rainband.formats import Csv, Fields, JoinedLines, Json
 from rainband.sources import Block
 from rainband.sql.connectors import is_debezium, json_form
 from rainband.sql.database import Function, connect, not_null, typed
-from rainband.sql.plan import INPUT, NUMBER, TRUNCATE, WEIGHT, JsonForm, Table
+from rainband.sql.plan import INPUT, NUMBER, TRUNCATE, WEIGHT, JsonForm, Table, unchanged_bits
 from rainband.sql.running.deletions import Changes
 from rainband.sql.running.new_fields import new_field
 from rainband.sql.running.steps import Step, as_table
@@ -29,13 +29,19 @@ NANOSECONDS = r"(\.\d{6})\d+"
 
 
 class TableDecoder:
-    """`fields` are those of the source's rows. `left_out` names the first field that guessed types have missed."""
+    """`fields` are those of the source's rows. `left_out` names the first field that guessed types have missed.
+
+    In a table with a key, a bad record deletes the row that it replaces. `decode_key(raw, state)` finds its key, and
+    `stand_ins` counts such deletions in the last result.
+    """
 
     def __init__(self, table: Table, fields: Sequence[str], functions: Sequence[Function] = ()) -> None:
         self.connection = connect(functions)
         self.maker = TableMaker(self.connection, table.stored)
         self.schema = self.maker.schema
         self.changes = Changes(table, fields) if table.replaces else None
+        self.decode_key: Callable[[Any, Any], Any] = lambda raw, state: None
+        self.stand_ins = 0
         self.json_form = json_form(table)
         names = table.as_in_source().stored
         self.guessed = dict(zip(names, self.schema.types, strict=True)) if table.is_guessed else {}
@@ -53,15 +59,33 @@ class TableDecoder:
 
     def decode(self, blocks: Sequence[Block]) -> tuple[Arrow, list[tuple[Block, int, Exception]]]:
         """The good rows, and for each bad record its block, its index there, and its error."""
-        table = self._at_once(blocks)
+        table, rows, form = self._at_once(blocks), [], "text" if blocks[0].columns else self.json_form
         if table is None:
             self._look_for_new_fields(blocks)
             rows = [row for block in blocks for row in (self.changes.rows(block) if self.changes else block.decode())]
-            table, errors = self.of_rows(rows, "text" if blocks[0].columns else None)
+            table, errors = self.of_rows(rows, form)
         else:
             table, errors = self._completed(table, range(len(table)), {})
         places = [(block, index) for block in blocks for index in range(len(block))] if errors else []
+        self.stand_ins = 0
+        if errors and self.changes:
+            rows, good = rows or [row for block in blocks for row in self.changes.rows(block)], len(table)
+            table = self._with_deletions(self.changes, rows, {index: places[index] for index in errors}, form)
+            self.stand_ins = len(table) - good
         return table, [(*places[index], error) for index, error in sorted(errors.items())]
+
+    def _with_deletions(
+        self, changes: Changes, rows: list[Any], bad: dict[int, tuple[Block, int]], form: JsonForm
+    ) -> Arrow:
+        """The rows, with deletions in place of the bad ones. These have the time of the record, unless that is bad."""
+        for with_time in (True, False):
+            for index, (block, at) in bad.items():
+                raw, state = block.raw(at) if block.raw else block.records[at], block.state and block.state(at)
+                rows[index] = changes.instead_of(raw, partial(self.decode_key, raw, state), with_time)
+            table, errors = self.of_rows(rows, form)
+            if not (bad := {index: place for index, place in bad.items() if index in errors}):
+                break
+        return table
 
     def _look_for_new_fields(self, blocks: Sequence[Block]) -> None:
         for block in blocks if self.guessed else ():
@@ -205,7 +229,8 @@ def _completing(table: Table) -> str:
 
 
 def _if_needed(table: Table, name: str, value: str) -> str:
-    """A deletion needs only its key, and a truncation nothing."""
+    """A deletion needs only its key, a truncation nothing, and an unchanged value comes from the earlier row."""
     if not table.replaces:
         return value
-    return f"CASE WHEN {WEIGHT} {f'<> {TRUNCATE}' if name in table.key else '> 0'} THEN {value} END"
+    is_given = f"> 0 AND {WEIGHT} & {unchanged_bits(table.shown, table.key).get(name, 0)} = 0"
+    return f"CASE WHEN {WEIGHT} {f'<> {TRUNCATE}' if name in table.key else is_given} THEN {value} END"

@@ -1,24 +1,37 @@
-"""Reads the messages that only tables with a key understand: Kafka's tombstones, and Debezium's change events."""
+"""Reads what only tables with a key understand: Kafka's tombstones, Debezium's change events, and partial rows."""
 
 from __future__ import annotations
 
 import json
-from base64 import b64decode
+from base64 import b64decode, b64encode, urlsafe_b64encode
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from decimal import Decimal
+from functools import partial
+from hashlib import md5
 from typing import Any
+from uuid import UUID
+
+from msgspec import UNSET
 
 from rainband.formats import Decoder, Fields, Json
+from rainband.formats.fields import plain_name
 from rainband.formats.plain import EPOCH
 from rainband.sources import Block
 from rainband.sql.connectors import is_debezium, model_of
-from rainband.sql.plan import TRUNCATE, Table
+from rainband.sql.plan import MAY_HIDE_KEY, TRUNCATE, Table, unchanged_bits
 from rainband.sql.running.tables import EXACT
-from rainband.sql.syntax import spelling
+from rainband.sql.syntax import columns_in, parse, spelling
 
 UNAVAILABLE = "__debezium_unavailable_value"
+_BYTES = UNAVAILABLE.encode()
+# Debezium's mark for a value that it lacks, as a text, as bytes in each encoding, as a UUID and as an hstore.
+MARKS = {UNAVAILABLE, b64encode(_BYTES).decode(), urlsafe_b64encode(_BYTES).decode(), _BYTES.hex()}
+MARKS |= {str(UUID(bytes=md5(_BYTES, usedforsecurity=False).digest(), version=3))}
+MARKS |= {json.dumps({UNAVAILABLE: UNAVAILABLE}, separators=(",", ":"))}
+LEFT_OUT = "its source has not sent the unchanged value of {}; in PostgreSQL, set REPLICA IDENTITY FULL"
+DROPPED_MAX = 100_000
 NUMBERED: dict[str, Callable[[int], object]] = {  # by the last part of the name that a schema gives the type
     "Date": lambda days: (EPOCH + timedelta(days)).date(),
     "Timestamp": lambda number: EPOCH + timedelta(milliseconds=number),
@@ -30,38 +43,103 @@ NUMBERED: dict[str, Callable[[int], object]] = {  # by the last part of the name
 
 
 class Changes:
-    """Gives rows with the source's `fields` and then their weight. A deletion has only its key."""
+    """Gives rows with the source's `fields` and then their weight. A deletion has only its key.
+
+    `dropped` has the keys whose row was deleted for a bad update, so that their next update may find no row.
+    """
 
     def __init__(self, table: Table, fields: Sequence[str]) -> None:
         self.table = table
         self.fields = list(fields)
         self.is_debezium = is_debezium(table)
         self.decoder = Decoder(Fields(of=model_of(table.stored, ("JSON", "VARCHAR"))), Json())
+        self.bits = unchanged_bits(table.shown, table.key)
+        self.columns = {dict(table.renamed).get(name, name): name for name in table.stored}  # by field
+        self.inputs = {
+            name: {own for used in columns_in(*parse(f"SELECT {formula}")) if (own := spelling(used, table.columns))}
+            for name, formula in table.computed.items()
+        }
+        needed = set(table.key)
+        for name, inputs in reversed(self.inputs.items()):
+            needed |= inputs if name in needed else set()
+        self.key_columns = [name for name in table.stored if name in needed]  # also those that a key is computed from
+        self.dropped: set[str] = set()
 
     def rows(self, block: Block) -> list[Any]:
         """For each record its row, a list of rows, its error, or None."""
         decoded = [None] * len(block) if self.is_debezium else block.decode()
+        if self.table.connector == "postgres-changes":
+            pairs = zip(decoded, block.records, strict=True)
+            return [self._weighed(row, change.may_hide_old_key) for row, change in pairs]
         if not (self.is_debezium or self.table.connector == "kafka"):
             return [(*row, 1) if isinstance(row, tuple) else row for row in decoded]
         return [
-            self.row(record, block.state(index) if record is None and block.state else None, row)
+            self.row(record, block.state and partial(block.state, index), row)
             for index, (record, row) in enumerate(zip(block.records, decoded, strict=True))
         ]
 
     def row(self, record: Any, metadata: Any, decoded: Any) -> Any:
-        """`metadata` is that of Kafka's message, and `decoded` what the source has made of the record."""
+        """`metadata()` is that of Kafka's message, and `decoded` what the source has made of the record."""
         try:
             if record is None and self.table.connector == "kafka":
-                return self._deletion(self._key_in(metadata["key"]))
+                return self._deletion(self._key_in(metadata()["key"]))
             if self.is_debezium:
-                return self._event(record)
+                return self._event(record, metadata)
         except (ValueError, TypeError, ArithmeticError) as error:
             return ValueError(str(error))
-        return (*decoded, 1) if isinstance(decoded, tuple) else decoded
+        return self._weighed(decoded)
+
+    def _weighed(self, row: Any, may_hide_key: bool = False) -> Any:
+        """The weight says which values are UNSET. What is computed only from those is unchanged too."""
+        if not isinstance(row, tuple):
+            return row
+        if may_hide_key and self.dropped and (key := self._key_text(row)) in self.dropped:
+            self.dropped.remove(key)
+            may_hide_key = False
+        weight = 1 + MAY_HIDE_KEY * may_hide_key
+        if UNSET not in row:
+            return (*row, weight)
+        unset = {self.columns.get(name, name) for name, value in zip(self.fields, row, strict=True) if value is UNSET}
+        unchanged = unset - set(self.table.hidden)
+        for name, inputs in self.inputs.items():
+            if inputs & unchanged and (name in self.table.times or inputs - unchanged):
+                return ValueError(LEFT_OUT.format(f"a column from which {name} is computed"))
+            unchanged |= {name} if inputs & unchanged else set()
+        if lacking := sorted(unchanged - self.bits.keys()):
+            return ValueError(LEFT_OUT.format(lacking[0]))
+        return (
+            *[None if value is UNSET else value for value in row],
+            weight + sum(map(self.bits.__getitem__, unchanged)),
+        )
+
+    def _key_text(self, row: Sequence[Any]) -> str:
+        return repr(
+            [value for name, value in zip(self.fields, row, strict=False) if self.columns.get(name) in self.key_columns]
+        )
+
+    def instead_of(self, record: Any, decode_key: Callable[[], Any], with_time: bool) -> list[tuple[Any, ...]]:
+        """The deletions that stand for a bad record, since it has replaced a row all the same.
+
+        `decode_key()` gives its row, in which only the values of the key are checked.
+        """
+        found: list[Mapping[str, Any]] = []
+        with suppress(ValueError, TypeError, ArithmeticError, AttributeError, LookupError):
+            if self.is_debezium:
+                event, schema = _unwrapped(json.loads(record))
+                parts = ["before", "after"] if event["op"] == "u" else ["after"] * (event["op"] in ("c", "r"))
+                found = [self._converted(event[part], _own(schema, part)) for part in parts if event.get(part)]
+            elif isinstance(row := decode_key(), tuple):
+                found = [dict(zip(self.fields, row, strict=True))]
+        rows = [
+            self._deletion(values, self.table.times if with_time and values is found[-1] else ()) for values in found
+        ]
+        if len(self.dropped) < DROPPED_MAX:
+            self.dropped.update(map(self._key_text, rows))
+        return rows
 
     def _key_in(self, key: bytes | None) -> Mapping[str, Any]:
         """KafkaSink writes one value as text and several as a JSON array. Debezium writes an object."""
-        names, parsed = self.table.key, None
+        names, parsed = [dict(self.table.renamed).get(name, name) for name in self.table.key], None
         if key is None:
             raise ValueError("this tombstone has no key")
         with suppress(ValueError):
@@ -71,12 +149,12 @@ class Changes:
             if isinstance(values, dict) and all(spelling(name, values) for name in names):
                 return self._converted(values, schema)
         if len(names) == 1:
-            return {names[0]: key if self.table.columns[names[0]] == "BLOB" else key.decode()}
+            return {names[0]: key if self.table.columns[self.table.key[0]] == "BLOB" else key.decode()}
         if not isinstance(parsed, list) or len(parsed) != len(names):
             raise ValueError(f"the key of this tombstone, {key!r:.80}, is no JSON array of {', '.join(names)}")
         return dict(zip(names, parsed, strict=True))
 
-    def _event(self, record: Any) -> Any:
+    def _event(self, record: Any, metadata: Any) -> Any:
         if not record.strip() or (parsed := json.loads(record)) is None:
             return None
         event, schema = _unwrapped(parsed) if isinstance(parsed, dict) else (parsed, {})
@@ -88,29 +166,42 @@ class Changes:
         part = "before" if op == "d" else "after"
         if op not in ("c", "r", "u", "d") or not isinstance(event.get(part), dict):
             raise ValueError(f"it is no change event of Debezium, which has op and {part}")
-        own: Any = next((each for each in schema.get("fields", ()) if each.get("field") == part), {})
+        own = _own(schema, part)
         values = self._converted(event[part], own)
         if op == "d":
             return self._deletion(values)
+        before = event.get("before") if op == "u" else None
+        before = self._converted(before, own) if isinstance(before, dict) else {}
+        unset = set()
+        for name in [name for name, value in values.items() if _is_mark(value)]:
+            values[name] = None if _is_mark(before.get(name)) else before.get(name)
+            unset |= {plain_name(name)} if values[name] is None else set()
         (row,) = self.decoder.mappings([values])
         if not isinstance(row, tuple):
             return row
-        named = dict(zip(self.table.stored, row, strict=True))
-        if UNAVAILABLE in row:
-            raise ValueError("Debezium has left a large value out; in PostgreSQL, set REPLICA IDENTITY FULL")
-        new = (*map(named.get, self.fields), 1)
-        if op == "u" and isinstance(event.get("before"), dict):
-            # Debezium itself splits an update only if it changes the database's key, which may not be the declared one.
-            old, key = self._key_of(self._converted(event["before"], own)), self._key_of(values)
-            if old != key and None not in old.values():
-                return [self._deletion(old), new]
-        return new
+        named = dict(zip(self.columns, row, strict=True))
+        row = tuple([UNSET if unset and plain_name(name) in unset else named.get(name) for name in self.fields])
+        # Debezium itself splits an update only if it changes the database's key, which may not be the declared one.
+        old = self._key_of(before)
+        if None in old.values():
+            return self._weighed(row, op == "u" and not self._has_key_of_database(metadata))
+        new = self._weighed(row)
+        return [self._deletion(old), new] if old != self._key_of(values) and isinstance(new, tuple) else new
 
-    def _key_of(self, values: Mapping[str, Any]) -> dict[str, Any]:
-        return {name: values.get(spelling(name, values) or name) for name in self.table.key}
+    def _has_key_of_database(self, metadata: Any) -> bool:
+        """Whether the key of Kafka's message has all columns of the declared one."""
+        with suppress(ValueError, TypeError, AttributeError):
+            if self.table.connector == "kafka":
+                return None not in self._key_of(_unwrapped(json.loads(metadata()["key"]))[0]).values()
+        return False
 
-    def _deletion(self, values: Mapping[str, Any]) -> tuple[Any, ...]:
-        return (*map(self._key_of(values).get, self.fields), -1)
+    def _key_of(self, values: Mapping[str, Any], more: Sequence[str] = ()) -> dict[str, Any]:
+        """By field."""
+        wanted = [field for field, name in self.columns.items() if name in self.key_columns or name in more]
+        return {field: values.get(spelling(field, values) or field) for field in wanted}
+
+    def _deletion(self, values: Mapping[str, Any], more: Sequence[str] = ()) -> tuple[Any, ...]:
+        return (*map(self._key_of(values, more).get, self.fields), -1)
 
     def _converted(self, values: dict[str, Any], schema: Mapping[str, Any]) -> dict[str, Any]:
         """Debezium writes times as numbers and decimals as bytes. Without a schema, only days are beyond doubt."""
@@ -125,6 +216,17 @@ class Changes:
             elif isinstance(value, dict) and logical == "VariableScaleDecimal":
                 values[name] = _decimal(value.get("value", ""), value.get("scale", 0))
         return values
+
+
+def _is_mark(value: Any) -> bool:
+    """An array has the mark as its one element, or else a number for each of its bytes."""
+    if isinstance(value, list):
+        return _is_mark(value[0]) if len(value) == 1 else len(value) == len(_BYTES) and value == list(_BYTES)
+    return value in MARKS if isinstance(value, str) else isinstance(value, dict) and UNAVAILABLE in value
+
+
+def _own(schema: Mapping[str, Any], part: str) -> Mapping[str, Any]:
+    return next((each for each in schema.get("fields", ()) if each.get("field") == part), {})
 
 
 def _unwrapped(message: dict[str, Any]) -> tuple[Any, Mapping[str, Any]]:

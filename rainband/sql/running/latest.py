@@ -13,16 +13,22 @@ import pyarrow as pa
 
 from rainband import State, Tuple
 from rainband.groupings.bucket_keys import bucket_key
-from rainband.sql.plan import EXPIRES, HASH, PASSING, TIME, WATERMARK, WEIGHT
+from rainband.sql.plan import EXPIRES, HASH, MAY_HIDE_KEY, PASSING, SEQUENCE, TIME, WATERMARK, WEIGHT, unchanged_bits
+from rainband.sql.running.deletions import LEFT_OUT
 from rainband.sql.running.hashing import BUCKET_SHIFT, buckets_of, hashes_of, lowest_hash
 from rainband.sql.running.hold import FOREVER, closed_at, moment
-from rainband.sql.running.keep import ALL_ROWS, Keep, SummaryOperator
+from rainband.sql.running.keep import ALL_ROWS, Keep, SummaryOperator, distinct_hashes
 from rainband.sql.running.store import Store
-from rainband.sql.running.tables import Arrow, with_column
+from rainband.sql.running.tables import Arrow, combined, with_column
+from rainband.sql.syntax import listed
 
 EARLIEST = -(1 << 56)  # more than 2,000 years before 1970
 PLACES = 1 << int(BUCKET_SHIFT)
 EMITTED_ROWS = 200_000
+NO_SUCH_ROW = (
+    "an update names no known row, for example {}. If it has changed the PRIMARY KEY, the old row stays in the "
+    "results. Declare the key that the table has in its database, or set REPLICA IDENTITY FULL there"
+)
 
 
 class LatestOperator(SummaryOperator):
@@ -32,6 +38,8 @@ class LatestOperator(SummaryOperator):
         super().__init__(bolt)
         self.waits = EXPIRES in self.revision.summary
         self.keys = self.revision.sides[0].keys if self.revision.fold else ()
+        self.bits = unchanged_bits(self.revision.summary, self.keys)
+        self.has_reported = False
 
     @cached_property
     def expiring(self) -> Store:
@@ -51,8 +59,48 @@ class LatestOperator(SummaryOperator):
         self.expiring.clear()
         self._take_back(rows, tup.time)
 
+    def completed(self, rows: Arrow, *, with_deletions: bool = False) -> Arrow:
+        """The rows with the weight 1 or -1, and with the values that they lack from the last row of their key."""
+        lacks = (rows[WEIGHT].to_numpy() > 1) | (with_deletions & (rows[WEIGHT].to_numpy() < 0))
+        if not (self.keys and lacks.any()):
+            return rows
+        old = self.summaries.net(self.summaries.get(distinct_hashes(rows.filter(lacks))))
+        both = combined([old, rows])
+        numbered = with_column(both.select(list(self.keys)), SEQUENCE, np.arange(len(both)))
+        earlier = f"lag({SEQUENCE}, 1, -1) OVER (PARTITION BY {listed(self.keys)} ORDER BY {SEQUENCE})"
+        before = self.run(f"SELECT {earlier} FROM __rows ORDER BY {SEQUENCE}", {"__rows": numbered})[0].to_numpy()
+        weights, sources = both[WEIGHT].to_numpy().copy(), {name: np.arange(len(both)) for name in self.bits}
+        unknown, incomplete = [], {}
+        for at in (len(old) + np.flatnonzero(lacks)).tolist():
+            weight, last = int(weights[at]), before[at]
+            names = [name for name, bit in self.bits.items() if weight & bit] if weight != 1 + MAY_HIDE_KEY else []
+            if last >= 0 and weights[last] > 0:
+                for name in names:
+                    if weight > 0 or not both[name][at].is_valid:
+                        sources[name][at] = sources[name][last]
+            elif weight > 0 and names:
+                weights[at], incomplete[at] = -1, LEFT_OUT.format(names[0])
+            elif weight > 0 and not self.waits:  # or else its row may have expired
+                unknown.append(at)
+        self.give_up_rows(
+            with_column(both, WEIGHT, np.abs(weights)).take(np.array([*incomplete], int)), [*incomplete.values()]
+        )
+        if unknown:
+            self._report_unknown(both.select(list(self.keys)).take(unknown))
+        for name, places in sources.items():
+            both = with_column(both, name, both[name].take(places))
+        return with_column(both, WEIGHT, np.sign(weights)).select(rows.column_names)[len(old) :]
+
+    def _report_unknown(self, keys: Arrow) -> None:
+        context = self.bolt.context
+        context.counter("updates_without_row").inc(len(keys))
+        if not self.has_reported:
+            self.has_reported, problem = True, NO_SUCH_ROW.format(f"{keys[:1].to_pylist()[0]!r:.100}")
+            context.report_notice(problem)
+            context.report_degraded(problem)
+
     def revise(self, *sides: Arrow) -> Arrow:
-        (rows,) = sides
+        rows = self.completed(*sides)
         if not self.waits:
             return super().revise(rows)
         is_expired = self._are_expired(rows)
@@ -106,11 +154,17 @@ class LatestOperator(SummaryOperator):
 
 
 class VersionsOperator(LatestOperator):
-    """Passes every change on, with its watermark. The current rows are only needed to delete each at a TRUNCATE."""
+    """Passes every change on, with its watermark. The current rows make deletions whole, and are deleted at a TRUNCATE.
+
+    The size of a weight stands for the row's key. Unlike a column, it reaches an ASOF JOIN through any view.
+    """
 
     def revise(self, *sides: Arrow) -> Arrow:
-        super().revise(*sides)
-        return sides[0].rename_columns({kept: name for name, kept in PASSING.items()})
+        rows = self.completed(*sides, with_deletions=True)
+        super().revise(rows)
+        owners = (rows[HASH].to_numpy() >> np.uint64(2)).astype(np.int64) + 2
+        rows = with_column(rows, WEIGHT, rows[WEIGHT].to_numpy() * owners)
+        return rows.rename_columns({kept: name for name, kept in PASSING.items()})
 
     def truncate(self, rows: Arrow, tup: Tuple) -> None:
         watermarks = pa.repeat(tup["arrow_rows"][PASSING[WATERMARK]][0], len(rows))

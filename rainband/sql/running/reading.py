@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from math import inf
 from typing import Any
 
@@ -14,8 +15,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from rainband import Config, RainbandError, TopologyContext
+from rainband.formats import Decoder, Fields, Json
 from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
-from rainband.sql.connectors import is_debezium, own_option
+from rainband.sql.connectors import is_debezium, model_of, own_option
 from rainband.sql.database import Function
 from rainband.sql.plan import END, LARGEST_VALUE, SECOND, TIME, WATERMARK, Table
 from rainband.sql.running.decoding import TableDecoder, size_of
@@ -95,14 +97,16 @@ class TableReader(Reader):
         table, bad = self.source.decoder.decode(self.blocks) if self.tidy is None else (self.tidy, [])
         self.source.report_left_out()
         records: list[Any] = [error_in_sql(error) for _, _, error in bad]
+        has_good_rows = len(table) > (self.source.decoder.stand_ins if bad else 0)
+        self.has_good_row |= has_good_rows
         if len(table):
-            self.has_good_row = True
             records.append(self._batch(table))
         origins = [block.origin(index) for block, index, _ in bad] + [self.table.name]
         raws = [block.raw(index) if block.raw else block.records[index] for block, index, _ in bad] + [None]
         states = [block.state and block.state(index) for block, index, _ in bad] + [None]
         more = max(0, len(table) - 1)
-        return Block(records, list, origins.__getitem__, raw=raws.__getitem__, state=states.__getitem__, more_rows=more)
+        block = Block(records, list, origins.__getitem__, raw=raws.__getitem__, state=states.__getitem__)
+        return replace(block, more_rows=more, proves_decoding=has_good_rows)
 
     def _batch(self, rows: Arrow) -> tuple[Arrow, float | None]:
         if not self.table.times:
@@ -153,6 +157,21 @@ class TableSource(Source):
         decoder = self.spout.source_context(context.task).decoder
         self.inner.context = replace(context, task=_for_single_records(context.task), decoder=decoder)
         self.inner.start(self.inner.context)
+        if changes := self.decoder.changes:
+            kinds = {field: self.table.columns[name] for field, name in changes.columns.items()}
+            typed = [name for name in decoder.fields.names if changes.columns.get(name) in changes.key_columns]
+            loose = {name: kinds[name] if name in typed else "JSON" for name in decoder.fields.names}
+            model = model_of(loose, ("JSON", "VARCHAR") if isinstance(decoder.format, Json) else ("JSON",))
+            self.decoder.decode_key = partial(self._decoded_by, Decoder(Fields(of=model), decoder.format))
+
+    def _decoded_by(self, decoder: Decoder, raw: Any, state: Any) -> Any:
+        """Only the source knows what its records are like, and it takes its decoder from the context."""
+        context = self.inner.context
+        usual, context.decoder = context.decoder, decoder
+        try:
+            return self.inner.decode_again(raw, state)
+        finally:
+            context.decoder = usual
 
     def report_left_out(self) -> None:
         if self.decoder.left_out and not self.has_reported:
@@ -182,8 +201,8 @@ class TableSource(Source):
         readers = [reader for reader in self.readers if reader.is_small_and_due() and reader.due_at > self.decoded_at]
         if len(readers) > 1 and not is_debezium(self.table):  # whose records have no row, or two
             self.decoded_at = self.context.now()
-            table, _ = self.decoder.decode([block for reader in readers for block in reader.blocks])
-            if len(table) == sum([reader.rows for reader in readers]):
+            table, bad = self.decoder.decode([block for reader in readers for block in reader.blocks])
+            if not bad and len(table) == sum([reader.rows for reader in readers]):
                 for reader in readers:
                     reader.tidy, table = table[: reader.rows], table[reader.rows :]
 
@@ -205,7 +224,7 @@ class TableSource(Source):
 
     def decode_again(self, raw: Any, state: Any) -> Any:
         row, changes = self.inner.decode_again(raw, state), self.decoder.changes
-        rows, errors = self.decoder.of_rows([changes.row(raw, state, row) if changes else row])
+        rows, errors = self.decoder.of_rows([changes.row(raw, lambda: state, row) if changes else row])
         return errors[0] if errors else (rows, None)
 
     def close(self) -> None:

@@ -111,7 +111,7 @@ class Statics:
 def database_spout(table: Table) -> SqlSpout:
     import sqlalchemy  # slow to import
 
-    options = table.options
+    options, table = table.options, table.as_in_source()
     schema, _, name = options.get("table", table.name).rpartition(".")
     stored = sqlalchemy.table(
         name, *map(sqlalchemy.column, table.columns), schema=options.get("schema") or schema or None

@@ -84,6 +84,16 @@ def _named(sides: Sequence[Arrow]) -> Tables:
     return {side_name(number): table for number, table in enumerate(sides)}
 
 
+def _widened(table: Arrow | None, nothing: Arrow) -> Arrow:
+    """Rows that an earlier release has kept may lack an internal column."""
+    if table is None:
+        return nothing
+    for field in nothing.schema:
+        if field.name not in table.column_names:
+            table = table.append_column(field, pa.nulls(len(table), field.type))
+    return table
+
+
 class Release:
     """Makes the results of a stage from the rows that it has released."""
 
@@ -94,7 +104,7 @@ class Release:
 
     def results(self, sides: Sequence[Arrow | None]) -> tuple[Arrow, list[tuple[Arrow, str]]]:
         """The results, and the rows of each key that has none, with the error. A sum may overflow, for example."""
-        tables = [nothing if table is None else table for table, nothing in zip(sides, self.no_rows, strict=True)]
+        tables = [_widened(table, nothing) for table, nothing in zip(sides, self.no_rows, strict=True)]
         try:
             return as_table(self.statement.run(_named(tables))), []
         except ROW_ERRORS as error:

@@ -1,11 +1,14 @@
 """Once its input is processed, a result that changes is what DuckDB gives for the tables' current rows."""
 
+import os
+import re
+from base64 import b64encode
 from pathlib import Path
 from random import Random
 
 import pytest
 
-from kit.changes import DELETE_IF, KEYED, Tables, into_sqlite, keyed, logged, stored
+from kit.changes import DELETE_IF, KEYED, UNAVAILABLE, Edges, Tables, into_sqlite, keyed, logged, stored
 from kit.queries import (
     append,
     bag,
@@ -23,6 +26,9 @@ from rainband import RainbandError
 from rainband.sql import QueryRefused
 
 QUERIES = Path(__file__).with_name("changing.sql").read_text().partition("\n")[2].split(";")[:-1]
+OWN_NAMES = """__hash __weight __time __number __watermark __sequence __rank __copies __copy __total __arrived __stands
+    __was __key0 __expires __is_stale __first __0 __l __input __summary
+    is_matched_pair op""".split()
 
 
 @pytest.fixture
@@ -62,31 +68,46 @@ def random_step(dice, names):
     ])  # fmt: skip
 
 
-@pytest.mark.parametrize("seed", range(6))
-def test_generated_queries_with_any_batches_and_tasks_a_kill_and_a_deploy(tmp_path, seed):
+def with_any_aliases(dice, query):
+    """The same query, in which k and v have names that the planner may use too."""
+    k, v = dice.sample(OWN_NAMES, 2)
+    views = "".join(
+        [f"{name}_named AS (SELECT k AS {k}, v + len(coalesce(tags, [])) AS {v} FROM {name}), " for name in "abs"]
+    )
+    query = re.sub(r"\b[abskv]\b", lambda found: {"k": k, "v": v}.get(found[0], f"{found[0]}_named"), query)
+    return query.replace("WITH ", f"WITH {views}", 1)
+
+
+@pytest.mark.parametrize("seed", range(60 if os.environ.get("RAINBAND_LONG") else 6))
+@pytest.mark.parametrize("at_the_edges", [False, True])
+def test_generated_queries_with_any_batches_and_tasks_a_kill_and_a_deploy(tmp_path, seed, at_the_edges):
     dice, names, steps = Random(seed), ["s", "b", "a"], []
     for number in range(dice.randint(1, 3)):
         steps.append(f"s{number} AS ({random_step(dice, names)})")
         names.append(f"s{number}")
     query = f"WITH {', '.join(steps)} SELECT concat(k, '/', v), count(*) FROM {names[-1]} GROUP BY ALL"
-    tables = Tables(tmp_path, dice, batch_rows=dice.choice([3, 100]))
+    tables = (Edges if at_the_edges else Tables)(tmp_path, dice, batch_rows=dice.choice([3, 100]))
+    inserted = query = with_any_aliases(dice, query) if at_the_edges else query
+    if at_the_edges and seed % 2:  # a key moves between two INSERTs
+        inserted = f"{query} HAVING count(*) = 1; INSERT INTO out {query} HAVING count(*) > 1"
 
     def version():
-        script = tables.script + into_sqlite(tmp_path, "row TEXT PRIMARY KEY, n BIGINT") + query
+        script = tables.script + into_sqlite(tmp_path, "row TEXT PRIMARY KEY, n BIGINT") + inserted
         topology = topology_of(script, parallelism=dice.choice([1, 2]), workers=dice.choice([1, 2]))
         return topology.with_config(dice.choice([{}, {"topology.state.memory.mb": 1}]))
 
     with cluster_to_kill_in(seed) as cluster:
-        cluster.submit(version())
+        running = cluster.submit(version())
         for event in ("none", "kill", "deploy"):
             tables.change(dice.choice([2, 12]))
             cluster.advance(dice.choice([0.5, 1.1]))
             if event == "kill":
                 cluster.kill_worker()
             elif event == "deploy":
-                cluster.submit(version(), replace=True)
+                running = cluster.submit(version(), replace=True)
             cluster.advance(6)
             assert bag(stored(tmp_path)) == tables.expected(query), (event, query)
+        assert not [each for each in running.errors() if "no known row" in each.error]
 
 
 def test_a_correction_revises_its_sessions_and_a_row_without_a_time_has_no_window(tmp_path, cluster):
@@ -211,6 +232,78 @@ def test_an_update_of_debezium_may_change_the_key(tmp_path):
     assert (sorted(result.rows), result.dead) == ([("b",), ("c",)], [])
 
 
+@pytest.mark.parametrize(
+    ("kind", "value", "mark"),
+    [
+        ("TEXT NOT NULL", "long", UNAVAILABLE),
+        ("JSON", '{"n":1}', UNAVAILABLE),
+        ("JSON", '{"n":1}', f'{{"{UNAVAILABLE}":"{UNAVAILABLE}"}}'),
+        ("BLOB", "bG9uZw==", b64encode(UNAVAILABLE.encode()).decode()),
+        ("INT[]", [1, 2], list(UNAVAILABLE.encode())),
+        ("MAP(TEXT, TEXT)", {"a": "b"}, {UNAVAILABLE: UNAVAILABLE}),
+    ],
+)
+def test_a_value_that_debezium_has_left_out_stays(tmp_path, kind, value, mark):
+    rows = [("c", 1, 0, value), ("u", 1, 1, mark), ("u", 1, 2, mark), ("c", 2, 0, value), ("u", 3, 0, mark)]
+    events = [{"op": op, "after": {"id": key, "n": n, "large": large}} for op, key, n, large in rows]
+    columns = f"id INT PRIMARY KEY, n INT, large {kind}, size AS len(large::TEXT)"
+    result = from_debezium(tmp_path, events, columns, "SELECT id, n, large, size FROM a")
+    updated, untouched = sorted(result.rows)
+    assert updated == (1, 2, *untouched[2:])
+    assert None not in untouched
+    assert ["has not sent the unchanged value of large" in letter.error for letter in result.dead] == [True]
+
+
+def test_an_update_that_names_no_known_row_degrades_the_topology(tmp_path, cluster):
+    events = [{"op": "c", "after": {"id": 1}}, {"op": "u", "after": {"id": 1, "v": 1}}]
+    running = cluster.submit(topology_of(keyed(tmp_path, events, delete_if={"k": "x"}, format="debezium") + "FROM a"))
+    for findings in ([], [True]):
+        cluster.advance(6)
+        assert ["{'id': 2}" in each.text for each in running.statistics().health.findings] == findings
+        append(tmp_path / "a.jsonl", [{"op": "u", "after": {"id": 2}}])
+
+
+def test_a_bad_update_in_csv_deletes_the_row_of_its_computed_key(tmp_path):
+    (tmp_path / "a.csv").write_text("name,units,op\nA,1,\nB,2,\nC,3,\na,many,\nb,,\n")
+    result = run(f"""
+        CREATE TABLE a (name TEXT, units INT NOT NULL, low AS lower(name), PRIMARY KEY (low))
+        WITH (connector = 'file', path = '{tmp_path}/a.csv', delete_if = {DELETE_IF}); SELECT low, units FROM a""")
+    assert (result.rows, len(result.dead)) == ([("c", 3)], 2)
+
+
+def test_a_source_that_decodes_nothing_is_failing_and_does_not_delete_all_rows(tmp_path, cluster):
+    running = cluster.submit(topology_of(keyed(tmp_path, [{"id": n, "v": "x"} for n in range(50)]) + "FROM a"))
+    cluster.advance(20)
+    assert (len(outcome(running).dead), running.statistics().health.verdict) == (10, "failing")
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT period, x FROM a",
+        "SELECT max(period), min(x) FROM a GROUP BY id",
+        "SELECT period, x FROM a ORDER BY id LIMIT 1",
+        "SELECT a.period, b.x FROM a JOIN a b USING (id)",
+    ],
+)
+def test_an_update_to_a_value_that_compares_as_equal_counts(tmp_path, cluster, query):
+    script = keyed(tmp_path, columns="id INT PRIMARY KEY, k TEXT, sign INT").replace("TABLE a", "TABLE raw")
+    script += "CREATE VIEW a AS SELECT id, k::INTERVAL AS period, 0.0::DOUBLE * sign AS x FROM raw;"
+    cluster.submit(topology_of(script + f"SELECT p::TEXT, y::TEXT FROM ({query}) AS t(p, y)"))
+    for period, sign, zero in [("30 days", 1, "0.0"), ("1 month", 1, "0.0"), ("1 month", -1, "-0.0")]:
+        append(tmp_path / "a.jsonl", [{"id": 1, "k": period, "sign": sign}])
+        cluster.advance(3)
+        assert logged() == bag([(period, zero)])
+
+
+def test_a_declared_column_may_have_a_name_that_the_plan_uses(tmp_path, cluster):
+    rows = [{"__hash": 1, "__copies": 7}, {"__hash": 2, "__copies": 8}, {"__hash": 1, "__copies": 0}]
+    script = keyed(tmp_path, rows, "__hash INT PRIMARY KEY, __copies INT", delete_if={"__copies": 0})
+    cluster.submit(topology_of(script + "SELECT * FROM a ORDER BY __copies LIMIT 1"))
+    cluster.advance(3)
+    assert logged() == bag([(2, 8)])
+
+
 def test_debezium_writes_json_as_text_and_may_write_names_in_capitals(tmp_path):
     events = [{"op": "c", "after": {"ID": 1, "DAY": 2, "DOC": '{"n": 3}'}}]
     result = from_debezium(tmp_path, events, "id INT PRIMARY KEY, day DATE, doc JSON", "SELECT day(day), doc.n FROM a")
@@ -280,12 +373,21 @@ def test_a_row_that_the_filter_of_a_view_drops_ends_the_version_of_its_key(tmp_p
     assert (written(), outcome(running).dead) == ([(2,), (None,), (5,), (None,)], [])
 
 
-@pytest.mark.parametrize(("key", "warned"), [("id", False), ("k", True)])
-def test_an_asof_join_beside_the_key_warns_of_deletions_that_end_nothing(tmp_path, key, warned):
-    script = keyed(tmp_path, [], "id INT PRIMARY KEY, k TEXT, v INT, t TIMESTAMPTZ", delay_s=0)
-    script += table(tmp_path, "s", [])
-    warnings = topology_of(script + f"SELECT a.v FROM s ASOF JOIN a USING ({key}, t)").warnings
-    assert any("a deletion that has only that key ends no version" in warning for warning in warnings) == warned
+@pytest.mark.parametrize("form", ["delete_if", "debezium"])
+def test_a_deletion_ends_its_own_version_in_an_asof_join_beside_the_key(tmp_path, form):
+    def put(key, second):
+        row = {"id": key, "k": "x" if key < 9 else "z", "v": key, "t": moment(second)}
+        return {"op": "c", "after": row} if form == "debezium" else row
+
+    def delete(key):
+        return {"op": "d", "before": {"id": key}} if form == "debezium" else {"id": key, **DELETE_IF}
+
+    events = [put(1, 0), put(2, 10), put(9, 20), delete(1), put(9, 30), delete(2), put(9, 40)]
+    options = {"format": "debezium"} if form == "debezium" else {"delete_if": DELETE_IF}
+    script = table(tmp_path, "a", events, columns=KEYED, delay_s=0, **options)
+    script += table(tmp_path, "s", [{"k": "x", "t": moment(second)} for second in (5, 15, 25, 35)])
+    result = run(script + "SELECT a.v FROM s ASOF LEFT JOIN a USING (k, t)")
+    assert (result.rows, result.dead) == ([(1,), (2,), (2,), (None,)], [])
 
 
 def test_not_in_with_several_values_needs_a_difference_that_is_not_null(tmp_path, cluster):
