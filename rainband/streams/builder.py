@@ -23,6 +23,8 @@ from rainband.streams.assembly import Assembly
 from rainband.streams.elements import fields_of
 from rainband.streams.iterables import ElementSpout, shape_of
 from rainband.streams.lookups import Lookups
+from rainband.streams.operators import TRUNCATIONS
+from rainband.streams.stateful import Lookup
 from rainband.streams.steps import Read, Shape, Step, reads_above, unused
 from rainband.streams.stream import Stream
 
@@ -211,7 +213,9 @@ class StreamBuilder(TopologyBuilder):
             parallelism = self._parallelism if made.parallelism is None else made.parallelism
             inputs = builder.set_bolt(made.name, made.bolt, parallelism, config=made.config)
             for component, stream in made.inputs:
-                if made.key:
+                if stream == TRUNCATIONS and isinstance(made.bolt, Lookup):
+                    inputs.all_grouping(component, stream=stream)
+                elif made.key:
                     inputs.fields_grouping(component, made.key, stream=stream)
                 elif isinstance(made.bolt, LatestBolt) and made.bolt.side == (component, stream):
                     inputs.all_grouping(component, stream=stream)

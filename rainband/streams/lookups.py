@@ -20,7 +20,7 @@ from rainband.streams.bolts import PlainSteps, Steps
 from rainband.streams.elements import Deleted
 from rainband.streams.functions import field_read_by
 from rainband.streams.links import Chain
-from rainband.streams.operators import NO_KEY, NO_TRUNCATE
+from rainband.streams.operators import NO_KEY, NO_TRUNCATE, TRUNCATIONS
 from rainband.streams.program import Node, Outlet
 from rainband.streams.stateful import Lookup
 from rainband.streams.steps import Address
@@ -48,6 +48,9 @@ class Lookups:
                 self.follow_deletions(made.inputs[1], made.bolt)
                 if made.bolt.side_inputs or made.bolt.deletions:
                     self.keep_order(made.inputs[1][0])
+                if made.bolt.follows_truncations:
+                    made.inputs.append(address := (made.inputs[1][0], TRUNCATIONS))
+                    made.bolt.side_inputs = made.bolt.side_inputs and [*made.bolt.side_inputs, address]
         return self.spouts
 
     def spouts_above(self, component: str) -> list[str]:
@@ -87,7 +90,8 @@ class Lookups:
                     deletions = replace(deletions, advice=FILTERED)
                 bolt.deletions = (*bolt.deletions, deletions)
                 if is_direct and not deletions.advice:
-                    steps.bolt = TableSteps(steps.bolt, deletions)
+                    steps.bolt = TableSteps(steps.bolt, deletions, spout.reads_from().get("table", ()))
+                    bolt.follows_truncations = bool(deletions.op_field)
 
     def filters_between(self, spout: str, component: str) -> bool:
         made = [self.bolts[name] for name in self.all_above(component) & self.bolts.keys()]
@@ -109,7 +113,7 @@ class Lookups:
 
 
 def streams_of(bolt: Any) -> list[str]:
-    return list(bolt.outputs)
+    return [name for name in bolt.outputs if name != TRUNCATIONS]
 
 
 def ends(spout: Spout) -> bool:
@@ -117,11 +121,19 @@ def ends(spout: Spout) -> bool:
 
 
 class TableSteps(PlainSteps):
-    """The steps between a spout that has deletions and a lookup. For a deletion, they only find the key."""
+    """The steps between a spout that has deletions and a lookup. For a deletion, they only find the key.
 
-    def __init__(self, steps: Any, deletions: Deletions) -> None:
+    `tables` are those that the spout reads.
+    """
+
+    tables: Sequence[str] | None = None  # also in the pickles of releases that had no stream for truncates
+
+    def __init__(self, steps: Any, deletions: Deletions, tables: str | Sequence[str] = ()) -> None:
         vars(self).update(vars(steps))
         self.deletions = deletions
+        if deletions.op_field:
+            self.tables = [tables] if isinstance(tables, str) else tables
+            self.outputs = {**steps.outputs, TRUNCATIONS: ("table",)}
 
     def prepare(self, context: TopologyContext) -> None:
         super().prepare(context)
@@ -138,12 +150,26 @@ class TableSteps(PlainSteps):
             return
         if is_from_elsewhere(self.program.first, tup):
             return
+        if kind == TRUNCATE and self.has_one_table(tup):
+            self.emit([None], stream=TRUNCATIONS)
+            return
         keys = [] if kind == TRUNCATE else self.keys_of(tup)
         for key in keys:
             self.emit([key, Deleted()], stream=streams_of(self)[0])
         if not keys:
             reason = NO_TRUNCATE if kind == TRUNCATE else NO_KEY
             self.context.dead_letter(tup.values, reason, fields=tup.fields, component=tup.component)
+
+    def has_one_table(self, truncate: Tuple) -> bool:
+        """Whether the filters let the rows of no other table through, which must not be deleted."""
+        if self.tables is None:
+            return False
+        values = dict(zip(truncate.fields, truncate.values, strict=True))
+        each = [
+            Tuple.of([name if field == "table" else values[field] for field in values], truncate.fields)
+            for name in self.tables
+        ]
+        return sum([not is_from_elsewhere(self.program.first, one) for one in each]) <= 1
 
     def keys_of(self, tup: Tuple) -> list[Any]:
         if not self.deletions.value_fields:

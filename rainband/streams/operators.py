@@ -18,7 +18,11 @@ NO_KEY = (
     "this deletion lacks the key of the lookup, so the old row stays. Key the table by its primary key or by the key "
     "of its messages, or let PostgreSQL log whole rows with REPLICA IDENTITY FULL"
 )
-NO_TRUNCATE = "a lookup cannot empty its table, so the old rows stay. Deploy it again with --drop-state"
+NO_TRUNCATE = (
+    "this lookup cannot tell which rows the truncate has removed, so they stay. Give it steps of its own from the "
+    "source on, which pick one table, and deploy it again with --drop-state"
+)
+TRUNCATIONS = "truncations"  # the stream that tells all tasks of a lookup that its table was emptied
 
 
 class RunningOperator(Operator):
@@ -71,6 +75,7 @@ class LookupOperator(Operator):
         super().__init__(bolt)
         self.takes_latest = len(bolt.side_inputs) > 0
         self.needs_lateness = not self.takes_latest
+        self.has_truncations = bool(bolt.deletions) and "_truncations" in vars(bolt)
         self.skips_none = not bolt.match_none
         self.knows_times = "_latest_at" in vars(bolt) and not self.takes_latest
 
@@ -82,7 +87,12 @@ class LookupOperator(Operator):
         return self.scope.has_caught_up(self.bolt.side_inputs[0])
 
     def receive(self, tup: Tuple) -> None:
+        if tup.stream == TRUNCATIONS:
+            self.bolt.execute(tup)
+            return
         is_element = is_left(tup)
+        if self.has_truncations and not is_element and (count := len(self.bolt._truncations)):
+            tup = Tuple.of([*tup.values, count], [*tup.fields, TRUNCATIONS], tup.component, tup.stream, tup.time)
         kind = self.kind_of(tup) if not is_element and has_none(tup["key"]) else ""
         if kind == TRUNCATE or (kind == DELETE and tup["key"] is None):
             self.scope.send_dead_letter(tup, NO_TRUNCATE if kind == TRUNCATE else NO_KEY)
@@ -99,6 +109,13 @@ class LookupOperator(Operator):
             self.take(tup)  # it has missed some elements, but the later ones must not get an older row
         else:
             self.wait_or_be_late(tup)
+
+    def is_truncated(self, element: Tuple) -> bool:
+        """Whether a truncate has removed the key's row before this element. A truncate cannot visit all keys."""
+        bolt = self.bolt
+        if not self.has_truncations or bolt._truncations_before >= len(bolt._truncations):
+            return False
+        return self.takes_latest or bool(bolt._truncations[bolt._truncations_before] <= element.time)
 
     def receive_deletion(self, tup: Tuple) -> None:
         """A deletion often has no time of its own, so it follows all rows of its key that came before it."""
@@ -125,9 +142,11 @@ class LookupOperator(Operator):
     def take(self, tup: Tuple) -> None:
         bolt = self.bolt
         if is_left(tup):
-            self.join(tup, bolt.latest)
+            self.join(tup, None if self.is_truncated(tup) else bolt.latest)
             return
         bolt.latest = None if self.is_deletion(tup) else bolt.chain.read(tup)
+        if self.has_truncations and bolt._truncations:
+            bolt._truncations_before = tup[TRUNCATIONS] if TRUNCATIONS in tup.fields else 0
         if self.knows_times:
             bolt._latest_at = max(bolt._latest_at, tup.time)
 

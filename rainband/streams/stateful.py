@@ -127,11 +127,12 @@ class LeftJoin(Join):
 
 
 class Lookup(Steps, StatefulBolt, operator=LookupOperator):
-    """`lookups.py` sets `side_inputs` and `deletions`, when the spouts of the table are known."""
+    """`lookups.py` sets `side_inputs`, `deletions` and `follows_truncations`, when the table's spouts are known."""
 
     takes_latest = False
     match_none = True
     deletions: tuple[Deletions, ...] = ()
+    follows_truncations = False
     latest = State[Any](None)
     _waiting = ListState[Tuple]()
 
@@ -141,6 +142,13 @@ class Lookup(Steps, StatefulBolt, operator=LookupOperator):
         self.match_none = match_none
         # Not in the class, because the plans of bolts that were pickled without it do not have this state.
         self._latest_at = State(-inf)
+        self._truncations = State[tuple[float, ...]]((), shared=True)  # their times
+        self._truncations_before = State(0)  # how many had come before the key's row
+
+    def execute(self, tup: Tuple) -> None:
+        """Only for a truncate of the table, which all tasks get."""
+        bolt: Any = self
+        bolt._truncations += (tup.time,)
 
     def prepare(self, context: TopologyContext) -> None:
         super().prepare(context)

@@ -170,11 +170,46 @@ def test_a_delete_from_another_table_of_the_spout_removes_no_key(is_wanted):
     assert looked_up(table, rows, prepare) == ({1: True, 2: False}, 0)
 
 
-@pytest.mark.parametrize("prepare", [lambda stream: stream.key_by("id"), shared])
-def test_a_truncate_and_a_delete_without_the_key_are_dead_letters(prepare):
+def test_a_truncate_empties_the_table_in_all_tasks():
+    table = PostgresChanges("customers", url="postgresql://localhost/shop", outputs=["id", "plan"])
+    rows = [(1, "gold", "insert"), (2, "gold", "insert"), (None, None, "truncate"), (2, "gold", "insert")]
+    assert looked_up(table, rows) == ({1: False, 2: True}, 0)
+    assert looked_up(table, [*rows, (None, None, "truncate"), (1, "gold", "insert")]) == ({1: True, 2: False}, 0)
+
+
+@pytest.mark.parametrize(
+    ("wanted", "found", "letters"), [(["customers"], False, 0), (["customers", "guests"], True, 1)]
+)
+def test_a_truncate_keeps_the_rows_of_another_table(wanted, found, letters):
+    def prepare(changes):
+        return changes.filter(lambda change: change["table"] in wanted).map(lambda change: change["row"]).key_by("id")
+
+    table = PostgresChanges(["customers", "guests"], url="postgresql://localhost/shop")
+    rows = [("customers", {"id": 1}, "insert"), ("guests", {"id": 2}, "insert"), ("customers", None, "truncate")]
+    assert looked_up(table, rows, prepare) == ({1: found, 2: found}, letters)
+
+
+def test_a_truncate_ends_the_rows_at_its_time():
+    builder = StreamBuilder("truncates", parallelism=2)
+    table = PostgresChanges(
+        "t", url="postgresql://localhost/shop", outputs=["id"], metadata=["timestamp"], event_time="timestamp"
+    )
+    asked = builder.source(
+        IterableSpout([(key, at) for at in (15, 25, 35) for key in (1, 2, 3)], outputs=["id", "at"], event_time="at")
+    )
+    joined = asked.key_by("id").lookup(builder.source(table, name="table").key_by("id"), lateness_s=100)
+    found = joined.filter(lambda pair: pair.right is not None).map(lambda pair: (pair.left["at"], pair.key))
+    rows = [*[(key, "insert", 10) for key in (1, 2, 3)], (None, "truncate", 20), (2, "insert", 20), (3, "insert", 30)]
+    assert sorted(run_stream(found, {"table": rows})) == [(15, 1), (15, 2), (15, 3), (25, 2), (35, 2), (35, 3)]
+
+
+@pytest.mark.parametrize(
+    ("prepare", "outcome"), [(lambda stream: stream.key_by("id"), (False, 1)), (shared, (True, 2))]
+)
+def test_a_truncate_through_shared_steps_and_a_delete_without_the_key_are_dead_letters(prepare, outcome):
     table = PostgresChanges("customers", url="postgresql://localhost/shop", outputs=["id", "plan"])
     rows = [(1, "gold", "insert"), (None, None, "truncate"), (None, "gold", "delete")]
-    assert looked_up(table, rows, prepare) == ({1: True, 2: False}, 2)
+    assert looked_up(table, rows, prepare) == ({1: outcome[0], 2: False}, outcome[1])
 
 
 def test_a_shared_filter_that_may_drop_deletions_is_named():
