@@ -13,7 +13,7 @@ import pyarrow.compute as pc
 import pyarrow.csv
 import pyarrow.json
 
-from rainband.formats import Csv, Fields, JoinedLines, Json
+from rainband.formats import Csv, Fields, JoinedLines, Json, Lines
 from rainband.sources import Block
 from rainband.sql.connectors import is_debezium, json_form
 from rainband.sql.database import Function, connect, not_null, typed
@@ -126,6 +126,8 @@ class TableDecoder:
                 table = self._csv(_joined(blocks), columns, layout)
             elif isinstance(layout, Json) and not layout.registry:
                 table = self._json(_joined(blocks))
+            elif isinstance(layout, Lines) and self.schema.types == [pa.string()]:
+                table = pa.table([pa.concat_arrays([_lines(block) for block in blocks])], self.schema.names)
             else:
                 return None
             if len(table) == sum(map(len, blocks)) and not _has_empty_row(table):
@@ -185,6 +187,15 @@ def size_of(block: Block) -> int:
 def _joined(blocks: Sequence[Block]) -> bytes:
     parts = [block.records for block in blocks]
     return b"\n".join([part.data if isinstance(part, JoinedLines) else b"\n".join(part) for part in parts])
+
+
+def _lines(block: Block) -> Any:
+    """Its records as an array of text. Raises if one is not UTF-8."""
+    if isinstance(block.records, JoinedLines):
+        lines = pc.split_pattern(pa.array([block.records.data], pa.binary()), b"\n").flatten()[:-1]
+    else:
+        lines = pa.array(block.records, pa.binary())
+    return lines.cast(pa.string())
 
 
 def _cast(values: Any, kind: Any) -> Any:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -26,6 +26,7 @@ from rainband.sql.running.tables import Arrow, with_column
 from rainband.sql.wording import error_in_sql
 
 BATCH_BYTES = 2_000_000
+CALL_BYTES = 4_000_000  # that one call of the spout reads, in batches of several files or partitions
 FEW_ROWS = 1000
 AHEAD_MAX_S = 300  # as for every spout, a time further ahead of the real clock moves no watermark
 REMINDER_S = 60
@@ -61,13 +62,15 @@ class TableReader(Reader):
     def read(self, limit: int) -> Sequence[Any] | Block:
         """The bad records, and then one record for all good ones."""
         # A source that has decoded nothing yet may give up only a few records.
-        most, before = own_option(self.table, "batch_rows"), self.rows
+        most, before, size_before = own_option(self.table, "batch_rows"), self.rows, self.size
         is_ready = self._collect(most if self.has_good_row else min(most, limit))
         self.outage_reason = self.inner.outage_reason
         if self.blocks and not is_ready:
             self.has_unread = True
             is_busy = self.rows - before >= FEW_ROWS and self.position is not None
             return Block([None], list, str) if is_busy else ()  # a skipped record keeps the spout from resting
+        self.source.count(before, size_before)  # what earlier calls have read is now decoded
+        self.source.was_full = self.rows >= most or self.size >= BATCH_BYTES
         block = self._decoded() if self.blocks else ()
         self.blocks, self.rows, self.size, self.due_at, self.tidy = [], 0, 0, inf, None
         self.position = None if self.inner.position is None else (self.inner.position, self.newest)
@@ -83,7 +86,8 @@ class TableReader(Reader):
                 return self.inner.awaits_commit or self.inner.ended
             self.blocks.append(self.source.block_of(records))
             self.rows += len(records)
-            self.size += size_of(self.blocks[-1])
+            self.size += (size := size_of(self.blocks[-1]))
+            self.source.count(len(records), size)
             # All partitions are due at the same moment, so that one call of DuckDB serves them.
             self.due_at = min(self.due_at, (now() // batch_s + 1) * batch_s)
         return True
@@ -139,6 +143,8 @@ class TableSource(Source):
         self.readers: set[TableReader] = set()
         self.decoded_at = self.reminded_at = -inf
         self.has_reported = False
+        self.rows = self.size = 0  # that the current call of the spout has worked on
+        self.was_full = False  # the last batch
         self.inner: Source = table.spout.source_to_read()
         for name in ("ends", "follow_s", "blocking", "sequential", "replays", "delivery_guarantee"):
             setattr(self, name, getattr(self.inner, name))
@@ -172,6 +178,21 @@ class TableSource(Source):
             return self.inner.decode_again(raw, state)
         finally:
             context.decoder = usual
+
+    def count(self, rows: int, size: int) -> None:
+        self.rows += rows
+        self.size += size
+
+    def read_backlog(self, read_batch: Callable[[], None]) -> None:
+        """Read on while there is more. The next step takes the batches of a few calls as one, and most of what it costs
+        is per key and batch. A source that blocks would keep them waiting, unless it has a backlog.
+        """
+        self.rows = self.size = 0
+        while self.rows < own_option(self.table, "batch_rows") and self.size < CALL_BYTES:
+            before, self.was_full = self.rows, False
+            read_batch()
+            if self.rows == before or (self.blocking and not self.was_full):
+                return
 
     def report_left_out(self) -> None:
         if self.decoder.left_out and not self.has_reported:
@@ -244,6 +265,13 @@ class TableSpout(SourceSpout):
 
     def make_source(self) -> TableSource:
         return TableSource(self.table, self.functions)
+
+    def source_to_read(self) -> TableSource:
+        self.source = self.make_source()
+        return self.source
+
+    def next_tuple(self) -> None:
+        self.source.read_backlog(super().next_tuple)
 
     def bounded(self, rows_max: int | None = None) -> TableSpout:
         spout = copy(self)

@@ -17,6 +17,7 @@ from rainband.sql.database import Function, connect
 from rainband.sql.plan import (
     DEADLINE,
     END,
+    GROUP,
     IS_LATE,
     NO_TIME,
     ORIGINS,
@@ -38,7 +39,8 @@ from rainband.sql.running.tables import Arrow, TableMaker, by_bucket, combined, 
 from rainband.tables import TableUnavailable
 
 Stream = tuple[str, str]
-SMALL_ROWS = 50_000
+TOGETHER_ROWS = 50_000
+TOGETHER_BYTES = 32 << 20  # of a source's batches. They wait in memory anyway, and few calls on more rows cost less
 ENDLESS_RETRIES = 10**9
 
 
@@ -127,7 +129,9 @@ class Run(StatefulBolt, operator=RunOperator):
         for (stream, fields), group in alike.items():
             if fields in (BATCH, CHANGES):
                 tables = [(tup["arrow_rows"], tup.time) for tup in group]
-                if sum([len(table) for table, _ in tables]) < SMALL_ROWS:
+                if sum([len(table) for table, _ in tables]) < TOGETHER_ROWS or (
+                    fields == BATCH and sum([table.nbytes for table, _ in tables]) < TOGETHER_BYTES
+                ):
                     tables = [(combined([table for table, _ in tables]), group[-1].time)]
             elif fields == RELEASE:
                 tables = list(self._released(stream, group))
@@ -238,8 +242,9 @@ class Prepare(ToBuckets):
             results = self._on_time(stream, table, results, time)
         for side, result in zip(self.feeds[stream].sides, results, strict=True):
             rows = result.drop_columns(IS_LATE)
-            # The results of a stage are never late, because the clocks below wait for them.
-            rows = rows.drop_columns(ORIGINS) if stream in self.releases else _with_origins(rows, table)
+            # The results of a stage are never late, because the clocks below wait for them. Nor are running totals.
+            is_never_late = stream in self.releases or (GROUP in rows.column_names and _has_no_deadline(rows))
+            rows = rows.drop_columns(ORIGINS) if is_never_late else _with_origins(rows, table)
             for bucket, piece in by_bucket(rows, self.keys[side], self.buckets):
                 self.emit([bucket, side, stream[0], piece], time=time)
                 self.context.count_rows(emitted=len(piece) - 1)
@@ -255,6 +260,10 @@ class Prepare(ToBuckets):
             late_by = pc.max(pc.subtract(missed[WATERMARK], missed[TIME])).as_py()
             self.emit([stream[0], visible(missed), late_by / SECOND], stream=MISSED, time=time)
         return kept
+
+
+def _has_no_deadline(result: Arrow) -> bool:
+    return bool((result[DEADLINE].to_numpy() >= END).all())
 
 
 def _origins(results: Sequence[Arrow]) -> Any:

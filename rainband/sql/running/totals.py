@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from contextlib import suppress
 from decimal import Decimal
 from typing import Any
 
@@ -11,7 +13,7 @@ import pyarrow as pa
 from rainband import MapState, State, Tuple
 from rainband.sql.plan import DUE, GROUP, LAST
 from rainband.sql.running.hold import StageBolt, StageOperator
-from rainband.sql.running.tables import EXACT, with_column
+from rainband.sql.running.tables import EXACT, UNFIT, with_column
 
 
 def merged(merge: str, total: Any, value: Any) -> Any:
@@ -19,9 +21,25 @@ def merged(merge: str, total: Any, value: Any) -> Any:
     if total is None or value is None:
         return value if total is None else total
     if merge == "sum":
-        return EXACT.add(total, value) if isinstance(total, Decimal) else total + value
+        return EXACT.add(total, value) if Decimal in (type(total), type(value)) else total + value
     is_greater = value != value or value > total
     return value if is_greater == (merge == "max") else total
+
+
+def _values_of(column: Any) -> list[Any]:
+    """DuckDB sums integers as decimals, which take twenty times as long to convert. So they become integers again."""
+    if pa.types.is_decimal(column.type) and column.type.scale == 0:
+        with suppress(pa.ArrowInvalid):  # one of them has more than 64 bits
+            column = column.cast(pa.int64())
+    values: list[Any] = column.to_pylist()
+    return values
+
+
+def _column_of(values: Sequence[Any], kind: Any) -> Any:
+    if pa.types.is_decimal(kind) and set(map(type, values)) == {int}:
+        with suppress(*UNFIT):
+            return pa.array(values, pa.int64()).cast(kind)
+    return pa.array(values, kind)
 
 
 class TotalsOperator(StageOperator):
@@ -29,12 +47,18 @@ class TotalsOperator(StageOperator):
         super().__init__(bolt)
         self.waits = False
 
+    def receive_batch(self, tups: list[Tuple]) -> None:
+        """All buckets at once, so that the next step needs only one call of DuckDB for them."""
+        for tup in tups:
+            self.scope.select(tup)
+            self.receive(tup)
+
     def receive(self, tup: Tuple) -> None:
         table, older = tup.values[-1].select([*self.holding.sides[0].columns, LAST]), self.bolt.totals or None
         self.bolt.context.count_rows(executed=len(table) - 1)
         names = sorted(self.holding.merges)
         merges, rows = [self.holding.merges[name] for name in names], []
-        for group, *values in zip(*[table[name].to_pylist() for name in (GROUP, *names)], strict=True):
+        for group, *values in zip(*[_values_of(table[name]) for name in (GROUP, *names)], strict=True):
             self.scope.enter(group)
             known = self.bolt.total
             if known is None and older is not None:
@@ -43,7 +67,7 @@ class TotalsOperator(StageOperator):
             self.bolt.total = rows[-1]
         self.scope.enter(None)
         for name, column in zip(names, zip(*rows, strict=True), strict=True):
-            table = with_column(table, name, pa.array(column, table[name].type))
+            table = with_column(table, name, _column_of(column, table[name].type))
         self.bolt.version += 1
         self.release(0, 0, [[with_column(table, DUE, np.full(len(table), self.bolt.version))]])
 

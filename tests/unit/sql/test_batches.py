@@ -1,10 +1,12 @@
 """What makes small batches cheap, and keeps large ones small."""
 
 import pickle
+from itertools import pairwise
 
 import pyarrow as pa
 import pytest
 
+from kit.queries import append, cluster_to_kill_in, outcome, table, topology_of
 from rainband.sql.database import connect
 from rainband.sql.running.statements import RUNS_BEFORE_KEEPING, Statement
 from rainband.sql.running.tables import by_bucket
@@ -31,3 +33,44 @@ def test_a_kept_plan_does_not_keep_the_time():
 def test_a_checkpoint_saves_the_rows_of_a_bucket_without_the_others():
     table = pa.table({"key": range(10_000)})
     assert sum([len(pickle.dumps(rows)) for _, rows in by_bucket(table, ["key"], 8)]) < 1.2 * table.nbytes
+
+
+@pytest.mark.parametrize(
+    ("data", "bad"), [("a b\n\n é \nz\n".encode(), 0), (b"a\r\n\r\nb\r\n", 0), ("é\n".encode() + b"\xff\nb\n", 1)]
+)
+def test_lines_in_arrow_are_those_of_the_source(tmp_path, data, bad):
+    (path := tmp_path / "text.txt").write_bytes(data)
+    text = f"CREATE TABLE t (line TEXT) WITH (connector = 'file', path = '{path}', follow = true); FROM t"
+    with cluster_to_kill_in() as cluster:
+        running = cluster.submit(topology_of(text))
+        cluster.advance(5)
+        found = outcome(running)
+    assert found.rows == [(line.decode(),) for line in data.splitlines() if line != b"\xff"]
+    assert len(found.dead) == bad
+
+
+def test_a_backlog_in_many_files_gives_few_updates(tmp_path):
+    for number in range(12):
+        (tmp_path / f"{number}.txt").write_text("a\nb\n" * 10_000)
+    text = f"""CREATE TABLE t (line TEXT) WITH (connector = 'file', path = '{tmp_path}/*.txt', follow = true);
+        SELECT line, count(*) FROM t GROUP BY line"""
+    with cluster_to_kill_in() as cluster:
+        running = cluster.submit(topology_of(text))
+        cluster.advance(5)
+        counts = [count for line, count, change in outcome(running).rows if (line, change) == ("a", "insert")]
+    assert counts[-1] == 120_000
+    assert max([after - before for before, after in pairwise(counts)]) > 50_000
+
+
+@pytest.mark.parametrize("kind", ["BIGINT", "DECIMAL(9, 0)"])
+def test_running_sums_are_exact_beyond_64_bits(tmp_path, kind):
+    value = 999_999_999 if "9" in kind else (1 << 63) - 1
+    text = table(tmp_path, "t", [{"k": "a", "v": value}], delay_s=None, columns=f"k TEXT, v {kind}", follow=True)
+    with cluster_to_kill_in() as cluster:
+        running = cluster.submit(topology_of(f"{text} SELECT k, sum(v), max(v) FROM t GROUP BY k"))
+        for rows in ([value], [value, value], [None], [-value]):
+            cluster.advance(3)
+            append(tmp_path / "t.jsonl", [{"k": "a", "v": v} for v in rows])
+        cluster.advance(3)
+        inserted = [row[1:3] for row in outcome(running).rows if row[-1] == "insert"]
+    assert inserted == [(times * value, value) for times in (1, 2, 4, 3)]
