@@ -201,7 +201,7 @@ def _slow_bolt(statistics: Statistics, name: str, loads: Sequence[WorkerLoad], t
         cure = "More tasks will not help. Use partial_key_grouping, or a key that divides them better."
         known = terms.of(name)
         if statistics.components[name].state is not None or known.is_sink or known.is_step:  # keys cannot be split
-            cure = "More tasks will not help. Use a key that divides them better, or combine them in a bolt before it."
+            cure = f"More tasks will not help. Use a key that divides them better{_combining(known)}."
         return Diagnosis(Cause.HOT_KEY, text, cure, name, hot.task, key)
     tasks = [task for task in statistics.tasks if task.component == name]
     calls = statistics.components[name].latency
@@ -214,6 +214,17 @@ def _slow_bolt(statistics: Statistics, name: str, loads: Sequence[WorkerLoad], t
     sink = not any(edge.source == name for edge in statistics.edges)
     cure = _cure(statistics, tasks, loads, terms.of(name))
     return Diagnosis(Cause.SLOW_SINK if sink else Cause.SLOW_BOLT, text, cure, name)
+
+
+def _combining(known: ComponentTerms) -> str:
+    """How the senders of a bolt with a hot key could send fewer tuples."""
+    if known.combines:
+        return ""
+    if known.is_sink or (known.waits and not known.is_step):
+        return ", or combine them in a bolt before it"
+    if known.is_step:
+        return '. If it keeps a total, let its senders combine them: pass merge= to aggregate, or updates="latest"'
+    return ". If it keeps a total, use a bolt of rainband.aggregates, whose senders combine them"
 
 
 def _cure(

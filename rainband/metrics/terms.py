@@ -18,6 +18,7 @@ class ComponentTerms:
     is_sink: bool = False
     is_step: bool = False  # of a stream, so its options are arguments and not attributes of a class
     waits: bool = False
+    combines: bool = False  # its senders combine the rows of each key
     divides: bool = True
     most_tasks: int = sys.maxsize  # that a rebalance accepts
     batch_s: float = 0.0

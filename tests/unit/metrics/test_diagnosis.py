@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from random import Random
 
+import pytest
+
 from kit.parallel import Parallel, compute, now, wait
 from rainband.local.cluster import LocalCluster
 from rainband.metrics.diagnosis import diagnose
+from rainband.metrics.terms import ComponentTerms, Terms
 from rainband.nimbus.terms import terms_of
 from rainband.records.heartbeats import StateSize
 from rainband.records.placement import TopologyStatus
@@ -171,6 +174,29 @@ def test_a_bolt_with_state_is_not_told_to_leave_its_loop() -> None:
     tasks, loads = (TaskStatistics(1, "count", "h", 1, busy=0.9),), (WorkerLoad("h", 1, loop=0.9, cpu=0.1),)
     found = diagnose(Statistics("shop", window_s=5.0, components=components, tasks=tasks, worker_loads=loads))
     assert found.cure.endswith("in an async or blocking bolt before or after it.")
+
+
+@pytest.mark.parametrize(
+    ("known", "advice"),
+    [
+        (ComponentTerms(), "use a bolt of rainband.aggregates, whose senders combine them."),
+        (ComponentTerms(is_step=True), 'or updates="latest".'),
+        (ComponentTerms(is_sink=True), "or combine them in a bolt before it."),
+        (ComponentTerms(combines=True), "Use a key that divides them better."),
+    ],
+)
+def test_a_hot_key_is_told_to_combine_where_that_would_help(known, advice) -> None:
+    components = {
+        "rows": ComponentStatistics("rows", kind="spout", blocked=0.9),
+        "count": ComponentStatistics("count", kind="bolt", executed_per_s=1000, state=StateSize(1, 1, 0, 0, 0)),
+    }
+    hot = TaskStatistics(1, "count", "h", 1, busy=0.95, executed_per_s=900, hot_keys={"the": 0.9})
+    tasks = (hot, TaskStatistics(2, "count", "h", 2, busy=0.1, executed_per_s=100))
+    loads = (WorkerLoad("h", 1, loop=0.95, cpu=0.95), WorkerLoad("h", 2, loop=0.1, cpu=0.1))
+    seen = Statistics("shop", window_s=5.0, components=components, tasks=tasks, worker_loads=loads)
+    found = diagnose(seen, terms=Terms({"count": known}))
+    assert found.cause is Cause.HOT_KEY
+    assert found.cure.endswith(advice)
 
 
 def test_a_spout_that_shuffles_to_other_workers_is_told_to_run_in_each() -> None:
