@@ -19,7 +19,8 @@ from rainband.cli.main import rainband as commands
 from rainband.config.options import COMPONENT, DAEMON, OPTIONS, TOPOLOGY
 
 LIBRARIES = (
-    "windows", "patterns", "streams", "tables", "sql", "sources", "sinks", "formats", "storm", "drpc", "testing",
+    "aggregates", "windows", "patterns", "streams", "tables", "sql", "sources", "sinks", "formats", "storm", "drpc",
+    "testing",
 )  # fmt: skip
 MODULES = ("rainband", *[f"rainband.{name}" for name in LIBRARIES])
 SCOPES = {TOPOLOGY: "Of a topology", COMPONENT: "Of a topology or one component", DAEMON: "Of daemons and commands"}
