@@ -47,6 +47,8 @@ HOT = (
     "rainband/joins/operator.py",
     "rainband/patterns/attempts.py",
     "rainband/patterns/operator.py",
+    "rainband/streams/getters.py",
+    "rainband/streams/combining.py",
     "rainband/streams/links.py",
     "rainband/streams/operators.py",
     "rainband/streams/panes.py",

@@ -30,6 +30,8 @@ class Operator:
         self.waits = True
         """Whether it has timers or holds, or reads the clock. Then the clocks below it wait for it."""
         self.needs_lateness = True
+        self.holds_for_emits = False
+        """If True, the watermarks below do not pass the one that `receive` has seen, until its emits are executed."""
         self.takes_tuples_in_order = False
         """If True, its kind of bolt may set `in_order`. Then `receive` gets the tuples in order of event time."""
         self.interval_s: float | None = None
@@ -88,6 +90,10 @@ class Operator:
     def sides_are_ready(self) -> bool:
         """Until this returns True, only the tuples of side inputs are received. It may read shared state."""
         return True
+
+    def letter_tuple(self, tup: Tuple) -> Tuple:
+        """`receive` has failed for good. Return the tuple that its dead letter shows, and that a replay brings back."""
+        return tup
 
     def give_up(self, at: float, name: Any) -> dict[str, Any]:
         """`on_timer` has failed for good. Remove what it would have removed, and return that for its dead letter."""

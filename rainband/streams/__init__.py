@@ -3,6 +3,12 @@
 The methods of `stream` and `keyed` only record `steps`. `stages` groups these into bolts, and `assembly` adds the bolts
 to an ordinary topology. Within a bolt, an element goes from function to function along `links`.
 
+The engine hands a bolt all that has arrived, and runs a compiled loop over that list. Each element passes all links
+before the next one begins. So side effects keep their order, a bad element fails alone without a second call for the
+others, and a turn can end after any element. Fields are read by `getters`, and no element is made if only fields are
+read. For an aggregate, the bolt before it emits each element's part (`combining`), and the engine adds up the parts of
+a key before the shuffle, as it does for `rainband.aggregates`.
+
 The bolt that combines elements before a window has a watermark although it keeps nothing. With it, it knows which
 elements may be late, and sends those alone, so that each is kept as itself. Which kind a `lookup` is, and how its table
 marks deletions, depends on the spouts above it, so `lookups.py` fits it once all bolts are known.

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import copy
 import operator
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import date
 from typing import Any
 
+from rainband import Combiner, Tuple
 from rainband.streams.functions import name_of
 
 
@@ -81,8 +83,22 @@ class BuiltIn:
             note_function(error, self.function, self.name)
             raise
 
+    def checked(self, value: Any) -> Any:
+        """The value as it is added or compared. Raises if it cannot be."""
+        return summand(value) if self.name == "mean" else self.partial_of_value(value)
+
     def add(self, known: Any, element: Any) -> Any:
-        return self.partial(element) if known is None else self.merge(known, self.partial(element))
+        return self.merged(known, self.partial(element))
+
+    def merged(self, known: Any, partial: Any) -> Any:
+        return partial if known is None else self.merge(known, partial)
+
+    def can_combine(self) -> bool:
+        return True
+
+    def combiner(self, receive: Callable[[Any], object]) -> Combiner:
+        kind: Any = "sum" if self.name == "count" else self.name
+        return Combiner(kind, receive, "partial")
 
     def result(self, known: Any) -> Any:
         return known[0] / known[1] if self.name == "mean" else known
@@ -106,6 +122,32 @@ class Custom:
         if added is None and self.start is not None:
             raise TypeError("the function of aggregate returned None: return the new value, even if it is the same")
         return added
+
+    def new(self) -> Any:
+        return copy.deepcopy(self.start)
+
+    def partial(self, element: Any) -> Any:
+        return self.add(self.new(), element)
+
+    def merged(self, known: Any, partial: Any) -> Any:
+        assert self.merge is not None
+        merged = self.merge(known, partial)
+        if merged is None and self.start is not None:
+            raise TypeError("merge= of aggregate returned None: return the new value, even if it is the same")
+        return merged
+
+    def can_combine(self) -> bool:
+        """Each partial result begins with `start`. So one such as 100 for a sum would count many times."""
+        try:
+            return self.merge is not None and bool(self.merged(self.new(), self.new()) == self.start)
+        except Exception:
+            return False
+
+    def combiner(self, receive: Callable[[Any], object]) -> Combiner:
+        return Combiner("custom", receive, "partial", self.new, self.with_single)
+
+    def with_single(self, known: Any, tup: Tuple) -> Any:
+        return self.merged(known, tup["partial"].partial)
 
     def result(self, known: Any) -> Any:
         return known

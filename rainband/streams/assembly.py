@@ -8,19 +8,19 @@ from dataclasses import dataclass, field
 from pathlib import PurePath
 from typing import Any, is_typeddict
 
-from rainband import Bolt, InvalidTopology, Tuple
+from rainband import Bolt, InvalidTopology, Sink, Tuple
 from rainband.streams.bolts import AsyncSteps, BatchSteps, PlainSteps, Steps
+from rainband.streams.combining import PARTIAL_FIELDS, partials_of
 from rainband.streams.elements import PAIR, VALUE, fields_of, packed, plain
 from rainband.streams.functions import field_read_by, name_of, signature_of
-from rainband.streams.panes import PARTIALS
 from rainband.streams.program import Inlet, Node, Outlet, Program
 from rainband.streams.sides import SideSteps
 from rainband.streams.stages import Stage, has_state, readers_of, stages_of
-from rainband.streams.stateful import CombiningSteps, Join, PaneWindow
+from rainband.streams.stateful import CombiningSteps, Join, Merging, PaneWindow
 from rainband.streams.steps import Address, Head, Read, Step, Write, unused
+from rainband.windows import Days, Months, Tumbling, Weeks
 
 DEFAULT = "default"
-COMBINING: dict[str, object] = {"topology.batch.size": 4096, "topology.batch.timeout.ms": 50}
 LETTER_FIELDS = ("component", "stream", "values", "retries", "reason")
 
 
@@ -58,6 +58,7 @@ class Assembly:
         self.fields = {name: dict(streams) for name, streams in fields.items()}
         self.fields |= {stage.name: {} for stage in self.stages}
         self.outlets: dict[Step, list[Outlet]] = {step: [] for step in steps}
+        self.combined: list[Step] = []
 
     def refuse_equal_names(self, components: Collection[str]) -> None:
         taken = set(components)
@@ -82,6 +83,9 @@ class Assembly:
             elif not self.readers[step] and step.method not in ("to", "yes", "no", "branch"):
                 self.publish(step, ())
         inlets = {stage: dict(self.inlets(stage.first)) for stage in self.stages}
+        self.combined = [stage.first for stage in self.stages if self.combines(stage.first)]
+        for step in self.combined:
+            self.send_partials(step)
         for stage in self.stages:
             yield self.assembled(stage, inlets[stage])
 
@@ -136,12 +140,42 @@ class Assembly:
                 outlet = Outlet(("left", "right")[index] if has_sides else DEFAULT, (), packed if is_packed else None)
                 yield self.add_outlet(source, outlet, PAIR if is_keyed else VALUE), Inlet(is_packed=is_packed)
 
+    # Combining
+
+    def combines(self, step: Step) -> bool:
+        """Whether this is an aggregate whose elements are combined before the shuffle."""
+        bolt = getattr(step, "bolt", None)
+        if not isinstance(bolt, Merging) or bolt.updates == "all":
+            return False
+        if bolt.window is None:
+            is_allowed = bolt.updates == "latest" or self.is_only_upserted(step)
+        else:
+            # Only a bolt with plain steps can follow the clock. Panes would change the order of a user's `add`.
+            before = self.stage_of[step.inputs[0]]
+            is_plain = not (isinstance(before.first, Head) or before.is_async or before.blocking)
+            has_panes = isinstance(bolt, PaneWindow) or type(bolt.window) in (Tumbling, Days, Weeks, Months)
+            is_allowed = is_plain and has_panes and len(self.fields[before.name]) == 1
+        return is_allowed and bolt.aggregate.can_combine()
+
+    def is_only_upserted(self, step: Step) -> bool:
+        """Whether nobody can miss an update of this aggregate, because sinks keep only the last one of each key."""
+        readers = self.readers[step]
+        return bool(readers) and (step.label, DEFAULT) not in self.subscribed and all(map(keeps_last_update, readers))
+
+    def send_partials(self, step: Any) -> None:
+        (key_by,) = step.inputs
+        outlet = self.outlets[key_by][-1]
+        outlet.aggregate = step.bolt.aggregate
+        self.fields[self.stage_of[key_by].name][partials_of(outlet.stream)] = PARTIAL_FIELDS
+
     # Bolts
 
     def assembled(self, stage: Stage, inlets: dict[Address, Inlet]) -> Assembled:
         first, inputs = stage.first, list(inlets)
         bolt, config = self.bolt_of(stage)
         functions = [step.function for step in stage.steps if not isinstance(step, Head)]
+        outlets = [outlet for step in stage.steps for outlet in self.outlets[step]]
+        functions += [outlet.aggregate.function for outlet in outlets if outlet.aggregate is not None]
         bolt.program = Program(inlets, self.node_of(first, stage), functions)
         bolt.outputs = self.fields[stage.name]
         bolt.blocking = stage.blocking
@@ -153,8 +187,9 @@ class Assembly:
             bolt.side, bolt.needs_times = inputs[-1], self.leads_to_state(first)
         elif isinstance(bolt, BatchSteps):
             bolt.needs_times = self.leads_to_state(first)
-        elif isinstance(bolt, PaneWindow) and PARTIALS in self.fields[inputs[0][0]]:
-            inputs.append((inputs[0][0], PARTIALS))
+        elif isinstance(bolt, Merging) and first in self.combined:
+            bolt.combines = True
+            inputs.append((inputs[0][0], partials_of(inputs[0][1])))
         title = " → ".join([title_of(step) for step in stage.steps if step.method not in ("yes", "no")])
         key = first.key if isinstance(first, Head) and has_state(first) else ()
         keyed_by = tuple([(field_read_by(step.function), self.fields_of(step)) for step in first.inputs if key])
@@ -166,13 +201,9 @@ class Assembly:
             return copy.copy(stage.first.bolt), stage.first.config
         if stage.is_async:
             return AsyncSteps(), {}
-        reader = next(iter(self.readers[stage.steps[-1]]), None)
-        has_one_outlet = len(self.fields[stage.name]) == 1
-        if isinstance(reader, Head) and isinstance(reader.bolt, PaneWindow) and has_one_outlet and not stage.blocking:
-            # With the fields of elements, a deploy that renames this bolt could take one kind for the other.
-            self.fields[stage.name][PARTIALS] = ("key", "partial")
-            window = reader.bolt
-            return CombiningSteps(window.aggregate, window.window, window.lateness_s), COMBINING
+        for reader in [reader for step in stage.steps for reader in self.readers[step] if isinstance(reader, Head)]:
+            if reader in self.combined and reader.bolt.window is not None:
+                return CombiningSteps(reader.bolt.window, reader.bolt.lateness_s), {}
         return PlainSteps(), {}
 
     def node_of(self, step: Step, stage: Stage) -> Node:
@@ -184,6 +215,13 @@ class Assembly:
         """Whether a window, a join or the like gets the results of a step."""
         waits = getattr(getattr(step, "bolt", None), "lateness_s", None) is not None
         return waits or (step.label, DEFAULT) in self.subscribed or any(map(self.leads_to_state, self.readers[step]))
+
+
+def keeps_last_update(reader: Step) -> bool:
+    """Whether it is a sink that has the first field of a pair (key, value) as its key, and no other input."""
+    if not isinstance(reader, Write) or not isinstance(reader.bolt, Sink) or len(reader.inputs) > 1:
+        return False
+    return tuple(reader.bolt.key) == (reader.fields or PAIR)[:1] and not reader.bolt.needs_replaced_rows()
 
 
 def title_of(step: Step) -> str:

@@ -28,7 +28,7 @@ class Steps(Bolt):
             cleanup()
 
     def make_chain(self) -> Chain:
-        return Chain(self.program, self.emit)
+        return Chain(self.program, self.emit, self)
 
     def functions(self) -> list[Any]:
         """The user's functions that the bolt calls itself, before those of its program."""

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import lru_cache
+from inspect import getattr_static, isfunction, ismemberdescriptor
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from rainband import Tuple
-from rainband.models import family_of, field_names
+from rainband.models import DATACLASS, STRUCT, family_of, field_names
 from rainband.patterns import Match
 
 K = TypeVar("K")
@@ -55,8 +57,32 @@ def fields_of(kind: Any) -> tuple[str, ...]:
     return field_names(kind) if family_of(kind) else ()
 
 
+@lru_cache(1024)
+def has_items(kind: Any) -> bool:
+    """Whether the fields of such elements are items, and not attributes."""
+    return issubclass(kind, (Tuple, Mapping))
+
+
 def field_of(name: str, element: Any) -> Any:
-    return element[name] if isinstance(element, (Tuple, Mapping)) else getattr(element, name)
+    return element[name] if has_items(element.__class__) else getattr(element, name)
+
+
+def keeps_values(of: Any) -> bool:
+    """Whether an element made by calling `of` just has the values that it was given, and no user's code sees them."""
+    if of is Tuple or of is dict:
+        return True
+    family = family_of(of)
+    if family == DATACLASS:
+        is_generated = getattr(getattr(of.__init__, "__code__", None), "co_filename", "") == "<string>"
+        sets_itself = isfunction(of.__setattr__) and not of.__dataclass_params__.frozen
+        if not is_generated or sets_itself or isfunction(of.__new__) or isfunction(type(of).__call__):
+            return False
+    elif family != STRUCT:
+        return False
+    attributes = [getattr_static(of, name, None) for name in field_names(of)]
+    if any(hasattr(one, "__set__") and not ismemberdescriptor(one) for one in attributes):
+        return False
+    return not (hasattr(of, "__post_init__") or has_items(of) or isfunction(of.__getattribute__))
 
 
 def row_of(element: Any, fields: Sequence[str]) -> Sequence[Any]:
@@ -91,6 +117,13 @@ class Deleted(NamedTuple):
     """Takes the place of a row on its way to a lookup, to say that its key is gone."""
 
     is_deleted: bool = True
+
+
+class Single(NamedTuple):
+    """The partial result of one element, with that element for its dead letter in case the result cannot be merged."""
+
+    partial: Any
+    element: Any
 
 
 def packed(element: Any) -> Any:

@@ -13,7 +13,7 @@ from rainband.streams.aggregates import Aggregate, BuiltIn, Custom, appended
 from rainband.streams.elements import PAIR, Joined, Top, Windowed, fields_of
 from rainband.streams.functions import function_of, name_of, needs_loop
 from rainband.streams.matching import Matching
-from rainband.streams.steps import Head, Placement, Shape, Step
+from rainband.streams.steps import Head, Placement, Shape, Step, Updates
 from rainband.tables.contract import ServerTable
 from rainband.windows import Aligned
 
@@ -48,6 +48,9 @@ def plain_function(f: object, method: str) -> Callable[..., Any]:
 class KeyedStream(Generic[K, V]):
     """Elements with keys. Its aggregates give (key, value) after each element.
 
+    They may skip updates if only a sink with the same key reads them, or with `updates="latest"`. Then elements are
+    combined before the shuffle, which is much faster. `updates="all"` turns that off.
+
     `sum`, `min`, `max` and `mean` take a function, or the name of a field, or nothing for the elements themselves.
     """
 
@@ -59,53 +62,70 @@ class KeyedStream(Generic[K, V]):
         """The first element of each key. After `ttl_s` a key counts as new."""
         return self._then("first", stateful.First(ttl_s), self._key_by.shape, options)
 
-    def count(self, **options: Unpack[Placement]) -> Stream[tuple[K, int]]:
+    def count(self, **options: Unpack[Updates]) -> Stream[tuple[K, int]]:
         """How many elements the key has had."""
         return self._running(BuiltIn("count"), options)
 
     @overload
-    def sum(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[tuple[K, A]]: ...
+    def sum(self, f: Callable[[V], A], /, **options: Unpack[Updates]) -> Stream[tuple[K, A]]: ...
     @overload
-    def sum(self, f: str | None = None, /, **options: Unpack[Placement]) -> Stream[tuple[K, Any]]: ...
-    def sum(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+    def sum(self, f: str | None = None, /, **options: Unpack[Updates]) -> Stream[tuple[K, Any]]: ...
+    def sum(self, f: object = None, /, **options: Unpack[Updates]) -> Stream[Any]:
         """The sum so far."""
         return self._running(built_in("sum", f), options)
 
     @overload
-    def min(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[tuple[K, A]]: ...
+    def min(self, f: Callable[[V], A], /, **options: Unpack[Updates]) -> Stream[tuple[K, A]]: ...
     @overload
-    def min(self, f: str | None = None, /, **options: Unpack[Placement]) -> Stream[tuple[K, Any]]: ...
-    def min(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+    def min(self, f: str | None = None, /, **options: Unpack[Updates]) -> Stream[tuple[K, Any]]: ...
+    def min(self, f: object = None, /, **options: Unpack[Updates]) -> Stream[Any]:
         """The smallest value so far."""
         return self._running(built_in("min", f), options)
 
     @overload
-    def max(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[tuple[K, A]]: ...
+    def max(self, f: Callable[[V], A], /, **options: Unpack[Updates]) -> Stream[tuple[K, A]]: ...
     @overload
-    def max(self, f: str | None = None, /, **options: Unpack[Placement]) -> Stream[tuple[K, Any]]: ...
-    def max(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+    def max(self, f: str | None = None, /, **options: Unpack[Updates]) -> Stream[tuple[K, Any]]: ...
+    def max(self, f: object = None, /, **options: Unpack[Updates]) -> Stream[Any]:
         """The largest value so far."""
         return self._running(built_in("max", f), options)
 
     def mean(
-        self, f: Callable[[V], object] | str | None = None, /, **options: Unpack[Placement]
+        self, f: Callable[[V], object] | str | None = None, /, **options: Unpack[Updates]
     ) -> Stream[tuple[K, float]]:
         """The average so far."""
         return self._running(built_in("mean", f), options)
 
     @overload
     def aggregate(
-        self, start: Callable[[], A], add: Callable[[A, V], A], **options: Unpack[Placement]
+        self,
+        start: Callable[[], A],
+        add: Callable[[A, V], A],
+        merge: Callable[[A, A], A] | None = None,
+        **options: Unpack[Updates],
     ) -> Stream[tuple[K, A]]: ...
-    @overload
-    def aggregate(self, start: A, add: Callable[[A, V], A], **options: Unpack[Placement]) -> Stream[tuple[K, A]]: ...
     @overload
     def aggregate(
-        self, start: Empty, add: Callable[[A, V], A], **options: Unpack[Placement]
+        self, start: A, add: Callable[[A, V], A], merge: Callable[[A, A], A] | None = None, **options: Unpack[Updates]
     ) -> Stream[tuple[K, A]]: ...
-    def aggregate(self, start: Any, add: Callable[[A, V], A], **options: Unpack[Placement]) -> Stream[tuple[K, A]]:
-        """`value = add(value, element)`. Each key begins with a copy of `start`, or of what `start()` returns."""
-        return self._running(custom(start, add), options)
+    @overload
+    def aggregate(
+        self,
+        start: Empty,
+        add: Callable[[A, V], A],
+        merge: Callable[[A, A], A] | None = None,
+        **options: Unpack[Updates],
+    ) -> Stream[tuple[K, A]]: ...
+    def aggregate(self, start: Any, add: Any, merge: Any = None, **options: Unpack[Updates]) -> Stream[Any]:
+        """`value = add(value, element)`. Each key begins with a copy of `start`, or of what `start()` returns.
+
+        With `merge(a, b)`, which makes one value of two, elements can be combined before the shuffle.
+        """
+        aggregate = custom(start, add, None if merge is None else plain_function(merge, "aggregate"))
+        if options.get("updates") == "latest" and merge is None:
+            problem = 'aggregate() has updates="latest", but does not say how two partial results become one'
+            raise InvalidTopology(problem, "Add merge=, for example merge=operator.add")
+        return self._running(aggregate, options)
 
     def window(self, kind: Aligned | Sessions | Last, /, lateness_s: float | None = None) -> WindowedStream[K, V]:
         """Group the elements of each key by time. All kinds but `Last` need `lateness_s`."""
@@ -177,11 +197,14 @@ class KeyedStream(Generic[K, V]):
         """
         return self._with(table, "lookup", stateful.Lookup(lateness_s, bool(latest), bool(match_none)), options)
 
-    def _running(self, aggregate: Aggregate, options: Placement) -> Stream[Any]:
+    def _running(self, aggregate: Aggregate, options: Updates) -> Stream[Any]:
         return self._aggregated(stateful.Running(aggregate), tuple, options)
 
-    def _aggregated(self, bolt: stateful.Aggregating, of: type, options: Placement) -> Stream[Any]:
-        aggregate = bolt.aggregate
+    def _aggregated(self, bolt: stateful.Aggregating, of: type, options: Any) -> Stream[Any]:
+        aggregate, bolt.updates = bolt.aggregate, options.pop("updates", None)
+        if bolt.updates not in (None, "all", "latest"):
+            problem = f"{aggregate.name}() was given updates={bolt.updates!r:.40}"
+            raise InvalidTopology(problem, 'Pass "all" or "latest", or leave it out')
         holds_elements = isinstance(aggregate, Custom)
         shape = Shape(of, fields_of(of) or PAIR, is_packed=holds_elements and self._key_by.shape.is_packed)
         if aggregate.name == "aggregate":
@@ -213,36 +236,36 @@ class WindowedStream(Generic[K, V]):
         self._kind = kind
         self._lateness_s = lateness_s
 
-    def count(self, **options: Unpack[Placement]) -> Stream[Windowed[K, int]]:
+    def count(self, **options: Unpack[Updates]) -> Stream[Windowed[K, int]]:
         """How many elements the window has."""
         return self._windowed(BuiltIn("count"), options)
 
     @overload
-    def sum(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[Windowed[K, A]]: ...
+    def sum(self, f: Callable[[V], A], /, **options: Unpack[Updates]) -> Stream[Windowed[K, A]]: ...
     @overload
-    def sum(self, f: str | None = None, /, **options: Unpack[Placement]) -> Stream[Windowed[K, Any]]: ...
-    def sum(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+    def sum(self, f: str | None = None, /, **options: Unpack[Updates]) -> Stream[Windowed[K, Any]]: ...
+    def sum(self, f: object = None, /, **options: Unpack[Updates]) -> Stream[Any]:
         """The sum of the window."""
         return self._windowed(built_in("sum", f), options)
 
     @overload
-    def min(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[Windowed[K, A]]: ...
+    def min(self, f: Callable[[V], A], /, **options: Unpack[Updates]) -> Stream[Windowed[K, A]]: ...
     @overload
-    def min(self, f: str | None = None, /, **options: Unpack[Placement]) -> Stream[Windowed[K, Any]]: ...
-    def min(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+    def min(self, f: str | None = None, /, **options: Unpack[Updates]) -> Stream[Windowed[K, Any]]: ...
+    def min(self, f: object = None, /, **options: Unpack[Updates]) -> Stream[Any]:
         """The smallest value of the window."""
         return self._windowed(built_in("min", f), options)
 
     @overload
-    def max(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[Windowed[K, A]]: ...
+    def max(self, f: Callable[[V], A], /, **options: Unpack[Updates]) -> Stream[Windowed[K, A]]: ...
     @overload
-    def max(self, f: str | None = None, /, **options: Unpack[Placement]) -> Stream[Windowed[K, Any]]: ...
-    def max(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+    def max(self, f: str | None = None, /, **options: Unpack[Updates]) -> Stream[Windowed[K, Any]]: ...
+    def max(self, f: object = None, /, **options: Unpack[Updates]) -> Stream[Any]:
         """The largest value of the window."""
         return self._windowed(built_in("max", f), options)
 
     def mean(
-        self, f: Callable[[V], object] | str | None = None, /, **options: Unpack[Placement]
+        self, f: Callable[[V], object] | str | None = None, /, **options: Unpack[Updates]
     ) -> Stream[Windowed[K, float]]:
         """The average of the window."""
         return self._windowed(built_in("mean", f), options)
@@ -253,11 +276,11 @@ class WindowedStream(Generic[K, V]):
         start: Callable[[], A],
         add: Callable[[A, V], A],
         merge: Callable[[A, A], A] | None = None,
-        **options: Unpack[Placement],
+        **options: Unpack[Updates],
     ) -> Stream[Windowed[K, A]]: ...
     @overload
     def aggregate(
-        self, start: A, add: Callable[[A, V], A], merge: Callable[[A, A], A] | None = None, **options: Unpack[Placement]
+        self, start: A, add: Callable[[A, V], A], merge: Callable[[A, A], A] | None = None, **options: Unpack[Updates]
     ) -> Stream[Windowed[K, A]]: ...
     @overload
     def aggregate(
@@ -265,9 +288,9 @@ class WindowedStream(Generic[K, V]):
         start: Empty,
         add: Callable[[A, V], A],
         merge: Callable[[A, A], A] | None = None,
-        **options: Unpack[Placement],
+        **options: Unpack[Updates],
     ) -> Stream[Windowed[K, A]]: ...
-    def aggregate(self, start: Any, add: Any, merge: Any = None, **options: Unpack[Placement]) -> Stream[Any]:
+    def aggregate(self, start: Any, add: Any, merge: Any = None, **options: Unpack[Updates]) -> Stream[Any]:
         """`value = add(value, element)`, from `start` on. Sessions need `merge(a, b)`, for two that become one."""
         if merge is None and isinstance(self._kind, Sessions):
             problem = "two sessions can merge into one, but aggregate() does not say how"
@@ -289,7 +312,7 @@ class WindowedStream(Generic[K, V]):
         shape = Shape(Top, fields_of(Top), is_packed=True)
         return by_window._then("top", stateful.TopWindow(n), shape, {"name": name, "parallelism": 1})
 
-    def _windowed(self, aggregate: Aggregate, options: Placement) -> Stream[Any]:
+    def _windowed(self, aggregate: Aggregate, options: Placement | Updates) -> Stream[Any]:
         bolt: type[stateful.Aggregating] = stateful.FoldWindow
         if isinstance(self._kind, Last) or aggregate.name == "collect":
             bolt = stateful.KeepWindow

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from sys import intern
 from types import CoroutineType
 from typing import Any
 
 from rainband import Tuple
-from rainband.streams.elements import Windowed, plain, row_of, unpacked
-from rainband.streams.functions import is_async
+from rainband.streams.combining import Parts, partials_of
+from rainband.streams.elements import Windowed, fields_of, keeps_values, plain, row_of, unpacked
+from rainband.streams.functions import field_read_by, is_async
+from rainband.streams.getters import Getter
 from rainband.streams.program import Inlet, Node, Outlet, Program
 
 
@@ -34,12 +37,13 @@ class Apply(Link):
 
     def __init__(self, node: Node, after: Link) -> None:
         self.function = node.function
+        self.getter = Getter(node.function)
         self.note = f"in the step '{node.label}'"
         self.after = after
 
     def push(self, element: Any) -> None:
         try:
-            result = self.function(element)
+            result = self.getter.get(element)
         except Exception as error:
             error.add_note(self.note)
             raise
@@ -57,8 +61,13 @@ class FlatMap(Apply):
     def go_on(self, element: Any, result: Any) -> None:
         if result is None:
             raise TypeError(f"the function {self.note} returned None, but flat_map needs a list: return []")
-        for item in result if type(result) is list or type(result) is tuple else self.noted(result):
-            self.after.push(item)
+        if type(result) is list:
+            items: list[Any] = result
+            for item in items:
+                self.after.push(item)
+        else:
+            for item in result if type(result) is tuple else self.noted(result):
+                self.after.push(item)
 
     def noted(self, items: Any) -> Iterator[Any]:
         """A generator raises only while it is read, and so does what is not iterable."""
@@ -119,11 +128,58 @@ class Emit(Link):
         return value if self.convert is None or type(value) is str or type(value) is int else self.convert(value)
 
     def send(self, row: Any) -> None:
-        time = self.chain.time
-        if time is None and self.stream == "default":
-            self.chain.emit(row)
+        self.chain.send(row, self.stream)
+
+
+class EmitPartial(Emit):
+    """Emits an element's part of an aggregate, which the engine combines with others. A bad element is emitted as
+    itself. So it fails in the bolt of the aggregate, as it does without combining.
+    """
+
+    def __init__(self, chain: Chain, outlet: Outlet) -> None:
+        super().__init__(chain, outlet)
+        self.parts = Parts(outlet.aggregate)
+        self.partials = partials_of(outlet.stream)
+
+    def push_keyed(self, key: Any, element: Any) -> None:
+        if self.chain.may_combine and self.parts.is_on:
+            try:
+                self.send_part(key, element)
+                return
+            except Exception:
+                pass  # its error is raised again, by the emit below or in the next bolt
+        super().push_keyed(key, element)
+
+    def send_part(self, key: Any, element: Any) -> None:
+        parts = self.parts
+        value = parts.value_of(element)
+        if parts.is_plain(key, value):
+            self.chain.send((key, value), self.partials)
         else:
-            self.chain.emit(row, stream=self.stream, time=time)
+            self.chain.send((key, parts.single(key, value, self.sendable(element))), self.partials)
+
+
+class ByFields:
+    """For a bolt that only reads the fields `key` and `value` for an aggregate. It need not make the element."""
+
+    def __init__(self, link: EmitPartial, key: str, value: str) -> None:
+        self.link = link
+        self.key = intern(key)
+        self.value = intern(value)
+
+    def take(self, tup: Tuple) -> bool:
+        """Returns False if the tuple has to go along the links."""
+        link = self.link
+        if not link.chain.may_combine:
+            return False
+        try:
+            key, value = tup[self.key], 1 if link.parts.counts else tup[self.value]
+            if not link.parts.is_plain(key, value):
+                return False
+            link.chain.send((key, value), link.partials)
+        except Exception:
+            return False
+        return True
 
 
 class Reader:
@@ -147,25 +203,40 @@ class Reader:
             return self.of(**{name: tup[name] for name in self.fields})
         return unpacked(tup["value"]) if self.is_packed else tup["value"]
 
+    def passes_on(self, field: str) -> bool:
+        """Whether this field of an element is simply that of its tuple."""
+        if self.is_packed or field not in self.fields or not keeps_values(self.of):
+            return False
+        return self.is_raw or self.of is dict or field in fields_of(self.of)
+
 
 class Chain:
     """The links of one task. `time` is the event time of its emits, if that is not the time of the call.
 
-    `calls` are those of async functions that are still to be made. `before_outlet` puts a link before each outlet.
+    `calls` are those of async functions that are still to be made. If the `bolt` is given, its `emit` is looked up for
+    each row, because a tap replaces it. `may_combine` is false while an element may be late for its window.
     """
 
-    def __init__(
-        self, program: Program, emit: Callable[..., object], before_outlet: Callable[[Link], Link] | None = None
-    ) -> None:
+    def __init__(self, program: Program, emit: Callable[..., object], bolt: Any = None) -> None:
         self.emit = emit
-        self.before_outlet = before_outlet
+        self.bolt = bolt
         self.time: float | None = None
+        self.may_combine = True
         self.calls: list[tuple[Apply, Any]] = []
         self.readers = {address: Reader(inlet) for address, inlet in program.inlets.items()}
         inlets = list(program.inlets.values())
         # This one also reads stored tuples of steps that have other names now.
         self.only_reader = Reader(inlets[0]) if inlets.count(inlets[0]) == len(inlets) else None
         self.first = self.link(program.first)
+        self.by_fields = self.shortcut()
+
+    def shortcut(self) -> ByFields | None:
+        first, reader = self.first, self.only_reader
+        if reader is None or not isinstance(first, KeyBy) or not isinstance(first.after, EmitPartial):
+            return None
+        parts, key = first.after.parts, field_read_by(first.function)
+        value = key if parts.counts else parts.getter.field
+        return ByFields(first.after, key, value) if reader.passes_on(key) and reader.passes_on(value) else None
 
     def read(self, tup: Tuple) -> Any:
         reader = self.only_reader
@@ -175,11 +246,21 @@ class Chain:
         self.first.push(element)
 
     def take(self, tup: Tuple) -> None:
-        self.first.push(self.read(tup))
+        if self.by_fields is None or not self.by_fields.take(tup):
+            self.first.push(self.read(tup))
+
+    def send(self, row: Any, stream: str) -> None:
+        emit = self.emit if self.bolt is None else self.bolt.emit
+        if self.time is not None:
+            emit(row, stream=stream, time=self.time)
+        elif stream == "default":
+            emit(row)
+        else:
+            emit(row, stream=stream)
 
     def link(self, node: Node | Outlet) -> Link:
         if isinstance(node, Outlet):
-            return Emit(self, node) if self.before_outlet is None else self.before_outlet(Emit(self, node))
+            return Emit(self, node) if node.aggregate is None else EmitPartial(self, node)
         links = [self.link(each) for each in node.after]
         after = links[0] if len(links) == 1 else Fork(links)
         if node.function is None:

@@ -10,6 +10,7 @@ from rainband import ListEditor, Operator, Scope, Tuple
 from rainband.joins.operator import has_none
 from rainband.sources.deletions import DELETE, TRUNCATE
 from rainband.streams.aggregates import BuiltIn
+from rainband.streams.combining import as_element, is_partial, partial_in, partial_tuple
 from rainband.streams.elements import Deleted, Joined, field_of
 from rainband.streams.links import Chain
 from rainband.windows import WindowOperator
@@ -31,21 +32,56 @@ class RunningOperator(Operator):
         self.waits = False
         self.aggregate = bolt.aggregate
         self.counts: bool = bolt.aggregate.name == "count"
+        self.adds: bool = bolt.aggregate.name in ("count", "sum")
 
     def layout(self) -> dict[str, str]:
         return {"aggregate": self.aggregate.name}
 
+    def open(self, scope: Scope) -> None:
+        super().open(scope)
+        self.bolt.receive_partial = self.receive_partial
+
     def receive(self, tup: Tuple) -> None:
-        bolt = self.bolt
-        chain: Chain = bolt.chain
-        value = (bolt.value or 0) + 1 if self.counts else self.aggregate.add(bolt.value, chain.read(tup))
-        bolt.value = value
-        chain.push((tup["key"], value if self.counts else self.aggregate.result(value)))
+        chain: Chain = self.bolt.chain
+        if is_partial(tup):
+            self.merge(tup[0], partial_in(tup, self.aggregate))
+        elif self.counts:
+            self.merge(tup[0], 1)
+        else:
+            self.keep(tup[0], self.aggregate.add(self.bolt.value, chain.read(tup)))
+
+    def receive_partial(self, partial: Any) -> None:
+        self.merge(self.bolt.key[0], partial)
+
+    def merge(self, key: Any, partial: Any) -> None:
+        known = self.bolt.value
+        if self.adds:
+            self.keep(key, partial if known is None else known + partial)
+        else:
+            self.keep(key, self.aggregate.merged(known, partial))
+
+    def keep(self, key: Any, value: Any) -> None:
+        chain: Chain = self.bolt.chain
+        self.bolt.value = value
+        chain.push((key, value if self.adds else self.aggregate.result(value)))
+
+    def letter_tuple(self, tup: Tuple) -> Tuple:
+        return as_element(tup)
 
 
 class FoldOperator(WindowOperator):
     def layout(self) -> dict[str, str]:
         return {**super().layout(), "aggregate": self.bolt.aggregate.name}
+
+    def open(self, scope: Scope) -> None:
+        super().open(scope)
+        self.bolt.receive_partial = self.receive_partial
+
+    def receive_partial(self, partial: Any) -> None:
+        self.receive(partial_tuple(self.bolt, partial, self.scope.time))
+
+    def letter_tuple(self, tup: Tuple) -> Tuple:
+        return as_element(tup)
 
 
 class KeepOperator(WindowOperator):

@@ -4,8 +4,8 @@
                                windows [------------------)
                                              [-------------------)
 
-An element is added to one pane, however many windows it has. Before the shuffle, the elements of a batch become one
-partial result for each key and pane.
+An element is added to one pane, however many windows it has. Before the shuffle, the engine makes one partial
+result of the elements of each key and pane.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from math import inf
 from typing import Any, Final
 
 from rainband import ListEditor, Operator, Scope, Tuple
+from rainband.streams.combining import as_element, is_partial, partial_in, partial_tuple
 from rainband.streams.elements import Windowed
-from rainband.streams.links import Chain, Link
+from rainband.streams.links import Chain
 from rainband.windows import Aligned, before, describe
 
-PARTIALS: Final = "partials"  # the stream of partial results
 CLOSE: Final = "close"  # the one timer of a key, for its next window
 
 
@@ -41,30 +41,6 @@ class Panes:
         return True
 
 
-class Combiner(Link):
-    """Takes the keyed elements of a batch. `partials` are those of the current pane, or None if that may have closed.
-    """
-
-    def __init__(self, aggregate: Any) -> None:
-        self.aggregate = aggregate
-        self.counts: bool = aggregate.name == "count"
-        self.partials: dict[Any, Any] | None = None
-        self.outlet = Link()
-
-    def before(self, outlet: Link) -> Link:
-        self.outlet = outlet
-        return self
-
-    def push_keyed(self, key: Any, element: Any) -> None:
-        partials = self.partials
-        if partials is None:
-            self.outlet.push_keyed(key, element)
-        elif self.counts:
-            partials[key] = partials.get(key, 0) + 1
-        else:
-            partials[key] = self.aggregate.add(partials.get(key), element)
-
-
 class CombineOperator(Operator):
     """The clock of the window is never ahead of this one. So a partial result is never late, and an element that may
     be late travels alone, and is counted and kept as itself.
@@ -74,30 +50,21 @@ class CombineOperator(Operator):
         super().__init__(bolt)
         self.keyed = False
         self.needs_lateness = False  # the window says so
+        self.holds_for_emits = True
         self.panes = Panes(bolt.window)
-        self.combiner = Combiner(bolt.aggregate)
-
-    def open(self, scope: Scope) -> None:
-        super().open(scope)
-        self.bolt.before_outlet = self.combiner.before
 
     def receive(self, tup: Tuple) -> None:
-        self.combiner.partials = None
-        self.bolt.chain.take(tup)
-
-    def receive_batch(self, tups: list[Tuple]) -> None:
-        scope, panes = self.scope, self.panes
         chain: Chain = self.bolt.chain
-        by_pane: dict[float, dict[Any, Any]] = {}
-        for tup in tups:
-            scope.time = tup.time
-            if panes.move_to(tup.time) or not by_pane:
-                partials = by_pane.setdefault(panes.start, {})
-                self.combiner.partials = partials if panes.window_end > scope.clock else None
-            chain.take(tup)
-        for start, partials in by_pane.items():
-            scope.time = start
-            self.bolt.emit_many(list(partials.items()), stream=PARTIALS)
+        chain.may_combine = self.has_open_window(tup.time)
+        chain.take(tup)
+
+    def has_open_window(self, time: float) -> bool:
+        panes = self.panes
+        try:
+            panes.move_to(time)
+        except Exception:
+            return False  # it is the window that fails for this time
+        return panes.window_start <= panes.start and panes.window_end > self.scope.clock
 
 
 class PaneOperator(Operator):
@@ -111,6 +78,8 @@ class PaneOperator(Operator):
         self.arriving = Panes(bolt.window)
         self.closing = Panes(bolt.window)
         self.following = Panes(bolt.window)
+        self.start = 0.0
+        self.is_in_window = True
 
     def layout(self) -> dict[str, str]:
         return {"window": describe(self.bolt.window), "aggregate": self.aggregate.name}
@@ -121,19 +90,41 @@ class PaneOperator(Operator):
     def open(self, scope: Scope) -> None:
         super().open(scope)
         self.kept = scope.list_editor("panes")
+        self.bolt.receive_partial = self.receive_partial
 
     def receive(self, tup: Tuple) -> None:
+        if self.is_late(tup.time):
+            self.send_late(as_element(tup))
+        elif self.is_in_window:
+            aggregate = self.aggregate
+            self.add(partial_in(tup, aggregate) if is_partial(tup) else aggregate.partial(self.bolt.chain.read(tup)))
+
+    def receive_partial(self, partial: Any) -> None:
+        if self.is_late(self.scope.time):  # only if the clock has stopped waiting for it, after a long outage
+            self.send_late(partial_tuple(self.bolt, partial, self.scope.time))
+        elif self.is_in_window:
+            self.add(partial)
+
+    def letter_tuple(self, tup: Tuple) -> Tuple:
+        return as_element(tup)
+
+    def is_late(self, time: float) -> bool:
+        """Finds the pane of a time, which begins at `start`, and its first window that is still open."""
         panes, clock = self.arriving, self.scope.clock
-        panes.move_to(tup.time)
-        start, first_end = panes.start, panes.window_end
-        if panes.window_start > start:
-            return  # it is in a gap between windows
-        if first_end <= clock < inf:
+        panes.move_to(time)
+        self.start = panes.start
+        self.is_in_window = panes.window_start <= self.start  # and not in a gap between two
+        if not self.is_in_window:
+            return False
+        if panes.window_end <= clock < inf:
             panes.move_to(clock)
-        if panes.window_start > start or clock == inf:
-            self.scope.send_late(tup, f"its window has ended, and the clock is already at {clock:.15g}")
-            return
-        partial = tup[1] if tup.stream == PARTIALS else self.aggregate.partial(self.bolt.chain.read(tup))
+        return panes.window_start > self.start or clock == inf
+
+    def send_late(self, tup: Tuple) -> None:
+        self.scope.send_late(tup, f"its window has ended, and the clock is already at {self.scope.clock:.15g}")
+
+    def add(self, partial: Any) -> None:
+        panes, start = self.arriving, self.start
         kept = self.kept.read()
         position = len(kept)
         while position > 0 and kept[position - 1][0] > start:

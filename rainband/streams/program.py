@@ -23,11 +23,15 @@ class Inlet:
 
 @dataclass
 class Outlet:
-    """Emits elements on a stream, whole or as these `fields`. `convert` makes of a value one that can be sent."""
+    """Emits elements on a stream, whole or as these `fields`. `convert` makes of a value one that can be sent.
+
+    With an `aggregate`, an element that can be combined for it travels as its partial result, on a stream of its own.
+    """
 
     stream: str
     fields: tuple[str, ...] = ()
     convert: Any = None
+    aggregate: Any = None
 
 
 @dataclass

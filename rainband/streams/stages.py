@@ -45,6 +45,8 @@ class Stage:
         """Whether the step fits this kind of bolt."""
         if isinstance(self.first, Head) and (step.is_async or step.blocking):
             return False
+        if getattr(getattr(self.first, "bolt", None), "updates", None) == "latest":
+            return False  # if the step raised, all elements of a partial result would be given up together
         if (step.is_async and self.blocking) or (step.blocking and self.is_async):
             return False
         return step.parallelism in (None, self.parallelism) or (self.parallelism is None and not has_state(self.first))

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable
+from dataclasses import replace
 from functools import reduce
 from math import inf
 from typing import Any
 
-from rainband import JoinBolt, ListState, State, StatefulBolt, TopologyContext, Tuple, Window, WindowedBolt
+from rainband import Combiner, JoinBolt, ListState, State, StatefulBolt, TopologyContext, Tuple, Window, WindowedBolt
 from rainband.sources import Deletions
 from rainband.streams.aggregates import Aggregate
 from rainband.streams.bolts import Steps
+from rainband.streams.combining import is_partial, partial_in
 from rainband.streams.elements import Joined, Top, Windowed
-from rainband.streams.links import Chain, Link
 from rainband.streams.operators import FoldOperator, KeepOperator, LookupOperator, RunningOperator, is_left
 from rainband.streams.panes import CombineOperator, PaneOperator
 
@@ -31,7 +31,13 @@ class First(Steps, StatefulBolt):
 
 
 class Aggregating(Steps):
-    """A bolt that computes an aggregate, in windows of this kind if it has any."""
+    """A bolt that computes an aggregate, in windows of this kind if it has any.
+
+    `updates` is the option of its step. `combines`: the bolt before it sends partial results.
+    """
+
+    updates: str | None = None
+    combines = False
 
     def __init__(self, aggregate: Aggregate, window: Any = None, lateness_s: float | None = None) -> None:
         self.aggregate = aggregate
@@ -42,8 +48,21 @@ class Aggregating(Steps):
         return [self.aggregate.function]
 
 
-class Running(Aggregating, StatefulBolt, operator=RunningOperator):
-    """Gives (key, value) after each element."""
+class Merging(Aggregating):
+    """One that can take partial results. Its operator sets `receive_partial` when the task starts."""
+
+    def receive_partial(self, partial: Any) -> None:
+        raise NotImplementedError
+
+    def __combiner__(self) -> Combiner | None:
+        if not self.combines:
+            return None
+        combiner = self.aggregate.combiner(self.receive_partial)
+        return combiner if self.window is None else replace(combiner, span=self.window.pane)
+
+
+class Running(Merging, StatefulBolt, operator=RunningOperator):
+    """Gives (key, value) after each element, or after each partial result."""
 
     value = State[Any](None)
 
@@ -56,7 +75,7 @@ class AggregateWindow(WindowedBolt, operator=FoldOperator):
     """A window whose state has another meaning with another aggregate."""
 
 
-class FoldWindow(Aggregating, AggregateWindow):
+class FoldWindow(Merging, AggregateWindow):
     """Adds each element to each of its windows."""
 
     value = State[Any](None)
@@ -66,7 +85,10 @@ class FoldWindow(Aggregating, AggregateWindow):
         self.value = State(aggregate.start, merge=aggregate.merge)
 
     def execute(self, tup: Tuple) -> None:
-        self.value = self.aggregate.add(self.value, self.chain.read(tup))
+        if is_partial(tup):
+            self.value = self.aggregate.merged(self.value, partial_in(tup, self.aggregate))
+        else:
+            self.value = self.aggregate.add(self.value, self.chain.read(tup))
 
     def execute_window(self, window: Window) -> None:
         self.chain.push(Windowed(self.key[0], self.aggregate.result(self.value), window.start, window.end))
@@ -156,16 +178,15 @@ class Lookup(Steps, StatefulBolt, operator=LookupOperator):
             context.report_notice(f"deleted keys stay in the table of this lookup: {advice}")
 
 
-class PaneWindow(Aggregating, StatefulBolt, operator=PaneOperator):
+class PaneWindow(Merging, StatefulBolt, operator=PaneOperator):
     """A built-in aggregate over windows that are the same for all keys."""
 
     panes = ListState[tuple[float, Any]]()
 
 
-class CombiningSteps(Aggregating, StatefulBolt, operator=CombineOperator):
-    """The steps before a PaneWindow. It keeps nothing, but needs a clock."""
+class CombiningSteps(Steps, StatefulBolt, operator=CombineOperator):
+    """The steps before a window that takes partial results. It keeps nothing, but needs a clock."""
 
-    before_outlet: Callable[[Link], Link]  # set by the operator
-
-    def make_chain(self) -> Chain:
-        return Chain(self.program, self.emit, self.before_outlet)
+    def __init__(self, window: Any, lateness_s: float | None) -> None:
+        self.window = window
+        self.lateness_s = lateness_s

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass, field
 from itertools import chain, count
-from typing import Any, TypedDict
+from typing import Any, Literal, TypedDict
 
 from rainband import Bolt
 from rainband.streams.functions import name_of, needs_loop
@@ -20,6 +20,12 @@ class Placement(TypedDict, total=False):
 
     name: str
     parallelism: int
+
+
+class Updates(Placement, total=False):
+    """The options of aggregates. With `updates="latest"` they may skip updates, and with "all" they never combine."""
+
+    updates: Literal["all", "latest"]
 
 
 class Calls(TypedDict, total=False):

@@ -128,6 +128,7 @@ class CombiningTarget(Target):
         self.odd_keys: set[object] = set()  # whose minimum or maximum may be something that is no number
         self.trees: list[Tree] = []  # each is held once
         self.last_tree: Tree | None = None
+        self.last_key: object = None  # of the last row that was combined
         self.watch: Callable[[list[Tuple]], object] | None = None
         self.record: Callable[[list[Tuple]], object] | None = None
 
@@ -144,8 +145,10 @@ class CombiningTarget(Target):
         if partial is None:
             for sibling in self.siblings:
                 sibling.send_key(key)
+                sibling.send_key(sibling.last_key)  # or the bolt would see only failures, and take them for an outage
             self.real.deliver(row, self.rows, anchor, credited)
             return
+        self.last_key = key
         self.held.rows += 1
         partial.rows += 1
         if time > partial.time:

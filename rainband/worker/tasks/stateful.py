@@ -284,6 +284,29 @@ class StatefulTask(TransactionTask):
             for table in self.tables.values():
                 table.expire(self.input_watermark)
 
+    def take_inbox(self) -> list[Tuple]:
+        """If its operator decides by the watermark, the tuples share a tree that keeps the bolts below at that time."""
+        tups = TransactionTask.take_inbox(self)
+        if not tups or self.operator is None or not self.operator.holds_for_emits:
+            return tups
+        own = self.begin_own_trees(self.output_watermark())
+        groups: dict[object, Tree] = {}
+        group: Tree | None = None
+        last: object = None
+        for tup in tups:
+            anchor = tup._anchor
+            if group is None or anchor is not last:
+                if anchor not in groups:
+                    groups[anchor] = TreeGroup([*own, anchor] if isinstance(anchor, Tree) else own)
+                group, last = groups[anchor], anchor
+            group.count += 1
+            tup._anchor = group
+            if isinstance(anchor, Tree):
+                anchor.count -= 1  # the group holds it now
+        for tree in own:
+            self.run_queue.release(tree)
+        return tups
+
     def execute_some(self, limit: i64) -> i64:
         done: i64 = 0
         if self.due_trees is not None and self.has_due:
@@ -547,7 +570,10 @@ class StatefulTask(TransactionTask):
     def give_up(self, work: object, reason: str, retries: int) -> None:
         """As in RetryingTask. The letter of a timer has its key as values, and the state of its key or window."""
         if not isinstance(work, Fired):
-            TransactionTask.give_up(self, work, reason, retries)
+            assert isinstance(work, Tuple)
+            tup = work if self.operator is None else self.operator.letter_tuple(work)
+            tup._anchor = work._anchor
+            TransactionTask.give_up(self, tup, reason, retries)
             return
         # The rollback has brought the timer back, and it would fire again.
         work.timers.put((work.key, work.name), None)

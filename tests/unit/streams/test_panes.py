@@ -7,6 +7,7 @@ import pytest
 
 from rainband import LocalCluster, Refused, ReliableSpout, Sliding, Tumbling, complete_topology
 from rainband.streams import StreamBuilder, run_stream
+from rainband.streams.aggregates import BuiltIn
 
 
 class Rows(ReliableSpout):
@@ -56,12 +57,17 @@ def summed(given, *, ends=True, parallelism=2, size_s=2, aggregate="sum", before
     return builder.create_topology()
 
 
-def test_elements_are_combined_but_a_late_one_is_kept_as_itself():
+def test_elements_are_combined_but_a_late_one_is_kept_as_itself(monkeypatch):
+    partials, combiner = [], BuiltIn.combiner
+    monkeypatch.setattr(
+        BuiltIn, "combiner", lambda self, receive: combiner(self, lambda part: partials.append(part) or receive(part))
+    )
     done = complete_topology(summed(rows(600, 0.02, 1)))
     late = [row["n"] for _, row in done.late("sums")]
     assert late
     assert sum([total for _, total, _, _ in done.emitted("sums")] + late) == (1 << 600) - 1
-    assert len(done.executed("sums")) < 300
+    assert 1.5 * len(partials) < sum(map(int.bit_count, partials))
+    assert len(done.executed("sums")) == 600
 
 
 def test_a_bad_element_is_one_dead_letter():

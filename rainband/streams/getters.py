@@ -1,0 +1,27 @@
+"""`Getter` applies the function of a step, and reads a field that was given by its name without a Python call."""
+
+from __future__ import annotations
+
+from sys import intern
+from typing import Any
+
+from rainband.streams.elements import has_items
+from rainband.streams.functions import field_read_by
+
+
+class Getter:
+    """Without a function, it gives the element itself. Nearly all elements have the class of the one before."""
+
+    def __init__(self, function: Any) -> None:
+        self.function = function
+        self.field = intern(str(field_read_by(function)))
+        self.is_field = self.field != ""
+        self.kind: object = None
+        self.has_items = False
+
+    def get(self, element: Any) -> Any:
+        if not self.is_field:
+            return element if self.function is None else self.function(element)
+        if type(element) is not self.kind:
+            self.kind, self.has_items = type(element), has_items(element.__class__)
+        return element[self.field] if self.has_items else getattr(element, self.field)
