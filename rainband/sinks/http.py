@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from rainband import UsageError
-from rainband.connections.addresses import HTTP, Address, Server, checked_count, token_headers
+from rainband.connections.addresses import HTTP, Address, Server, checked_count, retry_after_s, token_headers
 from rainband.formats import Csv, Format, Json, Lines
 from rainband.sinks.messages import Message, MessageSink, Outcome, Sender, media_type
 
@@ -162,19 +162,6 @@ class Poster:
         said = " ".join(content[:ANSWER_BYTES_MAX].decode(errors="replace")[:300].split())
         text = f"{response.status_code} {response.reason_phrase}" + (f": {said}" if said else "")
         return Answer(response.status_code, text, retry_after_s(response.headers.get("Retry-After", ""), _now()))
-
-
-def retry_after_s(header: str, now: float) -> float | None:
-    """The header has seconds or a date."""
-    from email.utils import parsedate_to_datetime
-
-    try:
-        if header.replace(".", "", 1).isdigit():
-            return float(header)
-        moment = parsedate_to_datetime(header)
-    except (ValueError, OverflowError):
-        return None
-    return max(0.0, moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() - now)
 
 
 def _now() -> float:

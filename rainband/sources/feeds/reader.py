@@ -16,6 +16,7 @@ from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader
 from rainband.sources.feeds.lines import TooLong
 from rainband.sources.messages import MessageSource, MessageSpout
+from rainband.sources.partitions import PAUSE_MAX_S, PAUSE_MIN_S
 
 MESSAGE_BYTES = 8 << 20
 PIECE_BYTES = 1 << 16
@@ -39,17 +40,21 @@ class Stalled(ConnectionError):
 
 
 class FeedSource(MessageSource):
-    """One task reads. `name` says where, for errors. `failure` is why the last connection has ended."""
+    """One task reads. `name` says where, for errors. `failure` is why the last connection has ended, and
+    `not_before` is when the next may begin."""
 
     blocking = True
     name = ""
     failure: Exception | None = None
+    not_before = -inf
+    pause_s = 0.0
 
     def __init__(self, who: str, timeout_s: float | None, max_bytes: int) -> None:
-        if timeout_s is not None and (type(timeout_s) not in (int, float) or timeout_s <= 0):
-            raise UsageError(f"{who}: timeout_s is {timeout_s!r:.80}", "Write a number of seconds, or None")
-        self.timeout_s = timeout_s
+        self.timeout_s = None if timeout_s is None else checked_seconds(who, "timeout_s", timeout_s)
         self.max_bytes = checked_count(who, "max_bytes", max_bytes)
+
+    def wait(self, seconds: float) -> None:
+        self.not_before = max(self.not_before, self.context.now() + seconds)
 
     def stop_at_end(self) -> None:
         raise UsageError("a live feed has no end", "Write its rows to files first, and read those")
@@ -102,7 +107,8 @@ class FeedReader(Reader):
         self.arrived: deque[tuple[bytes | None, Any]] = deque()
         self.error: Exception | None = None  # raised when all that came before it has been read
         self.silent_s = self.unfinished_s = 0.0
-        self.looked_at = inf
+        self.looked_at = self.connected_at = inf
+        self.connected_after: Any = None  # the position when the connection began
         self.count = 0
 
     def receive(self) -> bool:
@@ -132,8 +138,8 @@ class FeedReader(Reader):
     def take_rest(self) -> None:
         """The connection has failed. Add what it has left incomplete to `arrived`, if that is of any use."""
 
-    def took(self, message: Any) -> None:
-        """All messages up to this one have been read."""
+    def position_after(self, message: Any) -> Any:
+        """Where to continue once all messages up to this one have been read."""
 
     def read(self, limit: int) -> Block | tuple[()]:
         if not self.arrived and self.error is None:
@@ -144,15 +150,36 @@ class FeedReader(Reader):
             self.awaits_commit = True  # so that a reader which collects rows passes them on first
         taken = [self.arrived.popleft() for _ in range(min(limit, len(self.arrived)))]
         if taken:
-            self.took(taken[-1][1])
+            self.position = self.position_after(taken[-1][1])
         self.has_unread = bool(self.arrived)
         return self._block([each for each in taken if each[0] is not None])
 
     def close(self) -> None:
         self.resources.close()
 
+    def note_connection(self) -> None:
+        self.connected_at, self.connected_after = self.source.context.now(), self.position
+
+    def back_off(self, has_worked: bool = False) -> None:
+        """A connection has ended. The pause grows with each that was short and has not moved the position.
+
+        Messages alone do not count, because a server that turns clients away often says so before it hangs up.
+        """
+        source = self.source
+        position = self.position_after(self.arrived[-1][1]) if self.arrived else self.position
+        has_moved = self.connected_at < inf and position != self.connected_after
+        if has_worked or has_moved or source.context.now() - self.connected_at >= PROVEN_S:
+            source.pause_s = 0.0
+        else:
+            source.pause_s = min(max(2 * source.pause_s, PAUSE_MIN_S), PAUSE_MAX_S)
+            source.wait(source.pause_s)
+        self.connected_at = inf
+
     def _look(self) -> None:
         source, now = self.source, self.source.context.now()
+        if source.failure is not None and now < source.not_before:
+            self.outage_reason = str(source.failure)
+            return
         # While the topology is paused or busy, nobody listens, so that time says nothing about the server.
         passed_s, self.looked_at = min(1.0, max(0.0, now - self.looked_at)), now
         self.silent_s += passed_s
@@ -167,6 +194,7 @@ class FeedReader(Reader):
             kind = Stalled if isinstance(error, Stalled) else ConnectionError
             source.failure = self.error = kind(f"{source.name}: {' '.join(str(error).split()) or type(error).__name__}")
             self.take_rest()
+            self.back_off()
         else:
             if self.arrived or (self.silent_s >= PROVEN_S and not isinstance(source.failure, Stalled)):
                 source.failure = None
@@ -194,6 +222,12 @@ class FeedReader(Reader):
         block.raw = lambda index: bytes(records[index])
         block.state = lambda index: None if type(records[index]) is TooLong else state(index)
         return block
+
+
+def checked_seconds(who: str, argument: str, given: float) -> float:
+    if type(given) not in (int, float) or not given > 0:
+        raise UsageError(f"{who}: {argument} is {given!r:.80}", "Write a number of seconds above 0")
+    return given
 
 
 def keep_alive(connection: socket.socket) -> None:

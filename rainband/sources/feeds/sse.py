@@ -2,13 +2,7 @@
 
 from __future__ import annotations
 
-import logging
-import queue
-import socket
-import threading
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
-from math import inf
+from collections.abc import Mapping, Sequence
 from operator import attrgetter
 from typing import Any, ClassVar
 
@@ -16,16 +10,18 @@ from rainband import EventTime
 from rainband.connections.addresses import HTTP, TIMEOUT_S, checked_names
 from rainband.formats import Format
 from rainband.sources.contract import Reader
-from rainband.sources.feeds.event_stream import RETRY_MAX_S, Event, EventParser
-from rainband.sources.feeds.reader import MESSAGE_BYTES, STALL_S, WAIT_S, FeedReader, FeedSpout, Stalled, keep_alive
+from rainband.sources.feeds.download import Download
+from rainband.sources.feeds.event_stream import Event, EventParser
+from rainband.sources.feeds.reader import MESSAGE_BYTES, STALL_S, FeedReader, FeedSpout, Stalled
 from rainband.sources.feeds.web import WebSource
 from rainband.sources.messages import Metadata
 
 MEDIA_TYPE = "text/event-stream"
+NO_CONTENT = 204
 RETRY_S = 0.5
-QUIET_MAX_S = 45.0  # then it connects anew, because a proxy may have lost the connection behind it
-PIECES_AHEAD = 4
+QUIET_MAX_S = 45.0  # then it may connect anew, because a proxy may have lost the connection behind it
 STRAYS_MAX = 10
+WITHOUT_IDS = "the spout connects anew, but the events have no ids, so some may be lost or come twice"
 UNFINISHED = "its answer ends inside its first event. Each event must end with an empty line"
 
 
@@ -37,7 +33,7 @@ class SseSpout(FeedSpout):
     event with more than `max_bytes` is a dead letter. With `timeout_s`, a silence of that length is a failure.
 
     `secret` names a secret with a bearer token, or with the value of `token_header`. Without `url`, it has the URL.
-    `headers` go with each request. `tls` has files for `https://`.
+    `headers` go with each request, but like the token not to another origin. `tls` has files for `https://`.
     """
 
     def __init__(
@@ -64,13 +60,14 @@ class SseSpout(FeedSpout):
 
 
 class SseSource(WebSource):
-    """Its position is the id of the last event. `retry_s` and `not_before` are the server's wishes for reconnecting."""
+    """Its position is the id of the last event. `retry_s` is the server's wish for reconnecting."""
 
     METADATA: ClassVar[Metadata] = {"event": attrgetter("type"), "event_id": attrgetter("id")}
     delivery_guarantee = "each event counts exactly once, if it has an id and the server resumes after Last-Event-ID"
     types: list[str]
     retry_s = RETRY_S
-    not_before = -inf
+    lacks_id = False  # the last event
+    has_told_of_ids = has_told_of_silence = False
 
     def open(self, partition: str, position: Any) -> Reader:
         return SseReader(self, position)
@@ -85,7 +82,8 @@ class SseReader(FeedReader):
         super().__init__(source)
         self.position = position
         self.parser = EventParser("", source.max_bytes)
-        self.body: Body | None = None
+        self.body: Download | None = None
+        self.comments = 0  # the pieces of this answer that began with one
 
     def receive(self) -> bool:
         source = self.source
@@ -95,26 +93,43 @@ class SseReader(FeedReader):
                 self._connect()
             return False
         data = self.body.take()
+        if self.ended:
+            return False
         if data == b"":
             if not self.body.has_data:
                 raise ConnectionError("it has ended its answer without sending anything")
             if not self.parser.has_events and (self.parser.strays or self.parser.is_in_event):
                 raise ConnectionError(self._garbage() if self.parser.strays else UNFINISHED)
+            self.back_off(has_worked=self.parser.has_events and self.parser.retry_s is not None)
             self.close()
         elif data is not None:
             if data.startswith(b":") and not self.parser.is_in_event:  # a comment, by which a quiet feed shows life
                 source.failure = None
+                self.comments += 1
             for event in self.parser.feed(data):
                 if self.arrived and self.arrived[-1][0] is None:  # it only had a position, which this one replaces
                     self.arrived.pop()
                 self.arrived.append((event.data if not source.types or event.type in source.types else None, event))
+                source.lacks_id = not event.id
             source.retry_s = source.retry_s if self.parser.retry_s is None else self.parser.retry_s
         return bool(data)
 
     def check_silence(self) -> None:
         if self.is_in_message() and self.silent_s >= STALL_S:
             raise Stalled(f"it has sent a part of an event, and then nothing for {STALL_S:g} s")
-        if self.body is not None and self.source.timeout_s is None and self.silent_s >= QUIET_MAX_S:
+        source = self.source
+        if self.body is None:
+            return
+        if not self.body.has_asked:
+            self.silent_s = 0.0  # connecting has a timeout of its own, and proves nothing
+        elif not self.body.has_answer and self.silent_s >= TIMEOUT_S and not source.has_told_of_silence:
+            source.has_told_of_silence = True
+            notice = (
+                f"{source.name} has not answered for {TIMEOUT_S} s. Some servers answer only with their first event"
+            )
+            source.context.task.report_notice(f"{notice}, so the spout waits. To set a limit, pass timeout_s")
+        # Without an id, a new connection may lose or repeat events. That is worth it only if heartbeats have stopped.
+        if source.timeout_s is None and self.silent_s >= QUIET_MAX_S and (self.position or self.comments > 1):
             self.close()
 
     def is_skipping(self) -> bool:
@@ -129,92 +144,38 @@ class SseReader(FeedReader):
     def _garbage(self) -> str:
         return f"it sends lines that are not server-sent events, such as {self.parser.stray!r}. Check the URL"
 
-    def took(self, message: Event) -> None:
-        if message.id or self.position is not None:
-            self.position = message.id
+    def position_after(self, message: Event) -> str | None:
+        return message.id if message.id or self.position is not None else None
 
     def close(self) -> None:
         if self.body is not None:
-            self.body, self.source.not_before = None, self.source.context.now() + self.source.retry_s
+            self.body = None
+            self.source.wait(self.source.retry_s)
         super().close()
 
     def _connect(self) -> None:
-        import httpx
-
-        logging.getLogger("httpx").setLevel(logging.WARNING)  # it would log each URL, which may be a secret
-        source, last_id = self.source, self.position or ""
-        server, own = source.request()
-        wanted = {"accept": MEDIA_TYPE, "accept-encoding": "identity", "cache-control": "no-cache", **own}
+        last_id = self.position or ""
+        server, own = self.source.request()
+        if self.source.lacks_id and not self.source.has_told_of_ids:
+            self.source.has_told_of_ids = True
+            self.source.context.task.report_notice(f"{self.source.name}: {WITHOUT_IDS}")
+        wanted = {"accept": MEDIA_TYPE, "accept-encoding": "identity", "cache-control": "no-cache"}
         wanted |= {"last-event-id": last_id.strip()} if last_id.strip() else {}
-        verify = server.tls_context() if server.has_tls else True
-        client = self.resources.enter_context(httpx.Client(verify=verify, timeout=TIMEOUT_S, follow_redirects=True))
-        request = client.build_request("GET", server.url, headers={name: one.encode() for name, one in wanted.items()})
-        try:
-            answer = client.send(request, stream=True)
-        except httpx.TimeoutException:
-            raise ConnectionError(f"it has not answered for {TIMEOUT_S} s") from None
-        except httpx.RemoteProtocolError:
-            raise ConnectionError(server.other_protocol()) from None
-        if answer.status_code == httpx.codes.NO_CONTENT:
+        self.parser, self.comments = EventParser(last_id, self.source.max_bytes), 0
+        self.body = Download(server, wanted, own, self._check)
+        self.resources.callback(self.body.close)
+        self.note_connection()
+
+    def _check(self, answer: Any, elsewhere: str) -> None:
+        source = self.source
+        if answer.status_code == NO_CONTENT:
             source.context.task.report_notice(f"{source.name} has answered 204, which says that the feed is over")
             source.failure, source.ends, self.ended = None, True, True
             return
-        self._check(answer)
-        answer.request.extensions["timeout"]["read"] = None  # `check_silence` decides how long to wait for the body
-        self.parser = EventParser(last_id, source.max_bytes)
-        self.body = Body(answer.iter_raw(), answer.extensions["network_stream"].get_extra_info("socket"))
-        self.resources.callback(self.body.close)
-
-    def _check(self, answer: Any) -> None:
         if answer.status_code != 200:
-            if (wait := answer.headers.get("retry-after", "")).isdecimal():
-                self.source.not_before = self.source.context.now() + min(float(wait), RETRY_MAX_S)
-            raise ConnectionError(f"it has answered {answer.status_code} {answer.reason_phrase}")
+            status = f"{answer.status_code} {answer.reason_phrase}"
+            raise source.refusal(status, answer.headers.get("retry-after", ""), elsewhere)
         if (kind := answer.headers.get("content-type", "").partition(";")[0].strip().lower()) != MEDIA_TYPE:
             raise ConnectionError(f"its answer has the content-type {kind!r:.80}, not {MEDIA_TYPE}. Check the URL")
         if (encoding := answer.headers.get("content-encoding", "identity").lower()) != "identity":
             raise ConnectionError(f"its answer is compressed with {encoding!r:.80}, which was not asked for")
-
-
-class Body:
-    """Reads an answer on a thread, because the client cannot go on after a read has timed out."""
-
-    def __init__(self, pieces: Iterator[bytes], connection: socket.socket) -> None:
-        keep_alive(connection)
-        self.connection = connection
-        self.pieces: queue.Queue[bytes | Exception] = queue.Queue(PIECES_AHEAD)
-        self.has_data = self.is_closed = False
-        self.thread = threading.Thread(target=self._run, args=[pieces], name="rainband-sse", daemon=True)
-        self.thread.start()
-
-    def take(self) -> bytes | None:
-        """The next piece, b"" at the end, or None if there is none yet."""
-        try:
-            piece = self.pieces.get(timeout=WAIT_S)
-        except queue.Empty:
-            return None
-        if isinstance(piece, Exception):
-            raise ConnectionError(f"the connection has broken off: {piece}")
-        self.has_data |= bool(piece)
-        return piece
-
-    def close(self) -> None:
-        self.is_closed = True
-        with suppress(OSError):
-            socket.socket.shutdown(self.connection, socket.SHUT_RDWR)  # which ends a read that waits, also under TLS
-        self.thread.join(TIMEOUT_S)
-
-    def _run(self, pieces: Iterator[bytes]) -> None:
-        try:
-            if all(map(self._put, filter(None, pieces))):
-                self._put(b"")
-        except Exception as error:
-            self._put(error)
-
-    def _put(self, piece: bytes | Exception) -> bool:
-        """Returns whether to go on."""
-        while not self.is_closed:
-            with suppress(queue.Full):
-                self.pieces.put(piece, timeout=WAIT_S)
-                return True
-        return False

@@ -80,6 +80,7 @@ class SocketReader(FeedReader):
             self.connection = self.resources.enter_context(socket.create_connection(self.source.address, TIMEOUT_S))
             self.connection.settimeout(WAIT_S)
             keep_alive(self.connection)
+            self.note_connection()
         try:
             data = self.connection.recv(PIECE_BYTES)
         except TimeoutError as error:

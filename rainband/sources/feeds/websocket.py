@@ -3,29 +3,37 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping, Sequence
-from threading import Event
+from contextlib import suppress
+from threading import Event, Thread
 from typing import Any
+from urllib.parse import urljoin
+
+import msgspec
 
 from rainband import EventTime, UsageError
-from rainband.connections.addresses import TIMEOUT_S, WEBSOCKET
-from rainband.formats import Format
+from rainband.connections.addresses import TIMEOUT_S, WEBSOCKET, Server, checked_names
+from rainband.formats import Format, Json
 from rainband.sources.contract import Reader
 from rainband.sources.feeds.reader import (
     CANNOT_READ_AGAIN,
     MESSAGE_BYTES,
+    PROVEN_S,
     STALL_S,
     WAIT_S,
     FeedReader,
     FeedSpout,
     Stalled,
+    checked_seconds,
 )
-from rainband.sources.feeds.web import WebSource
+from rainband.sources.feeds.web import PUBLIC_HEADERS, WAIT_MAX_S, WebSource, keeps_credentials
 
 Message = str | bytes | Mapping[str, Any]
 FRAMES_AHEAD = 8
 TAKEN_MAX, TAKEN_BYTES_MAX = 1024, 1 << 20
 TOO_BIG = 1009
+REDIRECTS, REDIRECTS_MAX = (300, 301, 302, 303, 307, 308), 10
 
 
 class WebSocketSpout(FeedSpout):
@@ -35,8 +43,12 @@ class WebSocketSpout(FeedSpout):
     `outputs` and `of`, a message is the field "line". With them, it is a JSON object, unless `format` says otherwise. A
     message with more than `max_bytes` ends the connection. With `timeout_s`, a silence of that length is a failure.
 
+    `heartbeat` is a message that is sent every `heartbeat_s` seconds. `skip` has messages that are no rows, such as
+    answers to those: a whole text, a dict of values that a JSON object has, or a list of these. `subprotocols` names
+    one subprotocol to offer, or several.
+
     `secret` names a secret with a bearer token, or with the value of `token_header`. Without `url`, it has the URL.
-    `headers` go with each handshake. `tls` has files for `wss://`.
+    `headers` go with each handshake, but like the token not to another origin. `tls` has files for `wss://`.
     """
 
     def __init__(
@@ -54,27 +66,74 @@ class WebSocketSpout(FeedSpout):
         timeout_s: float | None = None,
         max_bytes: int = MESSAGE_BYTES,
         tls: Mapping[str, str] | None = None,
+        subprotocols: str | Sequence[str] = (),
+        heartbeat: Message | None = None,
+        heartbeat_s: float = 15.0,
+        skip: Message | Sequence[Message] | None = None,
     ) -> None:
         source = WebSocketSource("WebSocketSpout", timeout_s, max_bytes)
         source.locate("WebSocketSpout", WEBSOCKET, url, secret, token_header, headers, tls)
-        source.greetings = list(map(_encoded, send if isinstance(send, list | tuple) else [send] * (send is not None)))
+        source.greetings = [_encoded("send", message) for message in _listed(send)]
+        source.subprotocols = checked_names("WebSocketSpout", "subprotocols", subprotocols) if subprotocols else []
+        source.heartbeat = None if heartbeat is None else _encoded("heartbeat", heartbeat)
+        source.heartbeat_s = checked_seconds("WebSocketSpout", "heartbeat_s", heartbeat_s)
+        for message in _listed(skip):
+            if isinstance(message, str | bytes):
+                source.skipped = (*source.skipped, (message.encode() if isinstance(message, str) else message).strip())
+            elif isinstance(message, Mapping) and message:
+                source.skipped_values = (*source.skipped_values, json.loads(_encoded("skip", message)))
+            else:
+                raise UsageError(f"WebSocketSpout: skip has {message!r:.80}", 'Write "pong", or {"type": "subscribed"}')
         super().__init__(source, outputs, of, format, (), event_time)
 
 
-def _encoded(message: object) -> str | bytes:
+def _listed(messages: Any) -> Sequence[Any]:
+    return messages if isinstance(messages, list | tuple) else [messages] * (messages is not None)
+
+
+def _encoded(argument: str, message: object) -> str | bytes:
     try:
         return message if isinstance(message, str | bytes) else json.dumps(message)
     except (TypeError, ValueError) as error:
-        raise UsageError(f"WebSocketSpout: send is not JSON: {error}", "Pass a text, bytes or a plain dict") from None
+        fix = "Pass a text, bytes or a plain dict"
+        raise UsageError(f"WebSocketSpout: {argument} is not JSON: {error}", fix) from None
 
 
 class WebSocketSource(WebSource):
     greetings: list[str | bytes]
+    subprotocols: Sequence[str] = ()
+    heartbeat: str | bytes | None = None
+    heartbeat_s: float
+    skipped: tuple[bytes, ...] = ()
+    skipped_values: tuple[dict[str, Any], ...] = ()
     replays = False
     delivery_guarantee = CANNOT_READ_AGAIN
 
     def open(self, partition: str, position: Any) -> Reader:
         return WebSocketReader(self)
+
+    def records_in(self, message: bytes) -> list[bytes]:
+        """The message, or each object of a JSON array, without those to skip."""
+        if self._is_skipped(message):
+            return []
+        if message[:64].lstrip().startswith(b"[") and isinstance(self.context.decoder.format, Json):
+            with suppress(msgspec.DecodeError, RecursionError):
+                items = list(map(bytes, msgspec.json.decode(message, type=list[msgspec.Raw])))
+                if all(item.startswith(b"{") for item in items):
+                    return [item for item in items if not self._is_skipped(item)]
+        return [message]
+
+    def _is_skipped(self, record: bytes) -> bool:
+        if self.skipped_values:
+            with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
+                found = msgspec.json.decode(record, type=dict).items()
+                if any(values.items() <= found for values in self.skipped_values):
+                    return True
+        return bool(self.skipped) and record.strip() in self.skipped
+
+
+class Rejected(Exception):
+    """The server has answered the handshake with another status than 101. The argument is that answer."""
 
 
 class WebSocketReader(FeedReader):
@@ -89,14 +148,14 @@ class WebSocketReader(FeedReader):
     def receive(self) -> bool:
         from websockets.exceptions import ConnectionClosed
 
-        size = 0
+        count = size = 0
         try:
             self.connection = self.connection or self._connect()
-            while len(self.arrived) < TAKEN_MAX and size < TAKEN_BYTES_MAX:
+            while count < TAKEN_MAX and size < TAKEN_BYTES_MAX:
                 # Text is not decoded here, so that a message that is not UTF-8 is a dead letter, and ends nothing.
-                data = self.connection.recv(0 if self.arrived else WAIT_S, decode=False)
-                self.arrived.append((bytes(data), None))
-                size += len(data)
+                data = self.connection.recv(0 if count else WAIT_S, decode=False)
+                self.arrived.extend([(record, None) for record in self.source.records_in(bytes(data))])
+                count, size = count + 1, size + len(data)
         except TimeoutError:
             pass
         except ConnectionClosed as error:
@@ -104,9 +163,11 @@ class WebSocketReader(FeedReader):
                 problem = f"a message has more than {self.source.max_bytes:,} bytes, and is lost. Raise max_bytes"
                 raise ConnectionError(problem) from None
             raise ConnectionError(f"the connection has ended: {error}") from None
-        if self.arrived:
+        if count:
             self.pong, self.ping_at_s = None, STALL_S / 2
-        return bool(self.arrived)
+            if self.source.context.now() - self.connected_at >= PROVEN_S:  # also if all its messages are skipped
+                self.source.failure = None
+        return count > 0
 
     def check_silence(self) -> None:
         if self.silent_s >= self.ping_at_s:
@@ -117,21 +178,65 @@ class WebSocketReader(FeedReader):
             self.pong, self.ping_at_s = self.connection.ping(), self.silent_s + STALL_S / 2
 
     def _connect(self) -> Any:
-        from websockets.exceptions import InvalidMessage
-        from websockets.sync.client import connect
+        source = self.source
+        server, headers = source.request()
+        offered = [name.strip() for name in headers.pop("sec-websocket-protocol", "").split(",") if name.strip()]
+        connection = self._follow(server, headers, [*source.subprotocols, *offered])
+        self.note_connection()
+        for message in source.greetings:
+            connection.send(message)
+        if source.heartbeat is not None:
+            self.resources.callback((closed := Event()).set)
+            Thread(target=self._beat, args=[connection, closed], name="rainband-heartbeat", daemon=True).start()
+        return connection
 
-        server, headers = self.source.request()
-        how: dict[str, Any] = {"ssl": server.tls_context()} if server.has_tls else {}
+    def _follow(self, server: Server, headers: dict[str, str], subprotocols: list[str]) -> Any:
+        """Follow redirects here, because the library would take the token along."""
+        url, elsewhere = server.url, ""
+        for _ in range(REDIRECTS_MAX):
+            try:
+                return self._open(server, url, dict(headers), subprotocols)
+            except Rejected as error:
+                (answer,) = error.args
+            said = {name.lower(): value for name, value in answer.headers.raw_items()}
+            if answer.status_code not in REDIRECTS or "location" not in said:
+                status = f"HTTP {answer.status_code} {answer.reason_phrase}"
+                raise self.source.refusal(status, said.get("retry-after", ""), elsewhere)
+            had_tls, url = url.startswith("wss:"), re.sub("(?i)^http", "ws", urljoin(url, said["location"]))
+            if had_tls and not url.startswith("wss:"):
+                raise ConnectionError("it redirects to a URL without TLS")
+            if not keeps_credentials(server.url, url):
+                elsewhere, headers = url, {name: value for name, value in headers.items() if name in PUBLIC_HEADERS}
+        raise ConnectionError(f"it has redirected {REDIRECTS_MAX} times in a row")
+
+    def _open(self, server: Server, url: str, headers: dict[str, str], subprotocols: list[str]) -> Any:
+        from websockets.exceptions import InvalidMessage, InvalidStatus, InvalidURI
+        from websockets.sync.client import ClientConnection, connect
+
+        class Connection(ClientConnection):
+            def handshake(self, *arguments: Any, **named: Any) -> None:
+                try:
+                    super().handshake(*arguments, **named)
+                except InvalidStatus as error:
+                    raise Rejected(error.response) from None
+
+        how: dict[str, Any] = {"ssl": server.tls_context()} if url.startswith("wss:") else {}
         how |= {"origin": headers.pop("origin", None), "max_size": self.source.max_bytes, "max_queue": FRAMES_AHEAD}
         how |= {"open_timeout": TIMEOUT_S, "close_timeout": 1, "ping_interval": None}
+        how |= {"subprotocols": subprotocols or None, "create_connection": Connection}
         if "user-agent" in headers:
             how["user_agent_header"] = headers.pop("user-agent")
         try:
-            connection = self.resources.enter_context(connect(server.url, additional_headers=headers, **how))
+            return self.resources.enter_context(connect(url, additional_headers=headers, **how))
         except TimeoutError:
             raise ConnectionError(f"it has not answered for {TIMEOUT_S} s") from None
         except InvalidMessage:
             raise ConnectionError(server.other_protocol()) from None
-        for message in self.source.greetings:
-            connection.send(message)
-        return connection
+        except InvalidURI as error:  # its text quotes the URL, which may be a secret
+            raise ConnectionError(f"its URL, or that of its redirect, is not valid: {error.msg}") from None
+
+    def _beat(self, connection: Any, closed: Event) -> None:
+        """On a thread, because the server also wants it while the topology is paused or busy."""
+        with suppress(Exception):  # `receive` reports that the connection has ended
+            while not closed.wait(min(self.source.heartbeat_s, WAIT_MAX_S)):
+                connection.send(self.source.heartbeat)

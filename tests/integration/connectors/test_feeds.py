@@ -6,7 +6,9 @@ import socketserver
 import sqlite3
 import ssl
 import threading
+import time
 from contextlib import closing, contextmanager, suppress
+from email.utils import formatdate
 
 import pytest
 from servers import free_port
@@ -14,7 +16,7 @@ from servers.daemon import certificate
 from websockets.sync.server import serve
 from websockets.utils import accept_key
 
-from kit.connectors import check_failing, check_query, until
+from kit.connectors import check_failing, check_query, reading, until
 from kit.notes import Note
 from kit.reading import keeping, kept
 from rainband import LocalCluster
@@ -156,7 +158,7 @@ def test_a_quiet_feed_is_healthy_and_204_ends_it(start, cluster, monkeypatch):
     monkeypatch.setattr(sse, "TIMEOUT_S", 1)
     monkeypatch.setattr(sse, "QUIET_MAX_S", 1.5)
     moved = b"HTTP/1.1 307 Moved\r\nlocation: /other\r\ncontent-length: 0\r\n\r\n"
-    answers = [[moved], [HEAD, b"data: a\n\n", STAY], [b"HTTP/1.1 204 No Content\r\n\r\n"]]
+    answers = [[moved], [HEAD, b"id: 1\ndata: a\n\n", STAY], [b"HTTP/1.1 204 No Content\r\n\r\n"]]
     server = start(lambda number, _: answers[min(number, 3) - 1], is_http=True)
     running = cluster.submit(keeping(SseSpout(server.url)))
     running.wait_drained(60)
@@ -193,6 +195,104 @@ def test_a_websocket_subscribes_again_after_each_break(cluster, tmp_path):
 def accept_websocket(request):
     key = accept_key(re.search(rb"(?i)sec-websocket-key: (\S+)", request)[1].decode()).encode()
     return b"HTTP/1.1 101 OK\r\nupgrade: websocket\r\nconnection: upgrade\r\nsec-websocket-accept: %b\r\n\r\n" % key
+
+
+def websocket_at(server, **how):
+    return WebSocketSpout(server.url.replace("http", "ws"), **how)
+
+
+def pause_after_failure(spout, times):
+    """The pauses that the source asks for after each of so many connections, on a clock that only they move."""
+    pauses = []
+    with reading(spout, secrets={"token": "s3cret"}) as made:
+        made.source.context.now = lambda: sum(pauses)
+        for _ in range(times):
+            made.reader = made.source.open("0", None)
+            with closing(made.reader), suppress(ConnectionError):
+                until(lambda: made.read() is None or made.source.not_before > sum(pauses))
+            pauses.append(made.source.not_before - sum(pauses))
+    return pauses
+
+
+@pytest.mark.parametrize("greeting", [b"", b"busy\n"])
+def test_pauses_grow_although_the_server_greets(start, greeting):
+    lines = start(lambda *_: [greeting])
+    events = start(lambda *_: [HEAD, b"data: %b\n" % greeting if greeting else b": bye\n"], is_http=True)
+    frames = start(lambda _, request: [accept_websocket(request), b"\x81\1a" if greeting else b""], is_http=True)
+    for spout in (SocketSpout("127.0.0.1", lines.port), SseSpout(events.url), websocket_at(frames)):
+        assert pause_after_failure(spout, 7) == [0.5, 1, 2, 4, 8, 10, 10]
+
+
+@pytest.mark.parametrize("as_date", [False, True])
+def test_retry_after_is_obeyed(start, as_date):
+    wait = formatdate(time.time() + 7200, usegmt=True).encode() if as_date else b"7200"
+    server = start(lambda *_: [b"HTTP/1.1 429 Busy\r\nRetry-After: %b\r\ncontent-length: 0\r\n\r\n" % wait], True)
+    for spout in (SseSpout(server.url), websocket_at(server)):
+        assert pause_after_failure(spout, 1) == [pytest.approx(7200, abs=600)]
+        with reading(spout) as made:
+            made.source.failure, made.source.not_before = ConnectionError("429"), time.time() + 7200
+            assert (made.read(), made.reader.outage_reason) == ([], "429")
+    assert len(server.requests) == 2
+
+
+@pytest.mark.parametrize("make", [lambda server, **how: SseSpout(server.url, **how), websocket_at])
+@pytest.mark.parametrize("header", ["", "X-Key"])
+def test_credentials_follow_a_redirect_only_within_their_origin(start, make, header):
+    other = start(lambda *_: [b"HTTP/1.1 401 Who\r\ncontent-length: 0\r\n\r\n"], is_http=True)
+    moved = b"HTTP/1.1 307 Moved\r\nlocation: %b\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
+    first = start(lambda number, _: [moved % (b"/next" if number == 1 else other.url.encode())], is_http=True)
+    spout = make(first, secret="token", token_header=header, headers={"X-Tenant": "s3cret", "User-Agent": "shop"})
+    with reading(spout, secrets={"token": "s3cret"}) as made, pytest.raises(ConnectionError, match="Another origin"):
+        made.take(1)
+    assert [request.count(b"s3cret") for request in first.requests + other.requests] == [2, 2, 0]
+    assert b"shop" in other.requests[0]
+
+
+def test_a_quiet_feed_without_ids_keeps_its_connection_also_before_its_headers(start):
+    has_news, seconds = threading.Event(), [0]
+
+    def script(*_):
+        has_news.wait()
+        yield from [HEAD, b"data: hello\n\n", STAY]
+
+    def be_quiet():
+        for _ in range(8):
+            seconds[0] += 1
+            made.reader.silent_s += 10
+            assert made.read() == []
+
+    server = start(script, is_http=True)
+    with reading(SseSpout(server.url)) as made:
+        made.source.context.now = lambda: seconds[0]
+        until(lambda: made.read() or server.requests)
+        be_quiet()
+        has_news.set()
+        assert made.take(1) == [("hello",)]
+        be_quiet()
+        assert (len(server.requests), made.reader.outage_reason) == (1, "")
+        assert ["only with their first event" in str(error) for error in made.errors] == [True]
+        thread = made.reader.body.thread
+    until(lambda: not thread.is_alive())
+
+
+@pytest.mark.parametrize("offer", [{"subprotocols": ["v1", "v2"]}, {"headers": {"Sec-WebSocket-Protocol": "v1, v2"}}])
+def test_a_websocket_with_a_subprotocol_heartbeats_and_arrays(offer):
+    beats = []
+
+    def handler(connection):
+        connection.send('{"type": "subscribed", "to": "notes"}')
+        for message in connection:
+            beats.append(message)
+            connection.send("pong")
+            if len(beats) == 3:
+                connection.send(json.dumps([{"id": n, "text": connection.subprotocol} for n in (1, 2)]))
+
+    how = {"heartbeat": {"op": "ping"}, "heartbeat_s": 0.02, "skip": ["pong", {"type": "subscribed"}], **offer}
+    with websocket_server(handler, subprotocols=["v2"]) as url, reading(WebSocketSpout(url, of=Note, **how)) as made:
+        rows = made.read()
+        until(lambda: len(beats) >= 3)  # while nothing is read
+        assert rows + (made.take(2) if not rows else []) == [(1, "v2"), (2, "v2")]
+    assert set(beats) == {'{"op": "ping"}'}
 
 
 def test_each_fault_is_named(start, monkeypatch):

@@ -89,7 +89,9 @@ def reading(*pieces, **how):
     source, rest = SseSpout("http://localhost", **how).source_to_read(), list(pieces)
     source.context = SimpleNamespace(now=lambda: -rest.count(None))
     made = source.open("", None)
-    made.body = SimpleNamespace(take=lambda: rest.pop(0) if rest else None, has_data=True)
+    made.body = SimpleNamespace(
+        take=lambda: rest.pop(0) if rest else None, has_data=True, has_asked=True, has_answer=True
+    )
     return made
 
 
@@ -144,6 +146,8 @@ def test_submit_says_which_feeds_cannot_read_again(spout):
         (lambda: SseSpout(), "needs either url= or secret="),
         (lambda: WebSocketSpout("http://localhost"), "Write it like ws://"),
         (lambda: WebSocketSpout("ws://localhost", send={"at": object()}), "send is not JSON"),
+        (lambda: WebSocketSpout("ws://localhost", heartbeat="ping", heartbeat_s=0), "heartbeat_s is 0"),
+        (lambda: WebSocketSpout("ws://localhost", skip=[{}]), "skip has {}"),
     ],
 )
 def test_mistakes(make, problem):
