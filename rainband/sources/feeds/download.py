@@ -64,12 +64,15 @@ class Download:
         return self.take()
 
     def close(self) -> None:
-        with self.lock:
-            self.is_closed = True
-            for each in self.sockets:
-                with each, suppress(OSError):
-                    each.shutdown(socket.SHUT_RDWR)  # which ends a read that waits, also under TLS
+        self.is_closed = True
+        self._hang_up()
         self.thread.join(1)  # if it is still connecting, it ends by itself
+
+    def _hang_up(self) -> None:
+        with self.lock:
+            while self.sockets:
+                with self.sockets.pop() as each, suppress(OSError):
+                    each.shutdown(socket.SHUT_RDWR)  # which ends a read that waits, also under TLS
 
     def _failure(self, error: Exception) -> Exception:
         import httpx
@@ -108,6 +111,8 @@ class Download:
                     self._put(b"")
         except Exception as error:
             self._put(error)
+        finally:
+            self._hang_up()
 
     def _put(self, piece: object) -> bool:
         """Returns whether to go on."""
