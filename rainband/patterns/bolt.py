@@ -22,7 +22,8 @@ class PatternBolt(StatefulBolt, operator=PatternOperator):
     overlap: bool = False
     """If True, a match does not end the other attempts of its key."""
     max_attempts: int = 1000
-    """How many attempts one key may have. An element that would begin one more is a dead letter."""
+    """How many attempts one key may have. Up to 100 times as many count as one if they are at the same point of the
+    pattern, unless a condition gets the match. The first element of an attempt that is given up is a dead letter."""
 
     outputs: Any = ("key", "start", "end", "elements")
     in_order = True

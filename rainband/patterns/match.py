@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -30,3 +31,18 @@ class Match(Generic[K, V]):
 
     def __contains__(self, name: object) -> bool:
         return name in self.elements
+
+
+class LongMatch(Match[K, V]):
+    """A match so far with many elements. They are collected only if the condition reads them."""
+
+    def __init__(self, key: K, start: float, collect: Callable[[], Match[K, V]]) -> None:
+        self.key = key
+        self.start = start
+        self._collect = collect
+
+    def __getattr__(self, name: str) -> Any:
+        if name not in ("end", "elements"):
+            raise AttributeError(name)
+        vars(self).update(vars(self._collect()))
+        return vars(self)[name]

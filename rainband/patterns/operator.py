@@ -11,10 +11,13 @@ from typing import Any, Final
 
 from rainband import ListEditor, Operator, Scope, Tuple
 from rainband.patterns.attempts import Matcher
+from rainband.patterns.bundles import first_attempt, first_of, first_tuple, merged, size_of, without_first
 from rainband.patterns.pattern import Pattern
 
 OLDEST: Final = "oldest"
 ALL: Final = 1 << 60
+MANY: Final = 16  # from so many attempts on, those of a key are bundled
+MEMBERS_PER_ATTEMPT: Final = 100  # a bundle may have so many times max_attempts members
 
 
 class PatternOperator(Operator):
@@ -63,13 +66,12 @@ class PatternOperator(Operator):
     def receive(self, tup: Tuple) -> None:
         matcher, time = self.matcher, tup.time
         matcher.look_at(tup)
-        before: list[Any] = self.attempts.read()
+        stored: list[Any] = self.attempts.read()
+        before = self.separated(stored, time)
         kept: list[Any] = []
-        has_changed = False
+        has_changed = before is not stored
         for attempt in before:
-            start: float = attempt[0]
-            # Its timer has not fired only if a deploy has shortened within_s.
-            after = attempt if time > start + self.within_s else matcher.advanced(attempt)
+            after = attempt if self.is_over(attempt, time) else matcher.advanced(attempt)
             if after is attempt:
                 kept.append(attempt)
                 continue
@@ -79,28 +81,71 @@ class PatternOperator(Operator):
             if matcher.waits_for_end or not matcher.is_full(after):
                 kept.append(after)
                 continue
-            self.give(after, time)
-            if not self.overlap:
-                self.attempts.replace(0, ALL, [])
-                return
+            while after is not None:
+                self.give(after, time)
+                if not self.overlap:
+                    self.attempts.replace(0, ALL, [])
+                    return
+                after = without_first(after)
+        begun = matcher.begun()
+        if begun is not None and not matcher.waits_for_end and matcher.is_full(begun):
+            self.give(begun, time)
+        elif begun is not None:
+            kept.append(begun)
+            self.scope.set_timer_before(time + self.within_s, OLDEST)
+            if len(kept) > min(MANY, self.max_attempts):
+                kept, has_changed = self.limited(kept if matcher.reads_matches else self.bundled(kept, time)), True
+            elif not has_changed:
+                self.attempts.append(begun)
         if has_changed:
             self.attempts.replace(0, ALL, kept)
-        begun = matcher.begun()
-        if begun is not None:
-            self.begin(begun, tup, len(kept))
 
-    def begin(self, attempt: Any, tup: Tuple, count: int) -> None:
-        if not self.matcher.waits_for_end and self.matcher.is_full(attempt):
-            self.give(attempt, tup.time)
-        elif count >= self.max_attempts:
-            problem = f"it begins no attempt, because its key has {count:,} open ones"
-            self.scope.send_dead_letter(tup, f"{problem}. Shorten within_s, or raise max_attempts")
-        else:
-            self.attempts.append(attempt)
-            self.scope.set_timer_before(tup.time + self.within_s, OLDEST)
+    def is_over(self, attempt: Any, time: float) -> bool:
+        """Its timer has not fired only if a deploy has shortened within_s."""
+        start: float = attempt[0]
+        return time > start + self.within_s
+
+    def separated(self, attempts: list[Any], time: float) -> list[Any]:
+        """After a deploy, members of a bundle may go different ways. Returns the same list if none does."""
+        reads_matches = self.matcher.reads_matches
+        if not attempts or not (reads_matches or self.is_over(attempts[0], time)):
+            return attempts
+        found: list[Any] = []
+        for attempt in attempts:
+            while size_of(attempt) > 1 and (reads_matches or self.is_over(attempt, time)):
+                found.append(first_of(attempt))
+                attempt = without_first(attempt)
+            found.append(attempt)
+        return found if len(found) > len(attempts) else attempts
+
+    def bundled(self, attempts: list[Any], time: float) -> list[Any]:
+        """Only neighbours are merged, so that the order of their starts stays."""
+        found: list[Any] = []
+        for attempt in attempts:
+            if not found or not self.matcher.are_alike(found[-1], attempt) or self.is_over(found[-1], time):
+                found.append(attempt)
+                continue
+            bundle = merged(found[-1], attempt)
+            while size_of(bundle) > MEMBERS_PER_ATTEMPT * self.max_attempts:
+                bundle = self.give_up_first(bundle)
+            found[-1] = bundle
+        return found
+
+    def limited(self, attempts: list[Any]) -> list[Any]:
+        """The oldest attempts have come furthest, and the newest last longest. So one from the middle is given up."""
+        if len(attempts) > self.max_attempts:
+            attempt = attempts.pop(min(len(attempts) // 2 + 1, len(attempts) - 1))
+            while attempt is not None:
+                attempt = self.give_up_first(attempt)
+        return attempts
+
+    def give_up_first(self, attempt: Any) -> Any:
+        problem = "the attempt that it begins is given up, because its key has too many open ones"
+        self.scope.send_dead_letter(first_tuple(attempt), f"{problem}. Shorten within_s, or raise max_attempts")
+        return without_first(attempt)
 
     def give(self, attempt: Any, end: float) -> None:
-        match = self.matcher.match_of(attempt)
+        match = self.matcher.match_of(attempt, self.key())
         match.end = end
         self.scope.callback = "match"
         self.bolt.match(match)
@@ -122,14 +167,17 @@ class PatternOperator(Operator):
         attempts: list[Any] = self.attempts.read()
         complete: Any = None
         count = 0
-        while complete is None and count < len(attempts) and attempts[count][0] + self.within_s <= at:
-            if self.matcher.waits_for_end and self.matcher.is_full(attempts[count]):
-                complete = attempts[count]
-            count += 1
-        if complete is not None and not self.overlap:
-            count = len(attempts)
-        if count > 0:
-            self.attempts.replace(0, count, [])
-        if count < len(attempts):
-            self.scope.set_timer(attempts[count][0] + self.within_s, OLDEST)
+        first = attempts[0] if attempts else None  # what is left of the one at `count`
+        while complete is None and first is not None and first[0] + self.within_s <= at:
+            if self.matcher.waits_for_end and self.matcher.is_full(first):
+                complete = first_attempt(first)
+            first = without_first(first)
+            if first is None:
+                count += 1
+                first = attempts[count] if count < len(attempts) else None
+        if first is None or (complete is not None and not self.overlap):
+            self.attempts.replace(0, ALL, [])
+        else:
+            self.attempts.replace(0, count + 1, [first])
+            self.scope.set_timer(first[0] + self.within_s, OLDEST)
         return complete

@@ -2,9 +2,10 @@
 
 import pytest
 
+from kit.queries import Collect, append, cluster_to_kill_in, written
 from rainband import InvalidTopology, LocalCluster, Refused, Spout, TopologyBuilder, complete_topology
 from rainband.patterns import Match, Pattern, PatternBolt
-from rainband.sources import IterableSpout
+from rainband.sources import FileSpout, IterableSpout
 from rainband.streams import StreamBuilder, run_stream
 from rainband.windows import Tumbling
 
@@ -73,6 +74,26 @@ def test_late_elements_and_attempts_beyond_the_limit_become_letters():
     assert [late["values"][1]["at"] for late in run_stream(matches.builder.stream("match", stream="late"))] == [5]
 
 
+def burst(count, then=""):
+    return " ".join([f"a{at}" for at in range(count)]) + f" {then}"
+
+
+@pytest.mark.parametrize("times", [3, (3, None), (3, 1000)])
+@pytest.mark.parametrize("condition", [is_a("b"), lambda event, match: event["kind"] == "b" and match["a"][-1]])
+def test_a_burst_beyond_the_limit_has_its_match(times, condition):
+    pattern = Pattern("a", is_a("a"), times=times).then("b", condition)
+    (match,) = run_stream(matching(pattern, burst(150, "b305"), within_s=200, max_attempts=100), burst=200)
+    assert match["a"] == events_of(burst(150))[105 : 108 if times == 3 else None]
+
+
+def test_attempts_at_the_same_point_share_their_elements_and_have_a_limit():
+    pattern = Pattern("a", is_a("a"), times=(1, None)).then("b", is_a("b"))
+    matches = matching(pattern, burst(203, "b300"), within_s=400, max_attempts=2)
+    assert [len(match["a"]) for match in run_stream(matches, burst=200)] == [200]
+    letters = run_stream(matches.builder.stream("match", stream="dead_letters"), burst=200)
+    assert [letter["values"][1]["at"] for letter in letters] == [0, 1, 2]
+
+
 class Script(Spout):
     """Never finishes, so only its rows move the clocks."""
 
@@ -132,6 +153,29 @@ def test_a_deploy_may_change_the_time_but_not_the_steps():
         cluster.submit(with_bolt(PatternBolt(A_B, 20, 0)), replace=True)
         with pytest.raises(Refused, match=r"Pattern\(a, then b\)"):
             cluster.submit(with_bolt(PatternBolt(A_B.next("c", bool), 20, 0)), replace=True)
+
+
+@pytest.mark.parametrize(
+    ("within_s", "condition", "starts"),
+    [(1000, is_a("b"), range(40)), (75, is_a("b"), range(25, 40)), (1000, lambda event, match: match.start == 7, [7])],
+)
+def test_a_deploy_may_separate_attempts_that_were_alike(tmp_path, within_s, condition, starts):
+    def topology(within_s, condition):
+        builder = StreamBuilder("test")
+        spout = FileSpout(tmp_path / "in.jsonl", follow=True, event_time="at")
+        pattern = Pattern("a", is_a("a"), times=(1, None)).then("b", condition)
+        matches = builder.source(spout, name="events").key_by("user").match(pattern, within_s, 0, overlap=True)
+        matches.map(lambda match: (match.start, len(match["a"]))).to("sink", Collect(), fields=["start", "count"])
+        return builder.create_topology()
+
+    append(tmp_path / "in.jsonl", events_of(burst(40, "x50")))
+    with cluster_to_kill_in() as cluster:
+        cluster.submit(topology(1000, lambda event: False))
+        cluster.advance(3)
+        cluster.submit(topology(within_s, condition), replace=True)
+        append(tmp_path / "in.jsonl", events_of("b100 x101"))
+        cluster.advance(5)
+        assert written() == [(start, 40 - start) for start in starts]
 
 
 async def waits(event):

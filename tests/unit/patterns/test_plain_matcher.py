@@ -1,12 +1,14 @@
 """Patterns give what a plain matcher finds in the sorted input, whatever the disorder, and although a worker dies."""
 
+import os
 from collections import Counter
+from math import inf
 from random import Random
 
 import pytest
 
 from rainband import ListState, LocalCluster, StatefulBolt
-from rainband.patterns import Pattern
+from rainband.patterns import Pattern, attempts, bundles, operator
 from rainband.streams import StreamBuilder, run_stream
 from rainband.windows import Tumbling
 
@@ -60,12 +62,13 @@ def plain_matches(steps, events, within_s, overlap):
     return sorted(found)
 
 
-def random_job(seed, count):
+def random_job(seed, count, is_burst=False):
     dice = Random(seed)
     steps, pattern = [], None
     for place in range(dice.randint(1, 4)):
         kinds, forbidden = dice.sample("abcd", dice.randint(1, 3)), dice.sample("abcd", int(dice.random() < 0.3))
         least, most = dice.choice([(1, 1), (1, 1), (2, 2), (1, 3), (2, 4), (0, 2) if place else (3, 3)])
+        most = inf if is_burst and dice.random() < 0.5 else most
         is_strict = place > 0 and dice.random() < 0.4
         steps.append((kinds, least, most, is_strict, forbidden))
         add = Pattern if pattern is None else pattern.next if is_strict else pattern.then
@@ -75,6 +78,9 @@ def random_job(seed, count):
     times = [number // 2 + dice.randint(0, LATENESS_S) for number in range(count)]
     events = [(number, dice.choice("xyz"), dice.choice("abcd"), time) for number, time in enumerate(times)]
     within_s, overlap = dice.choice([0, 3, 8, 8, 20, 20]), dice.random() < 0.5
+    if is_burst:  # one key, with long runs of a kind
+        kinds = [kind for _ in range(count) for kind in dice.choice("abcd") * dice.choice([1, 1, 2, 9, 40])]
+        events, within_s = [(number, "x", kinds[number], time) for number, time in enumerate(times)], within_s * 2
     builder = StreamBuilder("patterns", config={"topology.checkpoint.interval.secs": 0.02})
     keyed = builder.source(events, name="events", event_time=lambda event: event[3]).key_by(lambda event: event[1])
     matches = keyed.match(pattern, within_s, LATENESS_S, overlap=overlap, parallelism=2)
@@ -98,9 +104,23 @@ def test_with_disorder(seed):
     assert sorted(map(summary, run_stream(matches))) == expected
 
 
-@pytest.mark.parametrize("seed", range(100, 106))
+@pytest.fixture
+def small_bundles(monkeypatch):
+    """Compiled modules keep their own sizes."""
+    monkeypatch.setattr(bundles, "CHUNK", 3)
+    monkeypatch.setattr(operator, "MANY", 2)
+    monkeypatch.setattr(attempts, "LONG", 4)
+
+
+@pytest.mark.parametrize("seed", range(200, 1200 if os.environ.get("RAINBAND_LONG") else 220))
+def test_with_bursts(seed, small_bundles):
+    matches, expected = random_job(seed, 150, is_burst=True)
+    assert sorted(map(summary, run_stream(matches, burst=50))) == expected
+
+
+@pytest.mark.parametrize("seed", range(100, 108))
 def test_with_a_kill_and_a_window_below(seed):
-    matches, expected = random_job(seed, 200)
+    matches, expected = random_job(seed, 200, is_burst=seed > 105)
     matches.map(lambda match: (0, summary(match))).to("kept", Keep(), fields=["key", "value"])
     counts = matches.key_by("key").window(Tumbling(10), lateness_s=0).count()
     counts.map(lambda count: (0, (count.key, count.start, count.value))).to("counts", Keep(), fields=["key", "value"])
