@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 
 from rainband import State, StatefulBolt, Tuple
+from rainband.joins.key_types import LOOKUP_SIDES, KeyTypes, bare
 from rainband.joins.operator import has_none
 
 
@@ -34,8 +36,16 @@ class LookupBolt(StatefulBolt):
     def sides_are_ready(self) -> bool:
         return self.has_caught_up(self.table)
 
+    @cached_property
+    def _key_types(self) -> KeyTypes:
+        return KeyTypes(self._task_context, LOOKUP_SIDES)
+
     def execute(self, tup: Tuple) -> None:
-        if self.table != (tup.component, tup.stream) and (self.table, "default") != (tup.component, tup.stream):
+        source = tup.component, tup.stream
+        is_element = self.table != source and (self.table, "default") != source
+        if not self._key_types.have_met:
+            self._key_types.note(is_element, bare(self.key))
+        if is_element:
             self.match(tup, self.row)
         elif self.delete_if and all(tup[name] == value for name, value in self.delete_if.items()):
             del self.row

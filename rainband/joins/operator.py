@@ -14,6 +14,7 @@ from math import inf, isinf, ulp
 from typing import Any, Final
 
 from rainband import ListEditor, Operator, Scope, Tuple
+from rainband.joins.key_types import KeyTypes, bare
 
 LEFT: Final = "left"
 RIGHT: Final = "right"
@@ -57,6 +58,7 @@ class JoinOperator(Operator):
         self.skips_none = getattr(bolt, "match_none", True) is False
         self.within_s: object = None  # as the bolt had it last
         self.low_s = self.high_s = 0.0
+        self.key_types: KeyTypes | None = None
 
     def inputs(self) -> Sequence[tuple[str, str]]:
         sides: list[Any] = [self.bolt.left, self.bolt.right]
@@ -114,6 +116,10 @@ class JoinOperator(Operator):
                 self.unmatched(tup, time)
             return
         is_left = tup.component == self.left[0] and tup.stream == self.left[1]
+        if self.key_types is None:
+            self.key_types = KeyTypes(scope.context, ("the left side", "the right side"))
+        if not self.key_types.have_met:
+            self.key_types.note(is_left, bare(self.bolt.key))
         reach_s = self.reach_s(is_left)
         found = self.match(tup, is_left, reach_s)
         if time + reach_s >= scope.clock:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from rainband import ListEditor, Operator, Scope, Tuple
+from rainband.joins.key_types import LOOKUP_SIDES, KeyTypes
 from rainband.joins.operator import has_none
 from rainband.sources.deletions import DELETE, TRUNCATE
 from rainband.streams.aggregates import BuiltIn
@@ -114,6 +115,7 @@ class LookupOperator(Operator):
         self.has_truncations = bool(bolt.deletions) and "_truncations" in vars(bolt)
         self.skips_none = not bolt.match_none
         self.knows_times = "_latest_at" in vars(bolt) and not self.takes_latest
+        self.key_types: KeyTypes | None = None
 
     def open(self, scope: Scope) -> None:
         super().open(scope)
@@ -176,8 +178,13 @@ class LookupOperator(Operator):
         self.take(self.take_next())
 
     def take(self, tup: Tuple) -> None:
-        bolt = self.bolt
-        if is_left(tup):
+        bolt, is_element = self.bolt, is_left(tup)
+        if self.key_types is None:
+            self.key_types = KeyTypes(self.scope.context, LOOKUP_SIDES)
+        # The key of a tombstone comes in each type that it may stand for.
+        if not self.key_types.have_met and type(tup["value"]) is not Deleted:
+            self.key_types.note(is_element, tup["key"])
+        if is_element:
             self.join(tup, None if self.is_truncated(tup) else bolt.latest)
             return
         bolt.latest = None if self.is_deletion(tup) else bolt.chain.read(tup)

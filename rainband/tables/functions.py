@@ -9,9 +9,11 @@ import threading
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 from typing import Any
 
 from rainband import TopologyContext
+from rainband.joins.key_types import KeyTypes
 from rainband.tables.contract import TableUnavailable
 
 WITNESSES = 3
@@ -35,6 +37,8 @@ class FunctionTable:
         self.loop: LoopThread | None = None
 
     def prepare(self, context: TopologyContext) -> None:
+        fix = "Return the rows under the very keys that the function gets. JSON turns keys into text"
+        self.key_types = KeyTypes(context, ("the stream", f"the answers of {self.name}"), fix)
         if hasattr(self.owner, "prepare"):
             self._result(self.owner.prepare(context))
 
@@ -56,8 +60,19 @@ class FunctionTable:
             if any(map(self._answers, self.witnesses)) or not (self.witnesses or is_network(error)):
                 raise
             raise TableUnavailable(f"{self.name} does not answer: {type(error).__name__}: {error}") from error
+        if not self.key_types.have_met:
+            self._compare(keys, rows)
         self.witnesses = list(dict.fromkeys([*some, *self.witnesses]))[:WITNESSES]
         return rows
+
+    def _compare(self, keys: list[Any], rows: Mapping[Any, Any]) -> None:
+        """Only a dict is searched, because another mapping may be a whole database. Keys with a row come first."""
+        found = [key for key in keys if key in rows][:1]
+        if isinstance(rows, dict) or found:
+            for key in found or keys:
+                self.key_types.note(True, key)
+            for key in found or islice(rows, len(keys)):
+                self.key_types.note(False, key)
 
     def _answers(self, key: Any) -> bool:
         with suppress(Exception):

@@ -239,6 +239,7 @@ class StatefulBolt(Bolt):
     if TYPE_CHECKING:
         key: tuple[Any, ...]
         """The key of the current call."""
+        _task_context: TopologyContext  # for rainband's own kinds, whose `prepare` a subclass may replace
 
     def __init_subclass__(cls, operator: Callable[[Any], object] | None = None, **options: Any) -> None:
         """A new kind of bolt names the `Operator` that drives it: `class Kind(StatefulBolt, operator=...)`."""

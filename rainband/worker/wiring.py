@@ -316,6 +316,7 @@ class Wiring:
             with_batches(task, task.batch_size, patience_s)
         if isinstance(task, StatefulTask):
             self.stateful[local_task.task], task.scope.context = task, local_task.context
+            vars(local_task.instance)["_task_context"] = local_task.context
             if task.due_trees is not None:
                 self.tracker.due_trees[local_task.task] = task.due_trees
         return task
