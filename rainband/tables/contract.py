@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from decimal import Decimal
+from enum import Enum
 from functools import cached_property
 from typing import Any
 
@@ -17,6 +19,21 @@ class TableUnavailable(RainbandError):
     """A table cannot answer, whatever the keys are. Rows wait until it does. A function of yours may raise it too."""
 
     code = "table_unavailable"
+
+
+def plain(key: Any) -> Any:
+    """The value of Python that a member of an enum, or a scalar of NumPy, stands for."""
+    if isinstance(key, Enum):
+        return key.value
+    if type(key).__module__ != "numpy":
+        return key
+    value = key.item()  # which is a number for a time in nanoseconds
+    return key.astype(f"{key.dtype.kind}8[us]").item() if key.dtype.kind in "mM" and type(value) is int else value
+
+
+def is_whole(number: float | Decimal) -> bool:
+    """Whether it equals an integer that a database can hold."""
+    return Decimal(number).is_finite() and -(10**65) < number < 10**65 and number == int(number)
 
 
 class ServerTable:

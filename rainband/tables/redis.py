@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from decimal import Decimal
 from typing import Any
 
 from rainband import TopologyContext, UsageError
@@ -10,7 +11,7 @@ from rainband.connections.addresses import REDIS, Address
 from rainband.connections.redis import RedisConnection
 from rainband.sinks.redis import hash_name
 from rainband.sources.messages import text_or_bytes
-from rainband.tables.contract import Found, ServerTable, TableUnavailable
+from rainband.tables.contract import Found, ServerTable, TableUnavailable, is_whole, plain
 
 
 class RedisTable(ServerTable):
@@ -45,7 +46,17 @@ class RedisTable(ServerTable):
             self._redis = None
 
     def find(self, keys: Sequence[Any]) -> Found:
-        names = {key: name for key in keys if (name := hash_name(self.name, key if isinstance(key, tuple) else [key]))}
+        parts = {key: key if isinstance(key, tuple) else (key,) for key in keys}
+        found, tried = dict[Any, Any](), set[tuple[Any, bytes]]()
+        for spell in (plain, _as_int, _as_float):  # 17 and 17.0 are one key, but two names
+            names = {key: name for key, own in parts.items() if (name := hash_name(self.name, list(map(spell, own))))}
+            names = dict([pair for pair in names.items() if pair not in tried])
+            tried.update(names.items())
+            found.update(self._hashes(names) if names else ())
+            parts = {key: own for key, own in parts.items() if key not in found}
+        return list(found.items())
+
+    def _hashes(self, names: dict[Any, bytes]) -> Found:
         try:
             self._redis = redis = self._redis or RedisConnection(self.address.server(self.context))
             replies = redis.replies([("HGETALL", name) for name in names.values()])
@@ -56,6 +67,16 @@ class RedisTable(ServerTable):
             self.cleanup()
             raise TableUnavailable(f"the table {self.name} cannot be read: {error}") from None
         return [(key, _row(names[key], reply)) for key, reply in zip(names, replies, strict=True) if reply]
+
+
+def _as_int(part: Any) -> Any:
+    part = plain(part)
+    return int(part) if isinstance(part, int | float | Decimal) and is_whole(part) else part
+
+
+def _as_float(part: Any) -> Any:
+    part = _as_int(part)
+    return float(part) if type(part) is int and abs(part) <= 2**53 else part
 
 
 def _row(name: bytes, reply: Any) -> Any:

@@ -17,8 +17,8 @@ class SqlTable(ServerTable):
     """The table or view `name`, which may begin with its schema. `key` is a column with an index, or a list of columns.
 
     `url` is an SQLAlchemy URL, and `secret` names a secret with that URL. A row is a dict of all columns or of
-    `columns`, or an instance of `of`. A key is converted to the type of its column, and must then be equal to the
-    value there, whatever the column's collation says. A key of several columns is a tuple.
+    `columns`, or an instance of `of`. A key is converted to the type of its column, and the database compares it.
+    Text must be equal exactly, whatever the column's collation says. A key of several columns is a tuple.
     """
 
     def __init__(

@@ -5,63 +5,27 @@ from __future__ import annotations
 import warnings
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
-from datetime import UTC, date, datetime
-from decimal import Decimal
 from operator import itemgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-from uuid import UUID
 
 import sqlalchemy as sql
 
 from rainband import UsageError
 from rainband.connections.databases import engine_of, inode_of
 from rainband.formats import Fields
-from rainband.formats.converting import Converter
-from rainband.formats.fields import Field
 from rainband.sources.sql_dialects import dialect_of
 from rainband.tables.contract import Found, TableUnavailable
+from rainband.tables.key_columns import key_columns
+from rainband.tables.key_join import KeyJoin
 
 if TYPE_CHECKING:
     from rainband.tables.sql import SqlTable
 
-CONVERTED = (int, float, Decimal, str, bool, UUID, date, datetime)
 VALUES_MAX = 10_000  # in one statement. SQLite takes 32,766
-LOWEST, HIGHEST = -(2**63), 2**63 - 1
-
-
-class KeyColumn:
-    """Gives a key and the value in its row the same form, so that "17" from a CSV file finds the id 17."""
-
-    def __init__(self, name: str, kind: Any, backend: str) -> None:
-        self.kind: Any = Any
-        with suppress(NotImplementedError):
-            self.kind = kind.python_type if kind.python_type in CONVERTED else Any
-        self.converter = Converter(Field(name, name, self.kind), Fields(), None)
-        self.is_padded = isinstance(kind, sql.CHAR)
-        self.has_zone = getattr(kind, "timezone", False)
-        self.highest = 2 * HIGHEST + 1 if backend in ("mysql", "mariadb") else HIGHEST
-        self.column = sql.column(name, sql.BigInteger() if self.kind is int else kind)
-
-    def takes_as_they_are(self, keys: Sequence[Any]) -> bool:
-        """Whether `value` would change none of them. That is the usual case, and saves two calls for each key."""
-        if self.kind not in (int, str) or self.is_padded or set(map(type, keys)) != {self.kind}:
-            return False
-        return self.kind is str or (min(keys) >= LOWEST and max(keys) <= self.highest)
-
-    def value(self, given: Any) -> Any:
-        """None if the column cannot have it."""
-        if type(given) is not self.kind:
-            try:
-                given = self.converter.value(given)
-            except ValueError:
-                return None
-        if self.kind is int:
-            return given if LOWEST <= given <= self.highest else None
-        if self.kind is datetime:
-            moment = given.astimezone(UTC) if given.tzinfo else given
-            return moment.replace(tzinfo=UTC if self.has_zone else None)
-        return given.rstrip(" ") if self.is_padded else given
+# Errors about a value that drivers do not raise as DataError: MariaDB's about character sets, and PostgreSQL's
+# syntax_error and name_too_long, by which types such as ltree refuse a text.
+VALUE_ERRORS = (1267, 1270, 1271, 1300, 3854, 3988, "42601", "42622")
 
 
 class KeyReader:
@@ -75,7 +39,7 @@ class KeyReader:
         self.connection: Any = None
         self.file = self.engine.url.database or "" if self.engine.name == "sqlite" else ""
         self.inode = inode_of(self.file)
-        self.has_warned = False
+        self.told: set[str] = set()
 
     def close(self) -> None:
         with suppress(sql.exc.DBAPIError):
@@ -96,20 +60,24 @@ class KeyReader:
     def _connect(self) -> None:
         table, connection = self.table, self.resources.enter_context(self.engine.connect())
         schema, _, name = table.name.rpartition(".")
-        kinds = _columns_of(connection, schema or None, name)
+        name, kinds = _columns_of(connection, schema or None, name)
         keys, names = _spelled(table.key, kinds), _spelled(table.columns, kinds) or list(kinds)
         if table.of is not None:
             fields = Fields(of=table.of)
             fields.check_columns("it", names)
             names = [names[place] for places in fields.places_in(names) for place in places]
         self.names, selected = names, list(dict.fromkeys([*names, *keys]))
-        self.keys = [KeyColumn(key, kinds[key], self.engine.name) for key in keys]
-        self.key_in = itemgetter(*map(selected.index, keys))
         stored = sql.table(name, schema=schema or None)
-        rows: Any = sql.select(*map(sql.column, selected)).select_from(stored).where(*self._conditions())
+        self.keys = key_columns(connection, stored, {key: kinds[key] for key in keys})
+        self.key_places = list(map(selected.index, keys))
+        self.key_in = itemgetter(*self.key_places)
+        self.is_plain = all(key.is_plain for key in self.keys)
+        rows: Any = sql.select(*map(sql.column, selected)).select_from(stored)
+        rows = rows.where(*self._conditions()) if self.is_plain else rows
         self.dialect = dialect_of(self.engine, sql.select(sql.text("*")).select_from(stored), exact=False)
         self.dialect.begin(connection)
         self.statement = self.dialect.select(connection, rows.subquery("found"))
+        self.join = KeyJoin(self.engine.dialect, stored, self.keys, selected, getattr(self.dialect, "timestamps", ()))
         self.connection = connection
 
     @property
@@ -133,72 +101,122 @@ class KeyReader:
         return [first, whole][: len(columns)]
 
     def _found(self, keys: Sequence[Any]) -> Found:
-        if len(self.keys) == 1 and self.keys[0].takes_as_they_are(keys):
-            wanted = set(keys)
-            return [pair for pair in self._all_rows(list(keys)) if pair[0] in wanted]
+        if self.is_plain and len(self.keys) == 1 and self.keys[0].takes_as_they_are(keys):
+            return self._all_rows(list(keys), joins=False)
         asked: dict[Any, list[Any]] = {}  # 17 and "17" are two keys with one row
         for key in keys:
             asked.setdefault(self._value(key), []).append(key)
         self._warn([key for key in asked.pop(None, ()) if not (isinstance(key, tuple) and None in key)])
-        return [(key, row) for value, row in self._all_rows(list(asked)) for key in asked.get(self._value(value), ())]
+        # In SQLite, a time or a UUID has several spellings also in a column of text.
+        is_spelled = self.engine.name == "sqlite" and not all(
+            type(part) is key.kind for value in asked for key, part in zip(self.keys, self._parts(value), strict=True)
+        )
+        rows = self._all_rows(list(asked), joins=is_spelled or not self.is_plain)
+        return [(key, row) for value, row in rows for key in asked[value]]
 
-    def _all_rows(self, values: list[Any]) -> Found:
-        size = VALUES_MAX // len(self.keys)
-        return [pair for start in range(0, len(values), size) for pair in self._rows(values[start : start + size])]
+    def _all_rows(self, values: list[Any], joins: bool) -> Found:
+        size = self.join.size if joins else VALUES_MAX // len(self.keys)
+        parts = [values[start : start + size] for start in range(0, len(values), size)]
+        return [pair for part in parts for pair in self._rows(part, joins)]
+
+    def _parts(self, value: Any) -> Any:
+        return [value] if len(self.keys) == 1 else value
 
     def _value(self, key: Any) -> Any:
         if len(self.keys) == 1:
             return self.keys[0].value(key)
         if not isinstance(key, tuple) or len(key) != len(self.keys):
             return None
-        parts = tuple(map(KeyColumn.value, self.keys, key))
+        parts = tuple([column.value(part) for column, part in zip(self.keys, key, strict=True)])
         return None if None in parts else parts
 
-    def _rows(self, values: list[Any]) -> Found:
-        """The rows, by the keys that they have. A value for which the database fails is found by halving."""
-        rows, names, key_in = self._run(self.statement, values), self.names, self.key_in
+    def _rows(self, values: list[Any], joins: bool) -> Found:
+        """The rows, by the values that they answer. A value for which the database fails is found by halving."""
+        rows = self._run(values, joins)
         if not isinstance(rows, Exception):
-            return [(key_in(row), dict(zip(names, row, strict=False))) for row in rows]
+            names, converted = self.names, self.dialect.values(rows)
+            answered = self._joined(values, rows) if joins else self._equal(values, converted)
+            if None in answered:
+                notice = f"the database offers the row {self.key_in(rows[answered.index(None)])!r:.80} for a key that"
+                self._tell("unequal", f"{notice} does not equal {self._where()} exactly, so such keys find no row")
+            pairs = zip(answered, converted, strict=True)
+            return [(value, dict(zip(names, row, strict=False))) for value, row in pairs if value is not None]
         if len(values) > 1:
-            return self._rows(values[: len(values) // 2]) + self._rows(values[len(values) // 2 :])
-        if isinstance(self._run(self.statement.limit(0), values), Exception):  # such as an unknown label of an enum
+            return self._rows(values[: len(values) // 2], joins) + self._rows(values[len(values) // 2 :], joins)
+        if isinstance(self._run(values, joins, reads_table=False), Exception):  # such as an unknown label of an enum
             self._warn(values)
             return []
         return [(values[0], ValueError(f"the row {values[0]!r:.80} of {self.table.name}: {_reason(rows)}"))]
 
-    def _run(self, statement: Any, values: list[Any]) -> list[Any] | Exception:
+    def _equal(self, values: list[Any], rows: list[Any]) -> list[Any]:
+        """For each row the value that equals its key, or None if only a collation has taken them for equal."""
+        wanted, found = set(values), list(map(self.key_in, rows))
+        if wanted.issuperset(found):
+            return found
+        return [value if value in wanted else None for value in map(self._value, found)]
+
+    def _joined(self, values: list[Any], rows: list[Any]) -> list[Any]:
+        """As `_equal`, for rows that end with the number of their value."""
+        found = [values[row[-1]] for row in rows]
+        for at, (key, place) in enumerate(zip(self.keys, self.key_places, strict=True)):
+            for index, value in enumerate(found if key.kind is str else ()):
+                if value is not None and type(part := self._parts(value)[at]) is str:
+                    found[index] = value if key.value(rows[index][place]) == part else None
+        return found
+
+    def _run(self, values: list[Any], joins: bool, reads_table: bool = True) -> list[Any] | Exception:
         """The rows, or the error if a value is at fault. Raises all other errors."""
-        columns = [values] if len(self.keys) == 1 else map(list, zip(*values, strict=True))
-        parameters: dict[str, Any] = {"keys": values, **{f"keys{at}": column for at, column in enumerate(columns)}}
-        if self._has_integer_array:
-            parameters["keys0"] = f"{{{str(values)[1:-1]}}}"
         try:
             self.dialect.begin(self.connection)
-            return self.dialect.values(self.connection.execute(statement, parameters).fetchall())
-        except (sql.exc.StatementError, UnicodeError) as error:
-            if isinstance(error, sql.exc.DBAPIError) and not isinstance(error, sql.exc.DataError):
+            if joins:
+                return list(self.connection.exec_driver_sql(*self.join.statement(values, reads_table)))
+            statement = self.statement if reads_table else self.statement.limit(0)
+            rows: list[Any] = self.connection.execute(statement, self._parameters(values)).fetchall()
+            return rows
+        except (sql.exc.StatementError, UnicodeError, OverflowError) as error:
+            if isinstance(error, sql.exc.DBAPIError) and not _is_about_value(error):
                 raise
             return error
         finally:
             self.connection.rollback()
 
+    def _parameters(self, values: list[Any]) -> dict[str, Any]:
+        if self._has_integer_array:
+            return {"keys0": f"{{{str(values)[1:-1]}}}"}
+        columns = [values] if len(self.keys) == 1 else map(list, zip(*values, strict=True))
+        return {"keys": values, **{f"keys{at}": column for at, column in enumerate(columns)}}
+
     def _warn(self, keys: list[Any]) -> None:
-        if keys and not self.has_warned:
-            self.has_warned = True
-            where = f"{', '.join(self.table.key)} of {self.table.name}"
-            self.table.context.report_notice(f"the key {keys[0]!r:.80} does not fit {where}, so it finds no row")
+        if keys:
+            types = ", ".join([type(part).__name__ for part in keys[0]] if isinstance(keys[0], tuple) else ())
+            key = f"the key {keys[0]!r:.80} ({types or type(keys[0]).__name__})"
+            self._tell("unfit", f"{key} does not fit {self._where()}, so it finds no row")
+
+    def _where(self) -> str:
+        return f"{', '.join(self.table.key)} of {self.table.name}"
+
+    def _tell(self, kind: str, notice: str) -> None:
+        if kind not in self.told:
+            self.told.add(kind)
+            self.table.context.report_notice(notice)
+
+
+def _is_about_value(error: Any) -> bool:
+    code = getattr(error.orig, "sqlstate", None) or getattr(error.orig, "pgcode", None)
+    return isinstance(error, sql.exc.DataError) or any(one in VALUE_ERRORS for one in (code, *error.orig.args[:1]))
 
 
 def _reason(error: Exception) -> str:
     return str(getattr(error, "orig", error)).strip().partition("\n")[0]
 
 
-def _columns_of(connection: Any, schema: str | None, name: str) -> dict[str, Any]:
-    """Their types by name. Raises UsageError."""
+def _columns_of(connection: Any, schema: str | None, name: str) -> tuple[str, dict[str, Any]]:
+    """The table's name as the database spells it, and the types of its columns by name. Raises UsageError."""
     with warnings.catch_warnings(action="ignore", category=sql.exc.SAWarning):  # about types that it does not know
         for spelled in dict.fromkeys([name, name.lower()]):
             with suppress(sql.exc.NoSuchTableError):
-                return {one["name"]: one["type"] for one in sql.inspect(connection).get_columns(spelled, schema)}
+                columns = sql.inspect(connection).get_columns(spelled, schema)
+                return spelled, {one["name"]: one["type"] for one in columns}
     raise UsageError("it does not exist", "Correct its name, or create it")
 
 

@@ -4,10 +4,14 @@ import asyncio
 import sqlite3
 from contextlib import closing
 from dataclasses import dataclass
-from datetime import date
+from datetime import UTC, date, datetime, time
+from decimal import Decimal
+from uuid import UUID
 
+import numpy as np
 import pytest
 
+from kit.key_types import check_key_types
 from kit.queries import Collect, append, cluster_to_kill_in, written
 from rainband import InvalidTopology, Tumbling, UsageError, run_bolt
 from rainband.sources import FileSpout, IterableSpout
@@ -83,6 +87,33 @@ def test_keys_take_the_type_of_their_column(url):
     assert [row.right for row in found] == [{"name": "ann"}] * 2 + [None] * 4
     table = SqlTable("main.customers", key=["name", "since"], url=url, columns=["id"])
     assert [row.right for row in enriched([("ben", date(2024, 3, 2)), ("ben", None)], table)] == [{"id": 3}, None]
+
+
+def test_each_key_type_of_sqlite(url):
+    noon, one = datetime(2024, 3, 1, 12, tzinfo=UTC), UUID(int=171)
+    noons = [noon, noon.replace(tzinfo=None), "2024-03-01T13:00+01:00", np.datetime64("2024-03-01T12", "ns")]
+    times = ["datetime('2024-03-01 12:00')", "'2024-03-01T12:00:00.000Z'", "'2024-03-01 12:00:00.000000'", "1709294400"]
+    check_key_types(
+        url,
+        *[("DATETIME", stored, noons, [noon.replace(second=1), "x"]) for stored in times],
+        ("TIMESTAMP", "'2024-03-01T13:00:00+01:00'", ["2024-03-01T13:00:00+01:00"], ["2024-03-01T13:00:00"]),
+        ("TEXT", times[0], [noon, "2024-03-01 12:00:00"], [noon.date(), "2024-03-01 12:00"]),
+        ("INTEGER", times[3], [noon, 1709294400], [noon.date()]),
+        ("DATE", "'2024-03-01'", [noon.date(), "2024-03-01", datetime(2024, 3, 1)], [noon]),
+        ("TIME", "'12:30:00'", [time(12, 30), "12:30"], [time(12)]),
+        *[("UUID", stored, [one, str(one)], [UUID(int=1), "x"]) for stored in (f"'{one}'", f"X'{one.hex}'")],
+        ("CHAR(32)", f"'{one.hex}'", [one, one.hex], [UUID(int=1)]),
+        ("STRING", "'ann'", ["ann"], ["ANN", 0]),
+        ("TEXT COLLATE NOCASE", "'ann'", ["ann"], ["ANN", "\ud800"]),
+        ("CHAR(4)", "'ab '", ["ab "], ["ab"]),
+        ("INT", "1", [1, "1", True, np.int64(1)], [1.5, 2**70]),
+        ("", "17", [17, "17", 17.0], ["017", 2**70]),
+        ("", "'17'", [17, "17"], [18]),
+        ("REAL", "0.1", [0.1, "0.1", Decimal("0.1")], [0.2]),
+        ("DECIMAL(5, 2)", "1.5", [1.5, "1.50", Decimal("1.50")], [Decimal("1.501"), "x"]),
+        ("BOOLEAN", "TRUE", [True, "true"], [False]),
+        ("BLOB", "X'00ff'", [b"\0\xff"], [b"\0", (1,)]),
+    )
 
 
 @pytest.mark.parametrize(
