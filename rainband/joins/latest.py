@@ -7,10 +7,22 @@ kept beside the state under the number of its version.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 from math import inf
 from typing import Any
 
-from rainband import ListState, MapState, Operator, State, StatefulBolt, Tuple, UsageError
+from rainband import ListState, MapState, Operator, State, StatefulBolt, TopologyContext, Tuple, UsageError
+
+
+def spouts_above(context: TopologyContext, components: Iterable[str]) -> set[str]:
+    """The spouts whose rows reach these components, or are among them."""
+    plans, found = context.plan.components, set(components)
+    todo = list(found)
+    while todo:
+        above = {source.component for source in plans[todo.pop()].inputs} - found
+        found |= above
+        todo += above
+    return {name for name in found if plans[name].kind == "spout"}
 
 
 class LatestOperator(Operator):
@@ -72,12 +84,26 @@ class LatestOperator(Operator):
         context.report_degraded(f"it keeps the old version, because {text}" if text and has_value else None)
         context.report_outage(None if has_value else text)
 
+    @cached_property
+    def reads_files(self) -> bool:
+        """Whether the versions come only from files that feed no other input. Other sources may never catch up."""
+        context = self.scope.context
+        plans = context.plan.components
+        inputs = plans[context.component].inputs
+        sides = spouts_above(context, [source.component for source in inputs if source.is_side])
+        others = spouts_above(context, [source.component for source in inputs if not source.is_side])
+        reads = [plans[name].reads for name in sides]
+        are_files = all("files" in one.get("system", ()) and "-" not in one.get("path", ()) for one in reads)
+        return are_files and sides.isdisjoint(others)
+
     def sides_are_ready(self) -> bool:
         """After a restart, the stored version is loaded again. Rows wait for as long as that fails."""
         version, refusal = self.bolt._version, self.bolt._refusal
         if version and version not in self.loaded:
             refusal = self.load(version, self.bolt._newest) or refusal
         self.report(refusal)
+        if self.reads_files and not all(map(self.scope.has_caught_up, self.sides)):
+            return False
         return version in self.loaded or (not version and all(self.scope.input_clock(s) == inf for s in self.sides))
 
     def show(self) -> None:
@@ -92,7 +118,8 @@ class LatestOperator(Operator):
 class LatestBolt(StatefulBolt, operator=LatestOperator):
     """Subscribe to `side` by all_grouping. `execute` gets the tuples of the other inputs, and reads `self.latest`.
 
-    Those wait until the first tuple of `side` is loaded. If `load` raises later, the old value stays.
+    Those wait until the first tuple of `side` is loaded, or if it comes from files, until all that exist at the start
+    are read. If `load` raises later, the old value stays.
     """
 
     side: str | tuple[str, str] = ""

@@ -65,6 +65,9 @@ class LocalFiles:
         paths = [path for pattern in patterns for path in glob.glob(pattern, root_dir=self.folder)]
         return list(self._entries(filter(is_wanted, paths)))
 
+    def changed_at(self, entry: Entry) -> float:
+        return entry.changed_at
+
     def again(self, entry: Entry) -> Entry:
         """The file as it is now, unless it is gone."""
         return next(self._entries([entry.path]), entry)
@@ -118,6 +121,13 @@ class RemoteFiles:
             if info["type"] == "file" and info["size"] != 0 and not _is_unfinished(path, pattern)
         }
         return in_order(entries.values())
+
+    def changed_at(self, entry: Entry) -> float:
+        """It takes a request. 0 if the file system cannot tell."""
+        try:
+            return float(self.system.modified(entry.path).timestamp())
+        except (NotImplementedError, OSError):
+            return 0.0
 
     def open(self, entry: Entry) -> IO[bytes]:
         is_stream = entry.path.startswith(("http://", "https://")) and ".parquet" not in entry.path

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import takewhile
 from math import inf
 from typing import Any
 from zlib import crc32
@@ -23,6 +24,7 @@ from rainband.sources.files.streams import HEAD, Content, Damaged
 from rainband.sources.files.tables import Rewritten, TableRecords
 from rainband.sources.files.text import Replaced, TextOptions, TextRecords, refusal
 from rainband.sources.files.tracking import Position, Tracked, Tracker, family_of, path_of
+from rainband.sources.files.versions import doubt_about, feeds_shared_value
 
 FORMATS: dict[str, Format] = {
     **dict.fromkeys(("csv", "tsv", "psv", "tab"), Csv()),
@@ -102,11 +104,15 @@ class FileSource(Source):
         self.files = self.find(context)
         self.options = replace(self.options, bytes_max=context.task.config["topology.max.value.bytes"])
         self.tracker = Tracker(self.head_of, not self.ends and not self.blocking)
+        self.has_versions = feeds_shared_value(context.task)
+        self.versions: set[str] = set()  # the paths that were known before the next listing
+        self.unsettled: dict[str, float] = {}  # the versions that are not complete yet, and since when
 
     def renamed(self, positions: Mapping[str, Any]) -> dict[str, str]:
         return moved_files(positions, self.files, self.head_of)
 
     def resume(self, positions: Mapping[str, Any]) -> None:
+        self.versions.update(map(path_of, positions))
         for name, position in positions.items():
             if self.is_own(name):
                 self.tracker.add(name, Position(*position))
@@ -120,7 +126,29 @@ class FileSource(Source):
         self.follow_s = max(REMOTE_FOLLOW_S if self.blocking else FOLLOW_S, len(matching) / LISTED_PER_S)
         with suppress(FileNotFoundError):  # a rotation is under way, so look again next time
             self.tracker.update([entry for entry in matching if self.is_own(entry.path)], self._beside(matching))
+        if self.has_versions and self.context.task.task_index == 0:
+            self._check_versions(matching)
         return list(self.tracker.files)
+
+    def _check_versions(self, matching: list[Entry]) -> None:
+        task, new = self.context.task, [entry for entry in matching if entry.path not in self.versions]
+        times = {entry.path: self.files.changed_at(entry) for entry in new} if len(new) > 1 else {}
+        self.versions = {entry.path for entry in matching}
+        if not task.plan.components[task.component].dated and (doubt := doubt_about(times, len(task.tasks()))):
+            task.report_notice(doubt)
+
+    def has_turn(self, name: str, is_due: bool, is_unsettled: bool) -> bool:
+        """Versions keep their order, so each waits a while for those before it that have not settled."""
+        if is_unsettled or (is_due and self._is_behind_unsettled(name)):
+            self.unsettled.setdefault(name, self.listed_at)
+            return False
+        self.unsettled.pop(name, None)
+        return is_due
+
+    def _is_behind_unsettled(self, name: str) -> bool:
+        since = self.listed_at - PATIENCE_S - (self.settle_s or 0.0)
+        before = takewhile(name.__ne__, self.tracker.files) if self.unsettled else ()
+        return any(self.unsettled.get(other, -inf) > since for other in before)
 
     def _beside(self, matching: list[Entry]) -> list[Entry]:
         if self.ends or not isinstance(self.files, LocalFiles):
@@ -189,7 +217,10 @@ class FileReader(Reader):
             if isinstance(self.records, TableRecords):
                 self.close()  # what it has read ahead is of the file as it was
         is_readable = self.records is not None if file.is_gone else entry != self.exhausted
-        if entry is not None and is_readable and not self._waits(entry):
+        is_due = entry is not None and is_readable and not self._waits(entry)
+        if self.source.has_versions:
+            is_due = self.source.has_turn(file.name, is_due, is_readable and not is_due and entry != self.stalled)
+        if entry is not None and is_due:
             block = self._take(entry, limit)
             self.position = tuple(file.position)
         if block is None and file.is_gone:
@@ -202,7 +233,9 @@ class FileReader(Reader):
         entry = self.file.entry
         if entry is None or entry in (self.exhausted, self.stalled):
             return 0
-        return round(max(0, entry.size - self.bytes_read) * self.source.records_read / self.source.bytes_read)
+        rows = round(max(0, entry.size - self.bytes_read) * self.source.records_read / self.source.bytes_read)
+        # A small file that waits until it has settled must not count as read.
+        return max(rows, int(entry.size > 0 and not self.bytes_read))
 
     def close(self) -> None:
         self.source.opened.pop(self, None)

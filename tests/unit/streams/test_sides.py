@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections import Counter
 
 import pytest
@@ -19,7 +20,8 @@ from rainband import (
     UsageError,
     complete_topology,
 )
-from rainband.sources import IterableSpout
+from rainband.formats import Raw
+from rainband.sources import FileSpout, IterableSpout
 from rainband.streams import Latest, StreamBuilder, run_stream
 
 MODELS: list[str] = []
@@ -194,3 +196,20 @@ def test_a_class_has_the_value_beside_its_own_state():
     builder.set_spout("limits", IterableSpout(["2"], outputs=["limit"]))
     builder.set_bolt("over", OverLimit(), 2).fields_grouping("events", ["key"]).all_grouping("limits")
     assert sorted(complete_topology(builder.create_topology()).emitted("over")) == [("k0",), ("k1",)]
+
+
+@pytest.mark.parametrize("follow", [False, True])
+@pytest.mark.parametrize(("ages_s", "is_told"), [((300, 200, 0), False), ((0, 200, 300), True)])
+def test_rows_wait_for_all_files_that_exist_at_the_start(tmp_path, follow, ages_s, is_told):
+    for name, age_s in zip(["v2", "v9", "v10"], ages_s, strict=True):
+        (path := tmp_path / f"{name}.bin").write_text(name)
+        os.utime(path, (path.stat().st_mtime - age_s,) * 2)
+    builder = StreamBuilder("test")
+    model = Latest(builder.source(FileSpout(tmp_path, format=Raw(), follow=follow)), lambda row: row["value"].decode())
+    builder.source(range(50)).map(lambda _, version: version, side=model, name="scores", parallelism=2).map(str)
+    with LocalCluster(virtual_clock=True, record=True) as cluster:
+        running = cluster.submit(builder.create_topology(), config={"topology.workers": 2})
+        cluster.advance(8)
+        assert running.emitted("scores") == [("v10",)] * 50
+        notices = [one.error for one in running.errors()]
+        assert ["v10.bin counts" in text and "v2.bin is newer" in text for text in notices] == [True] * is_told

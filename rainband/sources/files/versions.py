@@ -1,0 +1,27 @@
+"""Files as the versions of a value that all tasks share, of which the last one that is read counts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from rainband import TopologyContext
+from rainband.joins.latest import spouts_above
+
+
+def feeds_shared_value(task: TopologyContext) -> bool:
+    inputs = [source for component in task.plan.components.values() for source in component.inputs]
+    sides = [source.component for source in inputs if source.is_side and source.kind == "all"]
+    return task.component in spouts_above(task, sides)
+
+
+def doubt_about(changed_at: Mapping[str, float], tasks: int) -> str:
+    """What to tell about files that were found together, given in the order in which they are read. Or ''."""
+    if len(changed_at) < 2:
+        return ""
+    if tasks > 1:
+        return f"{tasks} tasks read the versions of a shared value, so any of these files may count. Use one task"
+    last, newest = list(changed_at)[-1], max(changed_at, key=changed_at.__getitem__)
+    if changed_at[last] >= changed_at[newest]:
+        return ""
+    problem = f"{last} counts as the latest version, because its name is the last, although {newest} is newer"
+    return f"{problem}. Number the files, or remove the old ones"
