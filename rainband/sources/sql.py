@@ -20,6 +20,7 @@ from rainband.connections.addresses import checked_names, place_of
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.copies import is_copied
+from rainband.sources.late_commits import LateCommits
 from rainband.sources.spout import SourceSpout
 
 if TYPE_CHECKING:
@@ -45,8 +46,8 @@ class SqlSpout(SourceSpout):
     """Runs `query` once, and finishes. With `growing`, it asks every `poll_s` for rows with higher values there.
 
     `growing` is a column of the result, such as an id or the time of the last change, or a list of columns. A row that
-    is committed after one with a higher value was read is never seen. `url` is an SQLAlchemy URL, and `secret` names a
-    secret with that URL.
+    is committed after one with a higher value was read is not emitted, but reported as a gap. `url` is an SQLAlchemy
+    URL, and `secret` names a secret with that URL.
     """
 
     def __init__(
@@ -227,6 +228,8 @@ class GrowingReader(QueryReader):
         self.identity: dict[str, str] = dict(position[2]) if position and position[2:] else {}
         self.recent: deque[bytes] = deque(maxlen=RECENT_ROWS)  # digests of the rows before the position
         self.reported: Any = None
+        self.late: LateCommits | None = None
+        self.has_told_of_null = self.has_told_of_change = False
         self.start_over = f"To read them, start over with --replace --drop-state {source.context.task.component}"
 
     def read(self, limit: int) -> Block | tuple[()]:
@@ -244,6 +247,8 @@ class GrowingReader(QueryReader):
             raise UsageError(problem, f"Add a unique column, as in growing={[*growing, 'id']}, and start over")
         self._move(value, digests)
         self.recent.extend(map(_digest, rows[-RECENT_ROWS:]))
+        self.late = self.late or LateCommits(before)
+        self.late.note(map(self._value, rows), self.source.context.now())
         return self.block(rows, lambda index: f"the row with {growing[0]} {self._value(rows[index])[0]}")
 
     def lag(self) -> int:
@@ -268,12 +273,34 @@ class GrowingReader(QueryReader):
             ties = list(takewhile(lambda row: self._value(row)[: len(value)] == value, rows)) if seen else []
             unseen = list(_unseen(ties, seen))
             self._check_source(connection, value, rows, is_found=len(unseen) < len(ties))
+            if len(rows) < count + PAGE_ROWS:  # a backlog has no time for it
+                self._check_unread(connection, value)
         is_id = len(ties) == count == 1 and _is_unique(value)  # so it is the same row, even if it has changed
+        if is_id and unseen and len(value) > 1 and not self.has_told_of_change:
+            self.has_told_of_change = True
+            notice = f"the row with {', '.join(map(str, value))} has changed without getting a higher value"
+            self.source.context.task.report_notice(f"{notice}, so it is not read again. Use a finer time")
         self.page = ([] if is_id else unseen) + rows[len(ties) :]
         if len(rows) < count + PAGE_ROWS:
             self.due_at = self.source.context.now() + self.source.poll_s
         if value:
             self._move(value, b"" if not self.page and count > TIES_WATCHED_MAX else digests)
+
+    def _check_unread(self, connection: Any, value: Sequence[Any]) -> None:
+        """Now and then, report the rows that polling has passed by."""
+        context, late, name = self.source.context, self.late, self.source.growing[0]
+        if late is None or context.now() < late.due_at:
+            return
+        rows = self._select(connection, late.floor, False, len(late.watched) + PAGE_ROWS, before=value)
+        if missed := late.unread(map(self._value, self.dialect.values(rows)), context.now()):
+            problem = f"{len(missed):,} row(s) were committed after later ones were read, and are skipped, such as that"
+            fix = "Hold new rows back in the query, or use PostgresChanges"
+            context.report_gap(f"{problem} with {name} {missed[0][0]}. {fix}", len(missed))
+        nulls = self.selected.where(self.sql.or_(*[self.rows.c[each].is_(None) for each in self.source.growing]))
+        if not self.has_told_of_null and connection.execute(nulls.limit(1)).fetchall():
+            self.has_told_of_null = True
+            notice = f"rows with NULL in {' or '.join(self.source.growing)} are not read"
+            context.task.report_notice(f"{notice}. Give them a value, or leave them out in the query")
 
     def _convert_position(self, connection: Any) -> None:
         """Find the rows of an earlier release's position. They also decide a local time that happened twice."""
@@ -319,15 +346,21 @@ class GrowingReader(QueryReader):
         return self.dialect.values(self._select(connection, value, False, limit, backwards=True))
 
     def _select(
-        self, connection: Any, value: Sequence[Any], with_ties: bool, limit: int, *, backwards: bool = False
+        self,
+        connection: Any,
+        value: Sequence[Any],
+        with_ties: bool,
+        limit: int,
+        *,
+        backwards: bool = False,
+        before: Sequence[Any] = (),
     ) -> list[Any]:
-        """The rows behind `value`, or `backwards` the others, as the driver gives them."""
+        """The rows behind `value`, or `backwards` the others, as the driver gives them. They end `before` a value."""
         sql, columns = self.sql, [self.rows.c[name] for name in self.source.growing]
         statement = self.selected.where(*[each.is_not(None) for each in columns])
-        behind = sql.true() if with_ties or not value else sql.false()
-        for column, each in reversed(list(zip(columns, value, strict=False))):  # not all databases can compare rows
-            compared, bound = self.dialect.comparable(column, each)
-            behind = (compared >= bound) & ((compared > bound) | behind)
+        behind = self._behind(columns, value, with_ties)
+        if before:
+            statement = statement.where(~self._behind(columns, before, True))
         if backwards:
             statement = statement.where(~behind).order_by(*map(sql.desc, columns))
         else:
@@ -336,6 +369,13 @@ class GrowingReader(QueryReader):
             rows = list(result.cursor.fetchall())  # the driver's own rows take half the time
         self.places = [list(map(str.lower, self.names)).index(name.lower()) for name in self.source.growing]
         return rows
+
+    def _behind(self, columns: Sequence[Any], value: Sequence[Any], with_ties: bool) -> Any:
+        behind = self.sql.true() if with_ties or not value else self.sql.false()
+        for column, each in reversed(list(zip(columns, value, strict=False))):  # not all databases can compare rows
+            compared, bound = self.dialect.comparable(column, each)
+            behind = (compared >= bound) & ((compared > bound) | behind)
+        return behind
 
     def _value(self, row: Any) -> tuple[Any, ...]:
         return tuple([row[place] for place in self.places])
