@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import base64
+import re
 import secrets
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from itertools import islice, product
 from typing import Annotated, Any
 
 import msgspec
@@ -14,12 +17,13 @@ from rainband.client.blobs import Control
 from rainband.client.running import sleep
 from rainband.client.states import PAGE_KEYS, StateReader, as_key, first_page
 from rainband.clock import Clock
-from rainband.errors import UsageError
+from rainband.errors import RainbandError, UsageError
 from rainband.messaging.rpc import RpcClient
 from rainband.records.record import Record
 from rainband.records.states import Page, Showing
 
 HIDDEN_CURSORS_MAX = 10_000
+HINTED_KEYS, SPELLINGS_MAX = 3, 8
 SHOWING = Showing(as_json=True, masked=True)
 
 
@@ -37,11 +41,15 @@ class WantedStates(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class FoundStates(Record, frozen=True):
-    """The state of each key, by attribute. A page also has its `keys`, and the `cursor` of the next page or null."""
+    """The state of each key, by attribute. A page also has its `keys`, and the `cursor` of the next page or null.
+
+    There is a `hint` if a key has no state, but the same key as a number instead of text, or the reverse, has one.
+    """
 
     states: list[dict[str, Any]]
     keys: list[list[Any]] = []
     cursor: str | None = None
+    hint: str = ""
 
 
 class StateRoute:
@@ -60,7 +68,9 @@ class StateRoute:
         with self._connection() as control:
             reader = StateReader(control, self._clock.now, sleep, name, wanted.component, SHOWING, wanted.timeout_s)
             if wanted.keys is not None:
-                found: dict[str, Any] = {"states": reader.of_keys(_keys_of(wanted.keys), is_strict=True)}
+                keys = _keys_of(wanted.keys)
+                found: dict[str, Any] = {"states": reader.of_keys(keys, is_strict=True)}
+                found |= _hint(reader, [key for key, state in zip(keys, found["states"], strict=True) if not state])
             else:
                 page = reader.page(self._page_at(wanted.cursor, wanted.limit))
                 found = {"states": [state for _, state in page.pairs], "keys": [key for key, _ in page.pairs]}
@@ -101,6 +111,30 @@ class StateRoute:
             yield own
         finally:
             self._idle.append(own)
+
+
+def _hint(reader: StateReader, unknown: list[tuple[Any, ...]]) -> dict[str, str]:
+    """Ask for the first keys without state again, with text for numbers and numbers for text."""
+    pairs = [
+        (key, other)
+        for key in unknown[:HINTED_KEYS]
+        for other in islice(product(*map(_spellings, key)), 1, SPELLINGS_MAX)
+    ]
+    states = []
+    if pairs:
+        with suppress(RainbandError):  # the answer itself is there
+            states = replace(reader, timeout_s=0).of_keys([other for _, other in pairs])
+    for pair, state in zip(pairs, states, strict=False):
+        if state:
+            asked, known = [msgspec.json.encode(key).decode() for key in pair]
+            return {"hint": f"the key {asked} has no state, but {known} has. Text and numbers are different keys"}
+    return {}
+
+
+def _spellings(part: Any) -> list[Any]:
+    if type(part) is str and re.fullmatch(r"-?[0-9]{1,18}(\.[0-9]+)?", part):
+        return [part, float(part) if "." in part else int(part)]
+    return [part, str(part)] if type(part) in (int, float) else [part]
 
 
 def _keys_of(keys: list[list[Any]]) -> list[tuple[Any, ...]]:

@@ -55,6 +55,12 @@ def test_states_come_in_the_order_of_their_keys(page):
     assert ask(page, keys=[]) == (200, {"states": []})
 
 
+def test_text_for_a_number_gets_a_hint(page):
+    hint = 'the key ["7"] has no state, but [7] has. Text and numbers are different keys'
+    assert ask(page, keys=[["99"], ["7"]]) == (200, {"states": [{}, {}], "hint": hint})
+    assert ask(page, keys=[["99"], [99]]) == (200, {"states": [{}, {}]})
+
+
 def test_a_cursor_leads_through_all_keys(page):
     pages = all_pages(page, PATH)
     assert [len(one["states"]) for one in pages] == [10, 10, 7]
