@@ -213,7 +213,7 @@ class WebSocketReader(FeedReader):
         from websockets.exceptions import InvalidMessage, InvalidStatus, InvalidURI
         from websockets.sync.client import ClientConnection, connect
 
-        class Connection(ClientConnection):
+        class Connection(ClientConnection):  # type: ignore[misc]
             def handshake(self, *arguments: Any, **named: Any) -> None:
                 try:
                     super().handshake(*arguments, **named)
