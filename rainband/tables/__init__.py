@@ -2,6 +2,7 @@
 
 A table is a function from a list of keys to their rows. `sql` and `redis` have those of servers, and `functions` wraps
 the user's own. `cache` keeps the answers. `EnrichBolt`, `Stream.enrich` and SQL's lookup join are built on them.
+`sql_reader` compares integers and text itself. For other keys, `key_columns` and `key_join` let the database decide.
 
 `EnrichBolt` keeps nothing, but is a blocking bolt with an operator: so no tuple times out, and during an outage the
 engine puts the whole batch back, which keeps the order and bounds the memory. Only `TableUnavailable` counts as an

@@ -79,7 +79,7 @@ class KeyJoin:
         # Unlike the condition of a join, this one also reaches the tables below a view with GROUP BY.
         for key, column, array in zip(keys, self.columns, arrays, strict=True):
             if not key.sent_as.endswith("[]"):
-                conditions.append(f"{column} = ANY(CAST({texts} AS {key.sent_as}[]))")
+                conditions.append(f"{column} = ANY(CAST({self.mark} AS {key.sent_as}[]))")
                 parameters.append(array)
         on = " AND ".join(conditions)
         return f"SELECT {self.selected} FROM {asked} JOIN {self.table} found ON {on}", tuple(parameters)
