@@ -11,18 +11,7 @@ from functools import cached_property
 from math import inf
 from typing import Any
 
-from rainband import ListState, MapState, Operator, State, StatefulBolt, TopologyContext, Tuple, UsageError
-
-
-def spouts_above(context: TopologyContext, components: Iterable[str]) -> set[str]:
-    """The spouts whose rows reach these components, or are among them."""
-    plans, found = context.plan.components, set(components)
-    todo = list(found)
-    while todo:
-        above = {source.component for source in plans[todo.pop()].inputs} - found
-        found |= above
-        todo += above
-    return {name for name in found if plans[name].kind == "spout"}
+from rainband import ListState, MapState, Operator, State, StatefulBolt, Tuple, UsageError
 
 
 class LatestOperator(Operator):
@@ -87,12 +76,11 @@ class LatestOperator(Operator):
     @cached_property
     def reads_files(self) -> bool:
         """Whether the versions come only from files that feed no other input. Other sources may never catch up."""
-        context = self.scope.context
-        plans = context.plan.components
-        inputs = plans[context.component].inputs
-        sides = spouts_above(context, [source.component for source in inputs if source.is_side])
-        others = spouts_above(context, [source.component for source in inputs if not source.is_side])
-        reads = [plans[name].reads for name in sides]
+        plan = self.scope.context.plan
+        inputs = plan.components[self.scope.context.component].inputs
+        sides = plan.spouts_above([source.component for source in inputs if source.is_side])
+        others = plan.spouts_above([source.component for source in inputs if not source.is_side])
+        reads = [plan.components[name].reads for name in sides]
         are_files = all("files" in one.get("system", ()) and "-" not in one.get("path", ()) for one in reads)
         return are_files and sides.isdisjoint(others)
 

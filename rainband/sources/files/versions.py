@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from rainband import TopologyContext
-from rainband.joins.latest import spouts_above
 
 
 def feeds_shared_value(task: TopologyContext) -> bool:
     inputs = [source for component in task.plan.components.values() for source in component.inputs]
     sides = [source.component for source in inputs if source.is_side and source.kind == "all"]
-    return task.component in spouts_above(task, sides)
+    return task.component in task.plan.spouts_above(sides)
 
 
 def doubt_about(changed_at: Mapping[str, float], tasks: int) -> str:
