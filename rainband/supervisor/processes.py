@@ -289,7 +289,7 @@ def environment(
             kept[name] = value
     paths = [os.path.abspath(path) for path in kept.pop("PYTHONPATH", "").split(os.pathsep) if path]
     ours = str(Path(__file__).resolve().parents[2])
-    if ours not in _site_directories() and ours not in paths:
+    if ours not in _site_directories() and ours not in paths and not _is_found_by_python(ours):
         paths.append(ours)
     if paths:
         kept["PYTHONPATH"] = os.pathsep.join(paths)
@@ -298,6 +298,18 @@ def environment(
 
 def _site_directories() -> set[str]:
     return {str(Path(path).resolve()) for path in (*site.getsitepackages(), site.getusersitepackages())}
+
+
+@functools.cache
+def _is_found_by_python(ours: str) -> bool:
+    """Whether a new process imports rainband from the folder `ours` by itself, as it does through a .pth file.
+
+    On PYTHONPATH, that folder would come first, and its other packages would hide those of this environment.
+    """
+    code = "import importlib.util as u, sys; sys.stdout.buffer.write(u.find_spec('rainband').origin.encode())"
+    variables = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+    found = subprocess.run([sys.executable, "-P", "-c", code], env=variables, capture_output=True, check=False)
+    return found.returncode == 0 and Path(found.stdout.decode()).resolve().parents[1] == Path(ours)
 
 
 def found_workers(root: Path) -> Iterator[FoundWorker]:

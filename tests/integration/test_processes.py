@@ -5,9 +5,11 @@ from __future__ import annotations
 import os
 import select
 import signal
+import site
 import socket
 import subprocess
 import sys
+import venv
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -133,6 +135,15 @@ def test_environment_is_an_allow_list(tmp_path: Path, monkeypatch: pytest.Monkey
     assert set(kept) == {"PATH", "HOME", "LC_ALL", "RAINBAND_TOPOLOGY_WORKERS", "PYTHONPATH"}
     assert set(processes.environment(given)) == {*kept, "RAINBAND_SECRET_KEY"}
     assert kept["PYTHONPATH"].split(os.pathsep)[:2] == [str(tmp_path / "lib"), "/abs"]
+
+
+def test_a_rainband_that_a_pth_file_adds_stays_behind_the_packages_of_the_environment(tmp_path: Path) -> None:
+    venv.create(tmp_path, symlinks=True)
+    outer = [str(Path(processes.__file__).parents[2]), *site.getsitepackages()]
+    (next(tmp_path.glob("lib/*/site-packages")) / "outer.pth").write_text("\n".join(outer))
+    code = "from rainband.supervisor.processes import environment; print(environment().get('PYTHONPATH'))"
+    argv = [tmp_path / "bin" / "python", "-P", "-c", code]
+    assert subprocess.run(argv, env={}, capture_output=True, text=True, check=True).stdout == "None\n"
 
 
 def test_started_processes_import_this_very_rainband(tmp_path: Path) -> None:
