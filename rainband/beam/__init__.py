@@ -16,6 +16,9 @@ A bundle and a call on a thread cost far more than an element. So tuples carry m
 64 *lanes* of Beam's keys, and one timer serves all keys of a lane that are due (`agenda.py`). What grows is stored in
 small pages, so that checkpoints and the memory budget handle it piece by piece. A failure never becomes a dead letter,
 because the watermark would go on and a wrong result be written.
+
+Keys are compared as bytes, so the submit fixes the bytes that stand for each class in a key (`key_classes`). It writes
+them into the plan, with the place of each side input, and the next update continues from there (`updates`).
 """
 
 from __future__ import annotations

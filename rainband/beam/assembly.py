@@ -27,7 +27,7 @@ from rainband.beam.scripted import Scripted
 from rainband.beam.splittable import Splittable
 from rainband.beam.stages import METRICS, TEST_CLOCK, Job, Kind, Route, Stage
 from rainband.beam.stateful import Stateful
-from rainband.beam.stateless import Impulse, Stateless
+from rainband.beam.stateless import Impulse, Stateless, Vacancy
 from rainband.beam.triggers import BatchTriggers, Triggers
 
 OPERATORS: dict[Kind, type[StageOperator]] = {
@@ -65,7 +65,9 @@ class StageBolt(StatefulBolt, operator=lambda bolt: OPERATORS[bolt.stage.kind](b
         if stage.name == TEST_CLOCK[0]:
             self.outputs[TEST_CLOCK[1]] = FIELDS
         reads_test_clock = job.has_test_stream and stage.kind in (Kind.TRIGGERS, Kind.STATEFUL)
-        self.side_inputs = [side.source for side in stage.sides] + [TEST_CLOCK] * reads_test_clock
+        sources = {side.position: side.source for side in stage.sides}
+        sources |= {position: (f"{stage.name}.side{position}", "default") for position in stage.vacant}
+        self.side_inputs = [source for _, source in sorted(sources.items())] + [TEST_CLOCK] * reads_test_clock
 
     def prepare(self, context: TopologyContext) -> None:
         self.context = context
@@ -125,13 +127,16 @@ def add_stage(builder: TopologyBuilder, stage: Stage, fused: Fused, job: Job, wo
         declared.fields_grouping(component, ["lane"], stream=stream)
     for component, stream in bolt.side_inputs:
         declared.all_grouping(component, stream=stream)
+    # Either all spouts of a bolt have event times or none has, and those that read nothing can do without.
+    reads = [fused.connectors[one.name] for one in fused.stages if one.kind is Kind.SPOUT]
+    is_dated = not reads or any(one.component.event_time is not None for one in reads)
+    for position in stage.vacant:
+        builder.set_spout(bolt.side_inputs[position][0], Vacancy(is_dated))
     if read:
         builder.set_spout(spout, read.component, tasks)
         declared.custom_grouping(spout, SameIndex(), stream=read.stream)
     elif not stage.inputs:
-        # Either all spouts of a bolt have event times or none has, and an Impulse can do without.
-        reads = [fused.connectors[one.name] for one in fused.stages if one.kind is Kind.SPOUT]
-        builder.set_spout(spout, Impulse(not reads or any(one.component.event_time is not None for one in reads)))
+        builder.set_spout(spout, Impulse(is_dated))
         declared.global_grouping(spout)
 
 

@@ -31,6 +31,8 @@ class Bundles:
     def __init__(self, stage: Stage, emit: Callable[..., object], state: object) -> None:
         self.stage, self.send, self.state = stage, emit, state
         self.has_emitted = False  # in the current bundle
+        self.origin = b""
+        """The key of the pane from which the current element stems, if the job tracks origins and there is one."""
         self.descriptor = fn_api.ProcessBundleDescriptor.FromString(stage.descriptor)
         self.factory = BeamTransformFactory(frozenset(), self.descriptor, None, None, None, state, None)
         self.processor: Any = None
@@ -56,14 +58,15 @@ class Bundles:
             self.processor = BundleProcessor(frozenset(), self.descriptor, self.state, None)
             self.ops = self.processor.ops
             for edge in self.stage.edges:
-                self.ops[edge.output].emit = self.emit
-        self.execution, self.has_emitted = ExecutionContext(), False
+                self.ops[edge.output].bundles = self
+        self.execution, self.has_emitted, self.origin = ExecutionContext(), False, b""
         statesampler.set_current_tracker(self.processor.state_sampler)  # through it, metrics find their step
         try:
             for op in reversed(self.ops.values()):
                 op.execution_context = self.execution
                 op.start()
             yield self.ops[HEAD].process
+            self.origin = b""
             for op in self.ops.values():
                 op.finish()
         finally:

@@ -24,9 +24,11 @@ pack: Callable[[object], bytes] = msgspec.msgpack.encode
 unpack: Callable[[bytes], Any] = msgspec.msgpack.decode
 
 
-def row_of(coder: Any, element: Any) -> Any:
+def row_of(coder: Any, element: Any, origin: bytes = b"") -> Any:
     """An element as a row. Beam's coder keeps only milliseconds, so a finer timestamp travels beside it."""
     data = coder.encode(element)
+    if origin:
+        return data, element.timestamp_micros, origin
     return (data, element.timestamp_micros) if element.timestamp_micros % 1000 else data
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pickle
 import re
 from collections import defaultdict
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from apache_beam.internal import pickler
@@ -25,10 +25,11 @@ from rainband.beam import refusals
 from rainband.beam.bundles import HEAD
 from rainband.beam.chunks import LANES
 from rainband.beam.connectors import SINK, SPOUT, connector_of
-from rainband.beam.names import names_of
+from rainband.beam.names import name_of, names_of
 from rainband.beam.outputs import OUTPUT
 from rainband.beam.scripted import script_of, script_of_clock
 from rainband.beam.stages import TEST_CLOCK, Edge, Kind, Route, Side, Stage
+from rainband.beam.updates import Update
 
 GROUP, FLATTEN = urns.primitives.GROUP_BY_KEY.urn, urns.primitives.FLATTEN.urn
 RESHUFFLE, TEST_STREAM = urns.composites.RESHUFFLE.urn, urns.primitives.TEST_STREAM.urn
@@ -78,16 +79,19 @@ class Fusion:
         tagged = {step_of(leaf, tag) for leaf in self.leaves if leaf.spec.urn == TEST_STREAM for tag in leaf.outputs}
         self.names = names_of(steps | tagged)
         self.fused = Fused()
+        self.makers = {made: step_of(leaf, tag) for leaf in self.leaves for tag, made in leaf.outputs.items()}
         self.producers: dict[str, Stage] = {}
         self.transforms: dict[str, list[Any]] = defaultdict(list)
 
-    def run(self) -> Fused:
+    def run(self, update: Update | None = None) -> Fused:
         """Raises Refused."""
         for leaf in self.leaves:
             self.add(leaf)
         if test_streams := [leaf for leaf in self.leaves if leaf.spec.urn == TEST_STREAM]:
             script = script_of_clock(test_streams)
             self.fused.stages.append(Stage(TEST_CLOCK[0], TEST_CLOCK[0], Kind.TEST_STREAM, "", True, script=script))
+        if update is not None:
+            update.fit(self.fused.stages)
         for stage in self.fused.stages:
             stage.descriptor = self.descriptor_of(stage).SerializeToString()
         return self.fused
@@ -97,6 +101,8 @@ class Fusion:
         mains = [collection for tag, collection in sorted(leaf.inputs.items()) if tag not in sides]
         if urn == SINK:
             name, sink = self.names[leaf.unique_name], connector_of(leaf)
+            if name == "late":  # the name of a sink is also that of its stream, and rainband has a stream of this name
+                name = name_of(leaf.unique_name, is_ambiguous=True)
             edge = Edge(name, mains[0], Route.ROW, fields=sink.fields, step=leaf.unique_name)
             self.producers[mains[0]].edges.append(edge)
             self.fused.connectors[name] = sink
@@ -169,6 +175,8 @@ class Fusion:
         for number, (tag, collection) in enumerate(sorted(sides.items())):
             producer, stream = self.producers[collection], f"{stage.name}.side{number}"
             side = self.side_of(tag, collection, (producer.name, stream), payload.side_inputs[tag])
+            layout = f"{self.window_text(collection)} and {self.coder_of(collection)}"
+            side = replace(side, step=self.makers[collection], layout=layout, slot=tag)
             producer.edges.append(Edge(stream, collection, Route.SIDE, side=side))
             stage.sides.append(side)
         return stage
@@ -209,13 +217,19 @@ class Fusion:
 
     def layout_of(self, stage: Stage) -> dict[str, str]:
         """What the state of a stage depends on. An update that changes it is refused."""
-        windows = self.windowing_of(stage.input).windowfn
-        sizes = [f"{float(size):g}" for _, size in sorted(vars(windows).items()) if hasattr(size, "micros")]
         return {
             "kind": f"{'unbounded' if stage.is_endless else 'bounded'} {stage.kind.name.lower()}",
-            "window": f"{type(windows).__name__}({', '.join(sizes)})",
-            "coder": self.coder_text(self.components.pcollections[stage.input].coder_id),
+            "window": self.window_text(stage.input),
+            "coder": self.coder_of(stage.input),
         }
+
+    def window_text(self, collection: str) -> str:
+        windows = self.windowing_of(collection).windowfn
+        sizes = [f"{float(size):g}" for _, size in sorted(vars(windows).items()) if hasattr(size, "micros")]
+        return f"{type(windows).__name__}({', '.join(sizes)})"
+
+    def coder_of(self, collection: str) -> str:
+        return self.coder_text(self.components.pcollections[collection].coder_id)
 
     def state_of(self, spec: Any) -> str:
         inner = getattr(spec, spec.WhichOneof("spec"))
@@ -250,5 +264,5 @@ class Fusion:
 
 
 def step_of(leaf: Any, tag: str) -> str:
-    """Each output of a TestStream is a step of its own."""
+    """Each of several outputs, such as those of a TestStream, counts as a step of its own."""
     return f"{leaf.unique_name}/{tag}" if len(leaf.outputs) > 1 else str(leaf.unique_name)

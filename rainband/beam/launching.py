@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import gc
 import os
-import sys
 import tempfile
-from collections.abc import Mapping, Sequence
+import zipfile
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,14 +23,16 @@ from rainband import (
     TopologyNotFound,
     UsageError,
 )
-from rainband.beam.names import name_of, readable
-from rainband.beam.stages import BUDGET, Stage
+from rainband.beam.stages import BUDGET
+from rainband.beam.updates import Update
+from rainband.checkpoints.parts import part_records
 from rainband.config.options import COMPONENT, TOPOLOGY
 from rainband.config.settings import select_scopes
 from rainband.config.sources import read_settings
 from rainband.messaging.keys import cluster_keys
-from rainband.packaging.located import is_installed
+from rainband.packaging.bundle import import_root
 from rainband.packaging.requirements import as_uploaded, read_requirements
+from rainband.topology.plan import Plan
 from rainband.worker.worker import GC_THRESHOLDS
 
 
@@ -46,9 +49,15 @@ def settings_of(texts: Sequence[str], workers: int | None) -> tuple[dict[str, An
 
 
 def project_folder() -> Path | None:
-    """That of the script, unless the program is an installed module or has no file."""
-    script = getattr(sys.modules["__main__"], "__file__", None)
-    return Path(script).resolve().parent if script and not is_installed(Path(script).resolve()) else None
+    """The folder of the script, or the one above its package. None if the program is installed or has no file."""
+    root = import_root("__main__")
+    # A file that is started by its path belongs to the package around it only if that was imported.
+    above = root
+    while above is not None and (above / "__init__.py").is_file():
+        above, package = above.parent, above.name
+        if import_root(package) == above:
+            return above
+    return root
 
 
 def pinned_requirements(file: str) -> list[str]:
@@ -76,9 +85,30 @@ def connect(nimbus: str, config: Config) -> Client:
     return Client(*nimbus.split(","), keys=keys, timeout_s=timeout_s)
 
 
-def submit(client: Client, topology: Topology, stages: Sequence[Stage], update: Mapping[str, str] | None) -> Running:
-    """Start it on a cluster. With `update`, which maps old step names to new ones, it replaces the running job."""
-    changes = {} if update is None else state_changes(client, topology, stages, update)
+def update_of(client: Client, name: str, mapping: Mapping[str, str]) -> Update:
+    """For the running job `name`. Raises UsageError if there is none."""
+    try:
+        running = client.topology(name)
+        plan = Plan.decode(running.summary().plan)
+    except TopologyNotFound:
+        raise UsageError(f"there is no job {name} to update", "Check --job_name, or remove --update") from None
+    return Update(plan.components, mapping, partial(stored_rows, running, plan))
+
+
+def stored_rows(running: Running, plan: Plan) -> Iterator[tuple[str, str]]:
+    """The rows of a savepoint as text, each with its component. Beam's keys are in the names of records."""
+    with tempfile.TemporaryDirectory() as folder:
+        savepoint = running.savepoint(Path(folder, "savepoint"))
+        saved = Plan.decode(savepoint.plan) if savepoint.plan else plan
+        with zipfile.ZipFile(Path(folder, "savepoint")) as files:
+            for part in savepoint.parts:
+                for task, _, rows in part_records(part, files.read):
+                    yield saved.component_of[task], repr(rows)
+
+
+def submit(client: Client, topology: Topology, update: Update | None) -> Running:
+    """Start it on a cluster. With `update`, it replaces the running job."""
+    changes = {} if update is None else update.state_changes(topology.components)
     with tempfile.TemporaryDirectory() as empty:
         try:
             return client.submit(topology, replace=update is not None, project=project_folder() or empty, **changes)
@@ -90,24 +120,3 @@ def submit(client: Client, topology: Topology, stages: Sequence[Stage], update: 
                 raise
             fix = 'Undo that, or use --transform_name_mapping: {"Old": "New"} renames a step, {"Old": ""} drops it'
             raise Refused(refusal.message, fix) from None
-
-
-def state_changes(
-    client: Client, topology: Topology, stages: Sequence[Stage], mapping: Mapping[str, str]
-) -> dict[str, Any]:
-    """The state to rename and to drop. A step that is mapped to "" was removed, with all steps inside it."""
-    try:
-        old = set(client.topology(topology.name).statistics().components)
-    except TopologyNotFound:
-        raise UsageError(f"there is no job {topology.name} to update", "Check --job_name, or remove --update") from None
-    renamed: dict[str, str] = {}
-    gone = old - set(topology.components)
-    for before, now in mapping.items():
-        for stage in stages:
-            if now and f"{stage.step}/".startswith(f"{now}/"):
-                was = name_of(before + stage.step.removeprefix(now))
-                renamed |= {was + end: stage.name + end for end in ("", ".spout") if was + end in old}
-    # A long name has lost its middle, so only its beginning can be compared.
-    removed = tuple([f"{readable(before)}."[:23] for before, now in mapping.items() if not now])
-    dropped = [name for name in sorted(gone - set(renamed)) if f"{name}.".startswith(removed)]
-    return {"rename_state": renamed, "drop_state": dropped}

@@ -5,14 +5,16 @@ from __future__ import annotations
 import math
 import secrets
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from typing import Any
 
 from rainband import FailTopology, Operator, Scope, Tuple
 from rainband.beam.bundles import Bundles, log
+from rainband.beam.chunks import elements_of
+from rainband.beam.failures import Cancelled, user_frames_first
 from rainband.beam.metrics import LATE, update_of
 from rainband.beam.records import Name, Records
-from rainband.beam.session import enter_session
+from rainband.beam.session import enter_session, notices
 from rainband.beam.stages import BUDGET, METRICS, TEST_CLOCK, Job, Stage
 from rainband.beam.times import just_before, micros_of
 
@@ -76,17 +78,21 @@ class StageOperator(Operator):
     @contextmanager
     def call(self) -> Iterator[None]:
         """One call of the bolt. DoFns that have raised are never used again. In this process, the job fails at once."""
-        self.late = 0
+        self.late, failures = 0, self.job.failures
         try:
-            if not self.has_started:
-                self.start()
-                self.has_started = True
-            yield
+            with user_frames_first(), nullcontext() if failures is None else failures.cancellable():
+                if not self.has_started:
+                    self.start()
+                    self.has_started = True
+                yield
+        except Cancelled:
+            self.close()
+            raise FailTopology("the job was cancelled") from None
         except BaseException as error:
             self.close()
-            if self.job.failures is None:
+            if failures is None:
                 raise
-            self.job.failures.append(error)
+            failures.append(error)
             raise FailTopology(f"{type(error).__name__}: {error}") from error
         if self.late:
             self.bolt.emit([[update_of(self.stage.step, "rainband", LATE, self.late)]], stream=METRICS)
@@ -100,8 +106,13 @@ class StageOperator(Operator):
     @contextmanager
     def bundle(self) -> Iterator[Callable[[Any], None]]:
         """A bundle inside the current call. It yields the function that takes the elements."""
-        with self.bundles.open() as process:
-            yield process
+        is_first = self.bundles.processor is None
+        try:
+            with self.bundles.open() as process:
+                yield process
+        finally:
+            for text in notices(self.job, is_first) if self.job.failures is None else ():
+                self.bolt.context.report_notice(text)
         self.bolt.context.count_rows(emitted=self.bundles.take_more_rows())
         if updates := self.bundles.take_metrics():
             self.bolt.emit([updates], stream=METRICS)
@@ -115,11 +126,20 @@ class StageOperator(Operator):
             for element in elements:
                 process(element)
 
-    def drop_late(self, value: object, window: Any) -> None:
+    def elements_in(self, coder: Any, rows: Iterable[Any], path: bytes = b"") -> Iterator[Any]:
+        """The elements of the rows. While each is processed, the bundle has its origin, with `path` in front."""
+        if not self.job.tracks_origins:
+            yield from elements_of(coder, rows)
+            return
+        for row in rows:
+            self.bundles.origin = path + row[2] if type(row) is not bytes and len(row) > 2 else b""
+            yield from elements_of(coder, [row])
+
+    def drop_late(self, value: object, window: Any, reason: str = "") -> None:
         """Beam drops an element whose window has expired. It is counted, and stored as a late row."""
         self.late += 1
         late_by_s = min(1e12, max(0.0, self.scope.clock - window.end.micros / 1e6))
-        reason = f"its window {window} had expired in '{self.stage.step}'"
+        reason = reason or f"its window {window} had expired in '{self.stage.step}'"
         self.bolt.context.late([repr(value)], reason, fields=["element"], late_by_s=late_by_s)
 
     def watermark(self) -> int:

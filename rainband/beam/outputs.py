@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import pickle
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 from zlib import crc32
 
@@ -19,6 +19,7 @@ from apache_beam.utils.timestamp import Timestamp
 from apache_beam.utils.windowed_value import PaneInfoTiming
 
 from rainband import UsageError, ValueRefused
+from rainband.beam.bundles import Bundles
 from rainband.beam.chunks import CHUNK_BYTES, pack, row_of
 from rainband.beam.stages import Edge, Route
 from rainband.groupings.bucket_keys import bucket_key
@@ -32,7 +33,7 @@ DATES_S = 2e11  # Beam's first and last timestamps are beyond all dates
 class Output(Operation):  # type: ignore[misc]
     """Collects the elements of an edge, and emits them when a chunk is full or the bundle ends."""
 
-    emit: Callable[..., object]
+    bundles: Bundles
 
     def __init__(self, factory: Any, edge: Edge) -> None:
         super().__init__(NameContext(edge.output, edge.output), None, factory.counter_factory, factory.state_sampler)
@@ -58,7 +59,7 @@ class Output(Operation):  # type: ignore[misc]
     def send(self, lane: int, window: bytes, groups: list[Any]) -> None:
         count = sum([len(group[-1]) for group in groups])
         self.more_rows += count - 1
-        self.emit([bucket_key(lane), window, count, pack(groups)], stream=self.edge.stream)
+        self.bundles.emit([bucket_key(lane), window, count, pack(groups)], stream=self.edge.stream)
 
     def send_by_key(self, groups: Iterable[tuple[bytes, bytes, list[Any]]], window: bytes = b"") -> None:
         lanes = self.edge.lanes
@@ -76,7 +77,7 @@ class InTurn(Output):
     turn = 0
 
     def process(self, element: Any) -> None:
-        row = row_of(self.whole, element)
+        row = row_of(self.whole, element, self.bundles.origin)
         self.groups[None].append(row)
         self.size += len(row if type(row) is bytes else row[0])
         if self.size > CHUNK_BYTES:
@@ -122,7 +123,7 @@ class ByKey(Output):
             key, _ = element.value
         except (TypeError, ValueError):
             raise not_a_pair(self.edge, element) from None
-        row = row_of(self.whole, element)
+        row = row_of(self.whole, element, self.bundles.origin)
         self.groups[self.encode_key(key)].append(row)
         self.size += len(row if type(row) is bytes else row[0])
         if self.size > CHUNK_BYTES:
@@ -185,7 +186,7 @@ class Values(ByKey):
 
 
 class ToSide(Output):
-    """Its groups also have a *version*, by which the receiver knows the values that a later pane replaces."""
+    """Its groups also have an origin and a *version*, by which the receiver knows what a later pane replaces."""
 
     def __init__(self, factory: Any, edge: Edge) -> None:
         super().__init__(factory, edge)
@@ -195,22 +196,23 @@ class ToSide(Output):
         self.discards = self.windowing.accumulation_mode == AccumulationMode.DISCARDING
 
     def process(self, element: Any) -> None:
-        key, version, row = b"", 0, self.encode_value(element.value)
+        origin, key, version, row = b"", b"", 0, self.encode_value(element.value)
         if self.side.replaces and element.pane_info.timing != PaneInfoTiming.UNKNOWN:
-            version = element.pane_info.index
+            origin, version = b"" if self.side.is_single else self.bundles.origin, element.pane_info.index
             if self.side.by_key:
                 key = self.coder.key_coder().get_impl().encode_nested(element.value[0])
         elif self.side.replaces and self.discards:  # no GroupByKey has made panes, so each timestamp is one
             version = element.timestamp_micros
         for window in element.windows:
-            self.groups[key, window, version].append(row)
+            self.groups[origin, key, window, version].append(row)
         self.size += len(row) + ROW_BYTES
         if self.size > CHUNK_BYTES:
             self.finish()
 
     def flush(self) -> None:
         encode = self.coder.window_coder.get_impl().encode
-        self.send(0, b"", [(key, encode(one), version, rows) for (key, one, version), rows in self.groups.items()])
+        groups = self.groups.items()
+        self.send(0, b"", [(origin, key, encode(one), version, rows) for (origin, key, one, version), rows in groups])
 
 
 class Rows(Output):
@@ -220,7 +222,7 @@ class Rows(Output):
         found, time = self.values_of(element.value), element.timestamp_micros / 1e6
         try:
             values = [value.to_utc_datetime(has_tz=True) if isinstance(value, Timestamp) else value for value in found]
-            self.emit(values, stream=self.edge.stream, time=time if abs(time) < DATES_S else None)
+            self.bundles.emit(values, stream=self.edge.stream, time=time if abs(time) < DATES_S else None)
         except (OverflowError, ValueRefused) as error:
             raise UsageError(f"'{self.edge.step}' cannot write {element.value!r:.200}: {error}") from None
 

@@ -39,7 +39,7 @@ class ParDo(StageOperator):
         self.whole = self.coder.get_impl()
         self.lateness: int = self.bundles.windowing_of(self.stage.head).allowed_lateness.micros
         self.sides = Sides(self)
-        self.may_wait = bool(self.stage.sides) or self.stage.needs_stable_input
+        self.may_wait = bool(self.stage.sides or self.stage.vacant) or self.stage.needs_stable_input
         self.removes_sides = self.stage.is_endless and not (self.sides.are_global or self.stage.kind is Kind.SPLITTABLE)
         self.horizon = MIN  # no element that is on time reads a side window that ends before it
         self.next_horizon = MIN, 0.0  # with the real time from which it applies
@@ -56,7 +56,7 @@ class ParDo(StageOperator):
 
     def accept(self, work: Iterable[Work]) -> None:
         """Process elements that need not wait."""
-        self.run(element for _, groups in work for group in groups for element in elements_of(self.whole, group[2]))
+        self.run(self.elements_in(self.whole, (row for _, groups in work for group in groups for row in group[2])))
 
     def blocking_get(self, state_key: Any, coder: Any) -> Iterable[Any]:
         """Beam reads side inputs through this method of its state handler."""
@@ -71,7 +71,7 @@ class ParDo(StageOperator):
         for tup in tups:
             if (tup.component, tup.stream) in self.stage.inputs:
                 self.scope.select(tup)
-                ready += [(tup, groups) for groups in self.admit(unpack(tup["chunk"]))]
+                ready += [(tup, groups) for groups in self.admit(unpack(tup["chunk"]), micros_of(self.scope.clock))]
         if ready:
             self.accept(ready)
 
@@ -93,8 +93,8 @@ class ParDo(StageOperator):
         elif self.scope.now() >= self.next_horizon[1]:
             self.horizon, self.next_horizon = self.next_horizon[0], (horizon, self.scope.now() + GRACE_S)
 
-    def admit(self, groups: list[Group]) -> Iterator[list[Group]]:
-        """Yield the groups that can be processed now, and put the others into their queues."""
+    def admit(self, groups: list[Group], clock: int) -> Iterator[list[Group]]:
+        """Yield the groups that can be processed now. Queue the others, with a hold that is not before `clock`."""
         if not self.may_wait:
             yield groups
             return
@@ -108,7 +108,7 @@ class ParDo(StageOperator):
                 continue
             was_empty = not queue.size
             queue.append(pack(found))
-            self.hold(name, max(earliest, micros_of(self.scope.clock)) if stage.is_endless else MIN)
+            self.hold(name, max(earliest, clock) if stage.is_endless else MIN)
             if stage.gathers and queue.size < FILE_BYTES:
                 self.scope.set_timer(LAST_S, name)
             elif was_empty or stage.gathers:
@@ -122,7 +122,7 @@ class ParDo(StageOperator):
         rows: dict[Need, dict[bytes, list[Any]]] = defaultdict(lambda: defaultdict(list))
         earliest: dict[Need, int] = {}
         for key, _, encoded in groups:
-            for element in chain.from_iterable(map(in_each_window, elements_of(self.whole, encoded))):
+            for element in chain.from_iterable(map(in_each_window, self.elements_in(self.whole, encoded))):
                 window = element.windows[0]
                 need = needs.get(window) or needs.setdefault(window, self.sides.need_of(window))
                 if self.sides.is_removed(need):
@@ -130,7 +130,7 @@ class ParDo(StageOperator):
                     continue
                 if element.pane_info.index > 0:
                     check_later_pane(self.stage.step, window)
-                rows[need][key].append(row_of(self.whole, element))
+                rows[need][key].append(row_of(self.whole, element, self.bundles.origin))
                 earliest[need] = min(element.timestamp_micros, earliest.get(need, element.timestamp_micros))
         return {need: ([(key, b"", found) for key, found in rows[need].items()], earliest[need]) for need in rows}
 
@@ -157,6 +157,8 @@ class ParDo(StageOperator):
             self.move_horizon()
         elif name[0] == "drain":
             self.drain(name[1])
+        elif not self.sides.is_current(name[1]):
+            self.drain(name)
         elif missing := self.sides.missing(name[1]):
             self.sides.wake_when_ready(*missing, name)
         elif self.stage.needs_stable_input:
@@ -165,19 +167,29 @@ class ParDo(StageOperator):
             self.drain(name)
 
     def drain(self, name: Name) -> None:
-        if missing := self.sides.missing(name[1]):  # after a restart, the clocks of side inputs begin again
+        is_current = self.sides.is_current(name[1])
+        if missing := is_current and self.sides.missing(name[1]):  # after a restart, their clocks begin again
             self.sides.wake_when_ready(*missing, ("drain", name))
             return
         queue = Queue(self.records, name)
         if not queue.size:
             return
         chunks = map(unpack, queue.pop(FILE_BYTES if self.stage.gathers else BUNDLE_BYTES))
-        if self.sides.is_removed(name[1]):
-            for element in elements_of(self.whole, [row for chunk in chunks for group in chunk for row in group[2]]):
-                self.drop_late(element.value, element.windows[0])
+        if not is_current:
+            hold = dict(self.records.note(WAITING))[name]
+            self.accept([(None, groups) for chunk in chunks for groups in self.admit(chunk, hold)])
+        elif self.sides.is_removed(name[1]):
+            self.give_up_waiting([row for chunk in chunks for group in chunk for row in group[2]])
         else:
             self.accept((None, chunk) for chunk in chunks)
         if queue.size:
             self.scope.set_real_timer(self.scope.now(), ("drain", name))
         else:
             self.hold(name, None)
+
+    def give_up_waiting(self, rows: list[Any]) -> None:
+        """For elements whose task was more than GRACE_S behind the first one when an update copied its side inputs."""
+        reason = f"an update removed its side input while it waited in '{self.stage.step}'"
+        for element in elements_of(self.whole, rows):
+            self.drop_late(element.value, element.windows[0], reason)
+        self.bolt.context.report_degraded(f"an update has made elements late that waited in '{self.stage.step}'")

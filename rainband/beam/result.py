@@ -12,8 +12,9 @@ from apache_beam.runners.runner import PipelineResult, PipelineState
 
 from rainband import NotReached, Refused, Running, TopologyFailed, TopologyNotFound
 from rainband.beam.bundles import log
+from rainband.beam.failures import Failures
 from rainband.beam.metrics import LATE, Totals
-from rainband.beam.stages import METRICS, Failures
+from rainband.beam.stages import METRICS
 
 
 class RainbandResult(PipelineResult):  # type: ignore[misc]
@@ -29,7 +30,7 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         super().__init__(PipelineState.RUNNING if running else PipelineState.DONE)
         self.running = running
         self._resources, self._failures, self._is_endless = resources, failures, is_endless
-        self._version = running.versions()[-1].number if running and failures is None else 0
+        self._version = running.versions()[-1] if running and failures is None else None
         self._totals: dict[str, bytes] = {}
         self._error: BaseException | None = None
         self._errors, self._topology_id = 0, ""
@@ -45,7 +46,7 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         """Wait for the end, or for `duration` milliseconds, and return the state.
 
         If the job fails in this process, it raises the error of the step. On a cluster it raises TopologyFailed, with
-        the step and the traceback.
+        the step and the traceback. It also does if somebody else kills the job, or updates a bounded one.
         """
         pause_s, is_batch_here = 0.01, self._failures is not None and not self._is_endless
         try:
@@ -90,9 +91,12 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         try:
             found = running.wait_until(self._has_ended, timeout_s)
             if self._was_updated():
+                if not self._is_endless:
+                    self._error = unfinished(running.name, "was replaced by another job")
                 self._end(PipelineState.UPDATED)
             elif found.drained:
                 self._warn_of_late_elements()
+                self._show_errors()
                 self._end(PipelineState.DONE, remove=True)
             else:
                 errors = [error.traceback or error.error for error in running.errors()]
@@ -100,6 +104,7 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         except NotReached:
             return
         except TopologyNotFound:
+            self._error = unfinished(running.name, "was killed")
             self._end(PipelineState.CANCELLED)
         except TopologyFailed as failure:
             stays = self._is_endless and self._failures is None
@@ -112,9 +117,7 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         assert self.running is not None
         if not self._failures and statistics.errors + statistics.restarts > self._errors:
             self._errors = statistics.errors + statistics.restarts
-            for text in {f"{error.component}: {error.error}" for error in self.running.errors()} - self._shown:
-                self._shown.add(text)
-                log.warning("%s", text)
+            self._show_errors()
         if statistics.topology_id != self._topology_id:  # by an update, or only by a rebalance
             if self._was_updated():
                 return True
@@ -123,9 +126,21 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         cannot_start = self._failures is not None and statistics.restarts > 0
         return bool(statistics.drained or cannot_start)
 
+    def _show_errors(self) -> None:
+        """Log the errors and notices that are new."""
+        assert self.running is not None
+        for text in {f"{error.component}: {error.error}" for error in self.running.errors()} - self._shown:
+            self._shown.add(text)
+            log.warning("%s", text)
+
     def _was_updated(self) -> bool:
         assert self.running is not None
-        return self._failures is None and self.running.versions()[-1].number != self._version
+        if self._version is None:
+            return False
+        now = self.running.versions()[-1]
+        if now.number <= self._version.number and now.code != self._version.code:
+            raise TopologyNotFound(f"another job has the name {self.running.name} now")
+        return now.number != self._version.number
 
     def _warn_of_late_elements(self) -> None:
         for found in self.metrics().query(MetricsFilter().with_namespace("rainband").with_name(LATE))["counters"]:
@@ -136,3 +151,7 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         with self._resources, suppress(TopologyNotFound):
             if remove and self.running is not None and self._failures is None:
                 self.running.kill(wait_s=0)
+
+
+def unfinished(name: str, why: str) -> TopologyFailed:
+    return TopologyFailed(f"{name} {why} before it had finished", "Do not rely on its output")

@@ -6,6 +6,7 @@ import re
 import secrets
 import sys
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,12 +18,15 @@ from rainband import Refused, UsageError
 from rainband.beam import launching
 from rainband.beam.assembly import topology_of
 from rainband.beam.bundles import log
-from rainband.beam.files import prepare_sink
+from rainband.beam.failures import Failures
+from rainband.beam.files import prepare_for_cluster, prepare_panes
 from rainband.beam.fusion import Fused, Fusion
+from rainband.beam.key_classes import key_classes
 from rainband.beam.refusals import check_applied
 from rainband.beam.result import RainbandResult
-from rainband.beam.session import plain_options, save_session
-from rainband.beam.stages import Failures, Job, Kind
+from rainband.beam.session import imported_versions, plain_options, save_session
+from rainband.beam.stages import Job, Kind
+from rainband.beam.updates import Update, note_for_updates
 
 
 class RainbandOptions(PipelineOptions):  # type: ignore[misc]
@@ -47,8 +51,9 @@ class RainbandRunner(PipelineRunner):  # type: ignore[misc]
 
     def apply(self, transform: Any, input: Any, options: Any) -> Any:  # noqa: A002
         check_applied(transform)
+        prepare_panes(transform, input)
         if options.view_as(RainbandOptions).rainband_nimbus:
-            prepare_sink(transform)
+            prepare_for_cluster(transform)
         return super().apply(transform, input, options)
 
     def default_environment(self, options: Any) -> Any:
@@ -61,22 +66,30 @@ class RainbandRunner(PipelineRunner):  # type: ignore[misc]
         settings, config = launching.settings_of([texts] if isinstance(texts, str) else texts, own.rainband_workers)
         # Before Beam 2.64, a Reshuffle pickled its elements, which its expansion still does on request.
         keeps_reshuffle = not options.is_compat_version_prior_to("2.64.0")
-        fused = Fusion(pipeline, settings["topology.workers"], not nimbus, keeps_reshuffle).run()
-        if not fused.stages:
-            return RainbandResult(None, ExitStack(), None, False)
-        if nimbus and (file := options.view_as(SetupOptions).requirements_file):
-            settings["topology.requirements"] = launching.pinned_requirements(file)
-        job = job_of(fused, options)
-        topology = topology_of(cloud.job_name or automatic_name(), fused, job, settings)
-        is_endless = any(stage.emits_endlessly for stage in fused.stages)
+        fusion = Fusion(pipeline, settings["topology.workers"], not nimbus, keeps_reshuffle)
+        name, update = cloud.job_name or automatic_name(), None
         with ExitStack() as resources:
-            if nimbus:
-                client = resources.enter_context(launching.connect(nimbus, config))
-                update = (cloud.transform_name_mapping or {}) if cloud.update else None
-                running = launching.submit(client, topology, fused.stages, update)
+            client = resources.enter_context(launching.connect(nimbus, config)) if nimbus else None
+            if client is not None and cloud.update:
+                update = launching.update_of(client, name, cloud.transform_name_mapping or {})
+            fused = fusion.run(update)
+            if not fused.stages:
+                return RainbandResult(None, ExitStack(), None, False)
+            if nimbus and (file := options.view_as(SetupOptions).requirements_file):
+                settings["topology.requirements"] = launching.pinned_requirements(file)
+            job = job_of(fused, options, update)
+            note_for_updates(fused.stages, job.key_classes)
+            topology = topology_of(name, fused, job, settings)
+            if client is not None:
+                running = launching.submit(client, topology, update)
                 log.info("submitted %s; to watch it: rainband monitor %s", running.name, running.name)
             else:
                 running = launching.start_here(resources, topology, settings, job.has_test_stream)
+            for text in dict.fromkeys(update.warnings if update else ()):
+                log.warning("%s", text)
+            if job.failures is not None:
+                resources.callback(job.failures.cancel)  # first, because the cluster waits for its bundles
+            is_endless = any(stage.emits_endlessly for stage in fused.stages)
             result = RainbandResult(running, resources.pop_all(), job.failures, is_endless)
         must_end = job.has_test_stream or not (is_endless or options.view_as(StandardOptions).no_wait_until_finish)
         if not nimbus and must_end:  # as Beam's local runners do, on which many programs rely
@@ -95,16 +108,28 @@ def check_options(options: Any) -> None:
         raise Refused(what, "The script's folder is uploaded anyway. List other packages in --requirements_file")
 
 
-def job_of(fused: Fused, options: Any) -> Job:
-    """What all stages need to know of the options and of each other."""
-    is_local = not options.view_as(RainbandOptions).rainband_nimbus
-    return Job(
+def job_of(fused: Fused, options: Any, update: Update | None) -> Job:
+    """What all stages need to know of the options and of each other. Raises Refused."""
+    sides = [side for stage in fused.stages for side in stage.sides]
+    job = Job(
         options=plain_options(options),
-        session={} if is_local else save_session(options),
-        failures=Failures() if is_local else None,
+        session={},
+        failures=Failures(),
         has_test_stream=any(stage.kind is Kind.TEST_STREAM for stage in fused.stages),
         reshuffle_keeps_panes=not options.is_compat_version_prior_to("2.65.0"),
-        has_changing_sides=any(side.is_eager for stage in fused.stages for side in stage.sides),
+        has_changing_sides=any(side.is_eager for side in sides),
+        tracks_origins=any(side.replaces and not side.is_single for side in sides),
+    )
+    if not options.view_as(RainbandOptions).rainband_nimbus:
+        return job
+    session, classes = save_session(options), key_classes(launching.project_folder())
+    return replace(
+        job,
+        session=session,
+        failures=None,
+        key_classes=tuple(update.keep_forms(classes) if update else classes),
+        folder=str(Path.cwd()),
+        versions=tuple(imported_versions().items()),
     )
 
 

@@ -1,10 +1,15 @@
-"""A pipeline as data: its stages, the edges between them, and what all of them share."""
+"""A pipeline as data: its stages, the edges between them, and what all of them share.
+
+A running job has these objects as pickles. So a field that is added needs a plain default.
+"""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Any
+
+from rainband.beam.failures import Failures
 
 BUDGET = "topology.state.memory.mb"
 METRICS = "metrics"
@@ -54,8 +59,18 @@ class Side:
     replaces: bool = False
     """Whether a later pane replaces the earlier ones."""
     by_key: bool = False
-    """Whether a pane replaces only the values of its own key."""
+    """Whether its elements are pairs."""
     is_single: bool = False
+    step: str = ""
+    """The step that makes it, followed by the tag if that step has several outputs."""
+    layout: str = ""
+    slot: str = ""
+    """The name under which its values are stored. Beam's `tag` is a position, which an update may change."""
+
+    @property
+    def position(self) -> int:
+        """Its place among the side inputs of the bolt, to which stored timers refer."""
+        return int(self.source[1].rpartition(".side")[2])
 
 
 @dataclass(frozen=True)
@@ -89,6 +104,8 @@ class Stage:
     inputs: dict[tuple[str, str], str] = field(default_factory=dict)
     """The collection of each main input, by component and stream."""
     sides: list[Side] = field(default_factory=list)
+    vacant: tuple[int, ...] = ()
+    """The positions of the side inputs that updates have removed."""
     edges: list[Edge] = field(default_factory=list)
     descriptor: bytes = b""
     """Its transforms, as Beam's ProcessBundleDescriptor."""
@@ -110,11 +127,13 @@ class Stage:
         return next(iter(self.inputs.values()))
 
 
-class Failures(list[BaseException]):
-    """The errors of a job that runs in this process. The copies that its tasks get are the same list."""
+@dataclass(frozen=True)
+class KeyClass:
+    """A class that keys may have. `form` stands for it in an encoded key. `pickle` is empty if it can be imported."""
 
-    def __deepcopy__(self, memo: object) -> Failures:
-        return self
+    name: str
+    form: bytes
+    pickle: bytes
 
 
 @dataclass(frozen=True)
@@ -128,3 +147,10 @@ class Job:
     has_changing_sides: bool
     reshuffle_keeps_panes: bool
     """It does, unless --update_compatibility_version asks for the behaviour of an older Beam."""
+    tracks_origins: bool = False
+    """Whether elements carry their origin, the key of the pane from which they stem."""
+    key_classes: tuple[KeyClass, ...] = ()
+    folder: str = ""
+    """On a cluster, the working directory of the script."""
+    versions: tuple[tuple[str, str], ...] = ()
+    """On a cluster, the version of each package that the script has imported."""

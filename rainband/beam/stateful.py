@@ -15,7 +15,7 @@ from apache_beam.utils.timestamp import Timestamp
 
 from rainband import Tuple
 from rainband.beam.agenda import AGENDA, Agenda, Due
-from rainband.beam.chunks import elements_of, in_each_window, pack
+from rainband.beam.chunks import in_each_window, pack
 from rainband.beam.pardo import ParDo, Work
 from rainband.beam.records import Name
 from rainband.beam.times import MAX, expiry_of
@@ -99,7 +99,7 @@ class Stateful(ParDo):
                 for self.key, _, rows in groups:
                     if tup is not None:
                         self.tuples[self.key] = tup
-                    elements = elements_of(self.whole, rows)
+                    elements = self.elements_in(self.whole, rows)
                     for element in self.on_time(elements, watermark) if self.expires else elements:
                         process(element)
                     self.save_cells()

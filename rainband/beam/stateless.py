@@ -8,8 +8,8 @@ from typing import Any
 from apache_beam.transforms.window import GlobalWindow
 from apache_beam.utils.windowed_value import create
 
-from rainband import ReliableSpout, Tuple
-from rainband.beam.chunks import elements_of, unpack
+from rainband import ReliableSpout, Spout, Tuple
+from rainband.beam.chunks import unpack
 from rainband.beam.operator import StageOperator
 from rainband.beam.stages import Kind
 from rainband.beam.times import MIN, micros_of
@@ -41,8 +41,10 @@ class Stateless(StageOperator):
             collection = self.stage.inputs[tup.component, tup.stream]
             if collection not in self.coders:
                 self.coders[collection] = self.bundles.coder_of(collection).get_impl()
+            # The inputs of a Flatten may have the same keys.
+            path = f"{tup.stream.rpartition('.')[2]}.".encode() if self.stage.kind is Kind.FLATTEN else b""
             for _, _, rows in unpack(tup["chunk"]):
-                yield from elements_of(self.coders[collection], rows)
+                yield from self.elements_in(self.coders[collection], rows, path)
 
 
 class Impulse(ReliableSpout):
@@ -66,6 +68,19 @@ class Impulse(ReliableSpout):
 
     def seek(self, position: bool) -> None:
         self.has_emitted = position
+
+
+class Vacancy(Spout):
+    """Takes the position of a side input that an update has removed. Its end wakes the elements that waited for it."""
+
+    outputs = ("at",)
+
+    def __init__(self, is_dated: bool) -> None:
+        if is_dated:
+            self.event_time = earliest
+
+    def next_tuple(self) -> None:
+        self.finish()
 
 
 def earliest(values: object, stream: str) -> float:

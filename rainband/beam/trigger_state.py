@@ -9,6 +9,7 @@ import msgspec
 from apache_beam.transforms import trigger
 from apache_beam.transforms.timeutil import TimeDomain
 from apache_beam.utils.timestamp import Timestamp
+from apache_beam.utils.windowed_value import PaneInfo, create
 
 from rainband.beam.times import MAX, MIN, expiry_of
 
@@ -44,8 +45,18 @@ class TriggerState(trigger.UnmergedState):  # type: ignore[misc]
         self.watermark, mark = watermark, Timestamp(micros=watermark)
         return list(self.driver.process_elements(self, elements, mark, mark))
 
-    def advance(self, watermark: int, now: int) -> Iterator[Any]:
+    def advance(self, watermark: int, now: int) -> list[Any]:
         """The panes of the timers that are due, and the last ones of the windows that expire."""
+        panes = list(self.due_panes(watermark, now))
+        for window, index in {pane.windows[0]: index for index, pane in enumerate(panes)}.items():
+            # The driver marks a pane as the last one only if the trigger has finished, which most never do.
+            if min(MAX, window.end.micros + self.lateness) <= watermark:
+                pane, info = panes[index], panes[index].pane_info
+                last = PaneInfo(info.is_first, True, info.timing, info.index, info.nonspeculative_index)
+                panes[index] = create(pane.value, pane.timestamp_micros, pane.windows, last)
+        return panes
+
+    def due_panes(self, watermark: int, now: int) -> Iterator[Any]:
         self.watermark, timers = watermark, self.cell.timers
         yield from self.fire(False, watermark)
         for window, numbers in list(self.numbers.items()):

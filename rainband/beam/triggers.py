@@ -18,6 +18,7 @@ from rainband.beam.agenda import Agenda
 from rainband.beam.chunks import Group, elements_of, in_each_window, pack, unpack
 from rainband.beam.grouping import Grouping
 from rainband.beam.records import Name
+from rainband.beam.sides import FROM_KEY
 from rainband.beam.times import MAX, MIN, expiry_of
 from rainband.beam.trigger_state import TriggerCell, TriggerState
 
@@ -108,8 +109,7 @@ class Triggers(BatchTriggers):
                         name = ("cell", key, b"" if window is None else self.window_coder.encode(window))
                         state = self.load(name, window)
                         panes += self.save(name, state, state.add(on_time, watermark))
-        if panes:
-            self.run(panes)
+        self.fire(panes)
 
     def wake(self, name: Name) -> None:
         panes: list[Any] = []
@@ -118,17 +118,25 @@ class Triggers(BatchTriggers):
             state = self.load(cell, None if self.merges else self.window_coder.decode(due.window))
             if state.cell.asked[due.is_real] == due.at:
                 state.cell.asked[due.is_real] = None
-                panes += self.save(cell, state, list(state.advance(due.watermark, due.now)))
-        if panes:
-            self.run(panes)
+                panes += self.save(cell, state, state.advance(due.watermark, due.now))
+        self.fire(panes)
+
+    def fire(self, panes: list[tuple[bytes, Any]]) -> None:
+        if not panes:
+            return
+        with self.bundle() as process:
+            for key, pane in panes:
+                if self.job.tracks_origins:
+                    self.bundles.origin = FROM_KEY + key
+                process(pane.with_value((self.decode_key(key), list(map(self.decode_value, pane.value)))))
 
     def load(self, name: Name, window: Any) -> TriggerState:
         note = self.records.note(name)
         cell = TriggerCell() if note is None else decode_cell(note)
         return TriggerState(self.driver, self.window_coder, cell, window, lambda n: self.records.items((*name, n)))
 
-    def save(self, name: Name, state: TriggerState, panes: list[Any]) -> list[Any]:
-        """Store the cell, and return its panes with their key and their decoded values."""
+    def save(self, name: Name, state: TriggerState, panes: list[Any]) -> list[tuple[bytes, Any]]:
+        """Store the cell, and return its panes with their key."""
         cell = state.saved()
         if state.numbers:
             self.agenda.ask(name[1], name[2], cell.asked, state.wanted())
@@ -141,7 +149,7 @@ class Triggers(BatchTriggers):
             self.scope.release(name)
         if panes and self.combine is not None:
             self.compact(state)
-        return [pane.with_value((self.decode_key(name[1]), list(map(self.decode_value, pane.value)))) for pane in panes]
+        return [(name[1], pane) for pane in panes]
 
     def compact(self, state: TriggerState) -> None:
         """Merge the stored accumulators. Otherwise a running total would keep one for each bundle, for ever."""

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import sqlite3
 import subprocess
@@ -10,14 +11,17 @@ from collections import Counter
 from contextlib import closing, suppress
 from pathlib import Path
 
+import apache_beam as beam
 import pytest
-from beam.pipelines import RUNNER
+from beam.pipelines import RUNNER, pipeline
 
-from rainband import Client
+from rainband import Client, TopologyFailed
+from rainband.beam import launching
 from rainband.supervisor.embedded import EmbeddedCluster
 
 ROOT = Path(__file__).resolve().parents[2]
 VISITS, TOTALS = ROOT / "examples" / "beam" / "visits.py", ROOT / "tests" / "beam" / "jobs" / "totals.py"
+BILLS = TOTALS.with_name("bills.py")
 PATIENCE_S = 200
 
 
@@ -85,6 +89,71 @@ def test_the_manual_shows_that_example():
     assert shown in VISITS.read_text()
 
 
+def test_a_package_with_classes_as_keys_and_relative_paths_gives_beams_results(nimbus, tmp_path):
+    def start_in(name, *flags):
+        (tmp_path / name / "in").mkdir(parents=True)
+        for number in range(3):
+            lines = [f"town{index % 7},{index % 2}\n" for index in range(number, 60)]
+            (tmp_path / name / "in" / f"{number}.csv").write_text("".join(lines))
+        variables = os.environ | {"PYTHONPATH": f"{tmp_path}/code{os.pathsep}{os.environ.get('PYTHONPATH', '')}"}
+        command = [sys.executable, "-P", "-m", "shop.main", *flags]
+        return subprocess.Popen(command, cwd=tmp_path / name, env=variables, stderr=subprocess.PIPE, text=True)
+
+    def results(name, program):
+        log = program.communicate()[1]
+        assert program.returncode == 0, log
+        return Counter(line for file in (tmp_path / name).glob("out/*") for line in file.read_text().splitlines())
+
+    shutil.copytree(TOTALS.with_name("shop"), tmp_path / "code" / "shop")
+    with start_in("beam", "--runner=FnApiRunner") as beams:
+        ours = results("ours", start_in("ours", RUNNER, f"--rainband_nimbus={nimbus}", "--rainband_workers=2"))
+        assert ours == results("beam", beams)
+    assert {"a note", "(Place(town='rome'), 1)", "(<Size.SMALL: 0>, 88)", "('in/0.csv', 480)", "'TOWN0'"} < set(ours)
+
+
+def test_a_job_that_is_killed_fails_its_script(client, nimbus, tmp_path, monkeypatch):
+    monkeypatch.setattr(launching, "project_folder", lambda: None)
+    p = pipeline(f"--rainband_nimbus={nimbus}", "--job_name=job")
+    p | beam.Impulse() | beam.Map(lambda _: __import__("time").sleep(600))
+    result = p.run()
+    client.topology("job").kill(wait_s=0)
+    with pytest.raises(TopologyFailed, match="job was killed before it had finished"):
+        result.wait_until_finish()
+    assert result.state == "CANCELLED"
+
+
+@pytest.mark.slow
+def test_class_keys_side_inputs_and_waiting_elements_outlive_updates(client, nimbus, tmp_path):
+    def order(number):
+        (tmp_path / f"orders{number}.jsonl").write_text("".join(f'{{"name": "u{user}"}}\n' for user in range(20)))
+
+    def bills(number):
+        query = f"select name, sides from bills where count = {number}"
+        running.wait_until(lambda _: len(rows_of(tmp_path / "db", query)) >= 20, PATIENCE_S)
+        found = rows_of(tmp_path / "db", query)
+        assert sorted(name for name, _ in found) == sorted(f"u{user}" for user in range(20))
+        return {sides for _, sides in found}
+
+    order(1)
+    running = start(client, nimbus, BILLS, tmp_path, "name", "prices,endless", "--rainband_workers=2")
+    running.wait_until(lambda now: now.components["Bill"].executed >= 22, PATIENCE_S)
+    changes = "--update", '--transform_name_mapping={"endless": ""}', "--rainband_workers=3"
+    running = start(client, nimbus, BILLS, tmp_path, "name", "levies,prices", *changes)
+    assert bills(1) == {'{"levies": ["levies"], "prices": ["prices"]}'}
+
+    refusal = submit(nimbus, BILLS, tmp_path, "other", "levies,prices", "--update").stderr
+    assert "'Bill' has state for keys of the class __main__.Buyer(name), whose name or fields" in refusal
+    changes = "--update", '--transform_name_mapping={"levies": "", "prices": ""}'
+    running = start(client, nimbus, BILLS, tmp_path, "name", "prices", *changes)
+    order(2)
+    assert bills(2) == {'{"prices": ["prices"]}'}
+
+    running.rollback()  # to a version whose side input 'prices' was replaced by a new reading
+    order(3)
+    with pytest.raises(TopologyFailed, match="an update has deleted the side input 'prices/"):
+        bills(3)
+
+
 @pytest.mark.slow
 def test_state_outlives_a_kill_a_failure_and_updates(client, nimbus, tmp_path):
     def wait_for(step, count):
@@ -105,7 +174,7 @@ def test_state_outlives_a_kill_a_failure_and_updates(client, nimbus, tmp_path):
     failed = submit(nimbus, *renaming("Old", "Broken"))
     assert "the new code is wrong [while running 'Broken']" in failed.stderr
     assert "then run the pipeline with --update --job_name=job" in failed.stderr
-    assert 'totals.py", line' in failed.stderr.partition("TopologyFailed")[2]
+    assert "totals.py" in failed.stderr.partition("TopologyFailed")[2].partition("File ")[2].splitlines()[0]
 
     running = start(client, nimbus, *renaming("Broken", "New"))
     wait_for("New", 50)

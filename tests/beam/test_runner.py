@@ -1,11 +1,14 @@
 """Connectors, options, failures and refusals, in one process."""
 
 import inspect
+import signal
 import sqlite3
+import threading
 import traceback
 from collections import Counter
 from contextlib import closing
 from functools import partial
+from types import SimpleNamespace
 from typing import NamedTuple
 
 import apache_beam as beam
@@ -24,8 +27,10 @@ from apache_beam.utils.timestamp import MIN_TIMESTAMP, Timestamp
 from beam.pipelines import at, collect, pipeline
 
 from rainband import InvalidConfig, InvalidTopology, Refused, Spout, TopologyFailed, UsageError
-from rainband.beam import ReadFromSpout, WriteToSink, grouping
+from rainband.beam import ReadFromSpout, WriteToSink, grouping, session
+from rainband.beam.files import with_pane
 from rainband.beam.names import names_of
+from rainband.beam.paths import resolve
 from rainband.sinks import SqlSink
 from rainband.sources import IterableSpout
 from rainband.topology.streams import NAME
@@ -131,6 +136,94 @@ def test_a_late_pane_does_not_replace_the_files_of_its_window(tmp_path):
     assert [file.read_text() for file in tmp_path.glob("out*")] == ["on time\n"]
 
 
+def test_write_to_files_gives_each_pane_its_own_files(tmp_path):
+    with pipeline() as p:
+        names = collect(with_late_pane(p) | WriteToFiles(str(tmp_path)) | beam.Map(lambda result: result.file_name))
+    assert [(tmp_path / name).read_text() for name in names] == ["on time\n", "late\n"]
+    assert names[1] == f"{names[0]}-pane1"
+    assert with_pane("v1.a/out-00:00:01.5-0.json.gz", 2) == "v1.a/out-00:00:01.5-0-pane2.json.gz"
+
+
+@pytest.mark.parametrize(
+    ("windows", "options", "expected"),
+    [
+        (FixedWindows(10), {}, [True]),
+        (Sessions(10), {}, [True]),
+        (FixedWindows(10), {"trigger": trigger.AfterWatermark(early=trigger.AfterCount(1))}, [False, True]),
+        (FixedWindows(10), {"allowed_lateness": 500}, [False]),
+    ],
+)
+def test_a_pane_after_which_none_can_come_is_the_last(windows, options, expected):
+    def last_of(pairs, name):
+        cut = beam.WindowInto(windows, accumulation_mode=trigger.AccumulationMode.ACCUMULATING, **options)
+        panes = pairs | f"Cut{name}" >> cut | name >> beam.GroupByKey()
+        return collect(panes | f"Last{name}" >> beam.Map(lambda _, pane=beam.DoFn.PaneInfoParam: pane.is_last))
+
+    with pipeline() as p:
+        stream = last_of(p | Stream().add_elements([at(1, ("k", 1))]).advance_watermark_to(100), "Stream")
+        batch = last_of(p | beam.Impulse() | beam.Map(lambda _: at(1, ("k", 1))), "Batch")
+    assert stream == expected
+    assert batch[-1] is True
+
+
+@pytest.mark.parametrize("label", ["late", "default", "dead_letters", "metrics"])
+def test_a_sink_may_have_any_label(label, tmp_path):
+    with pipeline() as p:
+        p | beam.Create([(1,)]) | label >> WriteToSink(SqlSink("t", url=f"sqlite:///{tmp_path}/db"), ["n"])
+    assert rows_of(tmp_path / "db", "select n from t") == [(1,)]
+
+
+def test_ctrl_c_stops_a_job_in_the_middle_of_one_element():
+    def call(number):
+        if number == 3:
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        threading.Event().wait(0.05)
+        return number
+
+    p = pipeline()
+    calls = collect(p | beam.Impulse() | beam.FlatMap(lambda _: range(1000)) | beam.Map(call))
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            p.run()
+    finally:
+        signal.signal(signal.SIGINT, before)
+    assert 3 <= len(calls) < 1000
+
+
+def test_a_relative_path_starts_at_the_scripts_folder_unless_only_the_upload_has_it(tmp_path, monkeypatch):
+    for name in ("script/both", "upload/both", "upload/uploaded"):
+        (tmp_path / name).mkdir(parents=True)
+    monkeypatch.chdir(tmp_path / "upload")
+    found = [resolve(path, f"{tmp_path}/script") for path in ("both", "uploaded", "new", "/data")]
+    assert found == [f"{tmp_path}/script/both", "uploaded", f"{tmp_path}/script/new", "/data"]
+    assert resolve("both", f"{tmp_path}/on another host") == "both"
+
+
+def test_a_worker_that_lacks_the_scripts_input_fails(tmp_path):
+    (tmp_path / "in").write_text("a")
+    read = beam.io.ReadFromText(f"{tmp_path}/i*")
+    pipeline("--rainband_nimbus=127.0.0.1:1") | read
+    source = pickler.roundtrip(read._source)
+    assert len(list(source.split(100))) == 1
+    (tmp_path / "in").unlink()
+    with pytest.raises(FileNotFoundError, match="but this worker finds none"):
+        pickler.roundtrip(read._source).split(100)
+
+
+def test_other_versions_and_files_that_will_be_deleted_are_named_once(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(session, "uploaded_names", lambda: {"job.py"})
+    versions = [("apache_beam", "1.0"), ("pytest", pytest.__version__), ("unused", "1")]
+    job = SimpleNamespace(versions=versions, folder="/home/ann")
+    (notice,) = session.notices(job, True)
+    assert f"has apache_beam {beam.__version__}, but the script has 1.0" in notice
+    (tmp_path / "out").touch()
+    (notice,) = session.notices(job, True)
+    assert "deleted with the job" in notice
+    assert session.notices(job, True) == []
+
+
 def test_a_cluster_writes_relative_paths_where_the_program_would(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     lines = pipeline("--rainband_nimbus=127.0.0.1:1") | beam.Create(["a"])
@@ -168,7 +261,9 @@ def test_a_failure_has_the_type_the_step_and_the_traceback_of_the_error():
     result = p.run()
     with pytest.raises(ZeroDivisionError, match="while running 'Invert'") as caught:
         result.wait_until_finish()
-    assert "return 1 / number" in "".join(traceback.format_exception(caught.value))
+    lines = traceback.format_exception(caught.value)
+    assert "return 1 / number" in lines[1]
+    assert len(lines) < 15
     assert result.state == PipelineState.FAILED
 
 

@@ -2,6 +2,7 @@
 
 import math
 from itertools import count
+from pathlib import Path
 
 import apache_beam as beam
 import pytest
@@ -49,6 +50,53 @@ def test_later_panes_replace_earlier_ones(side, view, expected, workers):
         both = p | stream
         found = collect(both["main"] | beam.Map(lambda number, side: side, view(both["side"] | side)))
     assert found == expected
+
+
+def unchanged(element, *sides):
+    return element
+
+
+class Pass(beam.DoFn):
+    UNUSED = userstate.CombiningValueStateSpec("unused", sum)
+
+    def process(self, pair, unused=beam.DoFn.StateParam(UNUSED)):
+        yield pair
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize(
+    ("derive", "expected"),
+    [
+        (lambda counts: counts | beam.Keys(), ["ann", "bo"]),
+        (lambda counts: counts | beam.KvSwap(), [(1, "ann"), (2, "bo")]),
+        (lambda counts: counts | beam.Values() | beam.Reshuffle(), [1, 2]),
+        (lambda counts: counts | beam.ParDo(Pass()) | beam.Values(), [1, 2]),
+        (lambda counts: counts | beam.Values() | beam.Map(unchanged, AsList(counts)), [1, 2]),
+        (lambda counts: (counts | beam.Values(), counts | "Again" >> beam.Values()) | beam.Flatten(), [1, 1, 2, 2]),
+    ],
+    ids=["keys", "other keys", "reshuffle", "state", "side input", "flatten"],
+)
+def test_a_pane_replaces_only_what_came_from_its_own_key(derive, expected, workers):
+    stream = Stream()
+    for user in ("ann", "bo", "bo"):
+        stream.add_elements([user], "side")
+    with pipeline(f"--rainband_workers={workers}") as p:
+        both = p | stream.add_elements([0], "main")
+        side = derive(both["side"] | each_pane("ACCUMULATING") | beam.combiners.Count.PerElement())
+        found = collect(both["main"] | beam.Map(lambda _, side: sorted(side), AsList(side)))
+    assert found == [expected]
+
+
+def test_the_example_of_the_manual_blocks_both_users():
+    manual = (Path(__file__).parents[2] / "docs" / "writing" / "beam.md").read_text()
+    stream = Stream()
+    for user in ("ann", "bo", "bo"):
+        stream.add_elements([user], "reports")
+    with pipeline() as p:
+        names = {"beam": beam, "trigger": trigger, **(p | stream.add_elements(["ann", "bo", "cy"], "logins"))}
+        exec(manual.partition("## Side inputs")[2].split("```py\n")[1].split("```")[0], names)
+        found = collect(names["allowed"])
+    assert found == ["cy"]
 
 
 def test_side_windows_are_removed_when_nothing_on_time_can_read_them():
@@ -151,12 +199,36 @@ def test_timers_behind_a_waiting_element_do_not_poll(monkeypatch):
     assert calls.count(30) == 2
 
 
-@pytest.mark.parametrize("is_kept", [True, False])
-def test_the_side_window_of_an_element_in_any_task_outlives_an_update(is_kept, monkeypatch):
-    """All tasks get the side inputs of the first one. If a window is gone there, its elements count as late."""
+def run_with_update(p, monkeypatch):
+    """Replace the job by itself after three seconds. Returns the number of late elements."""
     started, submit = [], LocalCluster.submit
     monkeypatch.setattr(LocalCluster, "submit", lambda *both: started.extend(both) or submit(*both))
     monkeypatch.setattr(RainbandResult, "wait_until_finish", lambda result: None)
+    result, (cluster, topology) = p.run(), started
+    with cluster:
+        cluster.advance(3)
+        submit(cluster, topology, replace=True).wait_until(lambda statistics: statistics.drained, 600)
+        return late_count(result)
+
+
+def test_short_side_windows_outlive_an_update_while_elements_wait_for_a_long_one(monkeypatch):
+    monkeypatch.setattr(pardo, "GRACE_S", 0)
+    stream = Stream().add_elements([at(1, 1), at(41, 41)], "side").advance_watermark_to(50, "side")
+    stream.add_elements([at(time, time) for time in (45, 2, 46, 3)], "main").advance_watermark_to(3000, "main")
+    for _ in range(30):
+        stream.add_elements([at(50, 50)], "side")
+    p = pipeline("--rainband_workers=2")
+    both = p | stream
+    sides = [AsList(both["side"] | f"Side{size}" >> beam.WindowInto(FixedWindows(size))) for size in (10, 100)]
+    main = both["main"] | beam.WindowInto(FixedWindows(10))
+    found = collect(main | beam.Map(lambda time, short, long: (time, short, len(long)), *sides))
+    assert run_with_update(p, monkeypatch) == 0
+    assert sorted(found) == [(2, [1], 32), (3, [1], 32), (45, [41], 32), (46, [41], 32)]
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_the_side_window_of_an_element_in_any_task_outlives_an_update(is_kept, monkeypatch):
+    """All tasks get the side inputs of the first one. If a window is gone there, its elements count as late."""
     if not is_kept:
         monkeypatch.setattr(Sides, "clock", lambda sides: math.inf)
         monkeypatch.setattr(pardo, "GRACE_S", 0)
@@ -167,9 +239,5 @@ def test_the_side_window_of_an_element_in_any_task_outlives_an_update(is_kept, m
     p = pipeline("--rainband_workers=2")
     both = p | stream
     found = in_windows(both["main"], both["side"], with_side)
-    result, (cluster, topology) = p.run(), started
-    with cluster:
-        cluster.advance(3)
-        submit(cluster, topology, replace=True).wait_until(lambda statistics: statistics.drained, 600)
-        late = late_count(result)
+    late = run_with_update(p, monkeypatch)
     assert (found[1:], late) == (([("b", list(range(30)))], 0) if is_kept else ([], 1))

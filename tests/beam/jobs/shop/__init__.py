@@ -1,0 +1,1 @@
+"""A pipeline that is a package of several modules."""
