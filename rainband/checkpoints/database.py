@@ -166,17 +166,18 @@ class StateDatabase:
 
     def read(self, statement: str, values: Sequence[object] = ()) -> Iterator[Any]:
         with self.reading() as reader:
-            yield from reader.execute(statement, values)
+            # `yield from` would close the cursor of a reader that has given up, perhaps after the database was closed.
+            for row in reader.execute(statement, values):  # noqa: UP028
+                yield row
 
-    def find(self, statement: str, row_id: int, key: object) -> bytes | None:
-        """As `read`, for a single value. This runs for each key that is not cached, so it makes no new cursor."""
+    def find(self, statement: str, row_id: int) -> Any:
+        """As `read`, for one row or None. This runs for each key that is not cached, so it makes no new cursor."""
         try:
             if not self.reader.in_transaction:
                 self.finder.execute("BEGIN")
-            found: tuple[bytes] | None = self.finder.execute(statement, (row_id, key)).fetchone()
+            return self.finder.execute(statement, (row_id,)).fetchone()
         except sqlite3.Error as error:
             raise self.damaged(error) from error
-        return None if found is None else found[0]
 
     def damaged(self, error: Exception) -> StoreError:
         """Give the database up. The worker ends at `read_error`, even if user code swallows it."""

@@ -2,6 +2,9 @@
 
 So the groups that a task gains are added side by side, and those that it loses are one range to delete. If the id of a
 row is taken by another key, the row is *displaced*: it gets a free id in its group, in which the bit DISPLACED is set.
+
+SQLite has no checksums. So each row has the CRC-32 of its data, and its id vouches for its key. A row that fails either
+check makes the worker build the database again, before the row reaches a call or a checkpoint file.
 """
 
 from __future__ import annotations
@@ -9,12 +12,13 @@ from __future__ import annotations
 import contextlib
 import sqlite3
 from collections.abc import Iterator, Sequence
-from itertools import chain, count
+from itertools import count, starmap
 from math import inf
 from operator import itemgetter
 from typing import Any
 
 from rainband.checkpoints.database import StateDatabase, TableContents
+from rainband.messaging.checksums import crc32
 from rainband.state.disk.stored import DATED, GROUP_SHIFT, HASH_BITS, PLAIN, Block, id_of
 from rainband.state.groups import flags_of, runs_of, unpacked
 
@@ -24,13 +28,23 @@ LOADED_ROWS = 100  # records differ in size, and each size of statement must be 
 PAGE_ROWS = 64
 KEYS_AT_ONCE = 32
 DISPLACED = 1 << HASH_BITS
-UPSERT = "DO UPDATE SET data = excluded.data, due = excluded.due, rank = excluded.rank WHERE key = excluded.key"
+UPSERT = "DO UPDATE SET data = excluded.data, due = excluded.due, rank = excluded.rank"
+UNCHECKED = -1  # in the place of the checksum, in tables that earlier releases have made
 IS_OWN = f"substr(?1, (id >> {GROUP_SHIFT}) + 1, 1) = x'31'"
 
 
 def id_ranges(groups: int) -> list[tuple[int, int]]:
     """The first and the last id of each run of groups."""
     return [(first << GROUP_SHIFT, (last + 1 << GROUP_SHIFT) - 1) for first, last in runs_of(groups)]
+
+
+def with_column(values: list[Any], width: int, column: list[int]) -> list[Any]:
+    """Rows of `width` values each, with one more at their end."""
+    longer = values + column
+    for at in range(width):
+        longer[at :: width + 1] = values[at::width]
+    longer[width :: width + 1] = column
+    return longer
 
 
 def create_table(database: StateDatabase, index: int) -> int:
@@ -40,7 +54,7 @@ def create_table(database: StateDatabase, index: int) -> int:
     added = f"INSERT INTO sizes VALUES ({number}, new.{group}, 1) ON CONFLICT (number, key_group) DO UPDATE SET"
     deleted = f"UPDATE sizes SET size = size - 1 WHERE number = {number} AND key_group = old.{group}"
     for statement in (
-        f"CREATE TABLE {name} (id INTEGER PRIMARY KEY, key, data BLOB, due REAL, rank REAL)",
+        f"CREATE TABLE {name} (id INTEGER PRIMARY KEY, key, data BLOB, due REAL, rank REAL, crc INTEGER)",
         f"CREATE INDEX due_{name} ON {name} (due, rank) WHERE due IS NOT NULL",
         f"CREATE INDEX displaced_{name} ON {name} (key) WHERE id & {DISPLACED}",
         # Counting the rows of some groups at a start would take as long as they are large.
@@ -88,13 +102,17 @@ class DatabaseTable:
         self.flags = flags_of(groups)
         self.ranges = id_ranges(groups)
         self.number = -1
-        self.name = self.find = ""
+        self.name = self.find = self.data = ""  # `data` selects the data and its checksum
+        self.has_checksums = True
         self.displaced: dict[tuple[int, object], int] = {}  # by group and key
 
     def open(self, number: int) -> None:
         """Use the table with this number. Call it in a transaction."""
         self.number, self.name = number, f"rows_{number}"
-        self.find = f"SELECT data FROM {self.name} WHERE id = ? AND key = ?"
+        columns = self.database.writer.execute(f"SELECT name FROM pragma_table_info('{self.name}')").fetchall()
+        self.has_checksums = ("crc",) in columns
+        self.data = "data, crc" if self.has_checksums else f"data, {UNCHECKED}"
+        self.find = f"SELECT key, {self.data} FROM {self.name} WHERE id = ?"
         statement = f"SELECT id, key FROM {self.name} INDEXED BY displaced_{self.name} WHERE id & {DISPLACED}"
         self.displaced = {(at >> GROUP_SHIFT, key): at for at, key in self.database.writer.execute(statement)}
 
@@ -109,6 +127,17 @@ class DatabaseTable:
 
     # Reading
 
+    def _checked(self, data: object, check: object) -> bytes:
+        if not isinstance(data, bytes) or (check != crc32(data) and self.has_checksums):
+            raise self.database.damaged(ValueError("a row has a wrong checksum"))
+        return data
+
+    def _check_key(self, row_id: int, key: object) -> None:
+        if not isinstance(key, int | str) or not (row_id & DISPLACED or id_of(row_id >> GROUP_SHIFT, key) == row_id):
+            raise self.database.damaged(
+                ValueError("a row is misplaced, so its key may have seemed to have no state")
+            )
+
     def size(self) -> int:
         """The number of rows. Call it in a transaction."""
         statement = "SELECT total(size) FROM sizes WHERE number = ?2 AND substr(?1, key_group + 1, 1) = x'31'"
@@ -117,16 +146,26 @@ class DatabaseTable:
     def get(self, row_id: int, key: object) -> bytes | None:
         if self.displaced:
             row_id = self.displaced.get((row_id >> GROUP_SHIFT, key), row_id)
-        return self.database.find(self.find, row_id, key)
+        found = self.database.find(self.find, row_id)
+        if found is None:
+            return None
+        if found[0] == key:
+            return self._checked(found[1], found[2])
+        self._check_key(row_id, found[0])
+        return None
 
     def get_many(self, ids: list[int], keys: list[object]) -> list[bytes | None]:
         found: dict[object, bytes] = {}
-        statement = f"SELECT key, data FROM {self.name} WHERE id IN (?{',?' * (KEYS_AT_ONCE - 1)})"
+        statement = f"SELECT id, key, {self.data} FROM {self.name} WHERE id IN (?{',?' * (KEYS_AT_ONCE - 1)})"
         ids = self._placed(ids, keys)
+        asked = dict(zip(ids, keys, strict=True))
         padded = ids + ids[-1:] * (-len(ids) % KEYS_AT_ONCE)  # so that one compiled statement serves all
         with self.database.reading() as reader:
             for start in range(0, len(ids), KEYS_AT_ONCE):
-                found.update(reader.execute(statement, padded[start : start + KEYS_AT_ONCE]))
+                for at, key, data, check in reader.execute(statement, padded[start : start + KEYS_AT_ONCE]):
+                    if asked[at] != key:
+                        self._check_key(at, key)
+                    found[key] = self._checked(data, check)
         return list(map(found.get, keys))
 
     def _placed(self, ids: list[int], keys: Sequence[object]) -> list[int]:
@@ -137,20 +176,21 @@ class DatabaseTable:
     def with_prefix(self, prefix: str, group: int | None) -> Iterator[bytes]:
         # In pages, because an open cursor would keep the writer waiting.
         condition = "id BETWEEN ? AND ? AND key > ? AND key < ?"
-        statement = f"SELECT id, data FROM {self.name} WHERE {condition} ORDER BY id LIMIT {PAGE_ROWS}"
+        statement = f"SELECT id, {self.data} FROM {self.name} WHERE {condition} ORDER BY id LIMIT {PAGE_ROWS}"
         for first, last in self.ranges if group is None else id_ranges(self.groups & 1 << group):
             after = first - 1
             while page := list(self.database.read(statement, (after + 1, last, prefix, prefix + "\x7f"))):
                 after = page[-1][0]
-                yield from map(itemgetter(1), page)
+                yield from [self._checked(data, check) for _, data, check in page]
 
     def page_from(self, start: int, limit: int) -> list[Any]:
         condition = f"id BETWEEN ? AND ? AND NOT id & {DISPLACED}"
-        statement = f"SELECT id, key, data FROM {self.name} WHERE {condition} ORDER BY id LIMIT ?"
+        statement = f"SELECT id, key, {self.data} FROM {self.name} WHERE {condition} ORDER BY id LIMIT ?"
         page: list[Any] = []
         for first, last in self.ranges:
             if last >= start and len(page) < limit:
-                page += self.database.read(statement, (max(first, start), last, limit - len(page)))
+                rows = self.database.read(statement, (max(first, start), last, limit - len(page)))
+                page += [(at, key, self._checked(data, check)) for at, key, data, check in rows]
         end = page[-1][0] if len(page) == limit else inf
         for group, key in list(self.displaced):
             is_here = self.groups >> group & 1 and start <= id_of(group, key) <= end
@@ -162,17 +202,17 @@ class DatabaseTable:
         # SQLite would search a comparison of all three by the time alone, and millions of rows may have one time.
         found: list[Any] = []
         for condition in ("due = ?2 AND rank = ?3 AND id > ?4", "due = ?2 AND rank > ?3", "due > ?2 AND due <= ?5"):
-            statement = f"{self._due('due, rank, id, data', condition)} ORDER BY 1, 2, 3 LIMIT ?6"
+            statement = f"{self._due(f'due, rank, id, {self.data}', condition)} ORDER BY 1, 2, 3 LIMIT ?6"
             found += self.database.read(statement, (self.flags, *position, until, limit - len(found)))
-        return found
+        return [(due, rank, at, self._checked(data, check)) for due, rank, at, data, check in found]
 
     def first_due(self, after: float) -> float:
         found = list(self.database.read(f"{self._due('due', 'due > ?2')} ORDER BY 1 LIMIT 1", (self.flags, after)))
         return float(found[0][0]) if found else inf
 
     def due_before(self, time: float) -> Iterator[bytes]:
-        statement = f"{self._due('data', 'due < ?2')} ORDER BY due DESC"
-        return chain.from_iterable(self.database.read(statement, (self.flags, time)))
+        statement = f"{self._due(self.data, 'due < ?2')} ORDER BY due DESC"
+        return starmap(self._checked, self.database.read(statement, (self.flags, time)))
 
     def _due(self, columns: str, condition: str) -> str:
         return f"SELECT {columns} FROM {self.name} INDEXED BY due_{self.name} WHERE {condition} AND {IS_OWN}"
@@ -180,7 +220,7 @@ class DatabaseTable:
     def rows_from(self, start: int, size: int) -> tuple[Block, int]:
         """About `size` bytes of neighbouring rows from the id `start` on, and the id after the last of them."""
         width = DATED if self.contents.has_dated else PLAIN
-        columns = "id, key, data" if width == PLAIN else "id, key, data, due, rank"
+        columns = f"id, key, {self.data}" if width == PLAIN else f"id, key, {self.data}, due, rank"
         statement = f"SELECT {columns} FROM {self.name} WHERE id BETWEEN ? AND ? ORDER BY id"
         values: list[Any] = []
         for first, last in self.ranges:
@@ -190,11 +230,13 @@ class DatabaseTable:
                 rows = reader.execute(statement, (max(first, start), last))
                 for row in rows:
                     values += row
-                    size -= len(row[2])
+                    self._check_key(row[0], row[1])
+                    size -= len(self._checked(row[2], row[3]))
                     if size <= 0:
                         break
                 rows.close()
             if values:
+                del values[3 :: width + 1]
                 start = values[-width] + 1
                 break
         if self.displaced:  # another database may have to displace other rows
@@ -239,10 +281,13 @@ class DatabaseTable:
         fitting = STATEMENT_BYTES >> (sum(map(len, data)) // len(data)).bit_length()
         if fitting >= rows_max:
             values[2::width] = map(bytearray, data)  # sqlite3 binds bytes more slowly than it takes to copy a few
+        marks, upsert = "?,?,?,?,?" if width == DATED else "?,?,?,NULL,NULL", UPSERT
+        if self.has_checksums:
+            marks, upsert = f"{marks},?", f"{upsert}, crc = excluded.crc"
+            values = with_column(values, width, list(map(crc32, data)))
         # With FAIL, SQLite keeps no copy of each page to undo just this statement.
-        statement = f"INSERT OR FAIL INTO {self.name} VALUES {{}} ON CONFLICT (id) {UPSERT}"
-        marks = "(?,?,?,?,?)" if width == DATED else "(?,?,?,NULL,NULL)"
-        return self._run(statement, marks, values, min(rows_max, fitting))
+        statement = f"INSERT OR FAIL INTO {self.name} VALUES {{}} ON CONFLICT (id) {upsert} WHERE key = excluded.key"
+        return self._run(statement, f"({marks})", values, min(rows_max, fitting))
 
     def _displace(self, values: list[Any], width: int) -> None:
         """Store the rows whose ids other keys have."""

@@ -7,6 +7,7 @@ import pytest
 
 from rainband.checkpoints.database import LoadedRange, StateDatabase
 from rainband.checkpoints.database_tables import DatabaseTable, create_table, delete_stray_rows
+from rainband.errors import StoreError
 from rainband.state.disk.stored import DATED, HASH_BITS, HASH_MASK, PLAIN, Block, id_of, rows_in
 from rainband.state.groups import packed
 
@@ -55,6 +56,42 @@ def test_keys_with_the_same_id_stay_apart(database):
         stored = {(id_of(0, key), key, data) for key, data in expected.items()}
         assert len(paged) == len(stored)
         assert set(paged) == set(zip(copied[::3], copied[1::3], copied[2::3], strict=True)) == stored
+
+
+ROW_ID = id_of(0, "(1,")
+READS = {
+    "get": lambda table: table.get(ROW_ID, "(1,"),
+    "get_many": lambda table: table.get_many([ROW_ID], ["(1,"]),
+    "rows_from": lambda table: table.rows_from(0, 99),
+    "with_prefix": lambda table: list(table.with_prefix("(", None)),
+    "page_from": lambda table: table.page_from(0, 9),
+    "due_after": lambda table: table.due_after((-1.0, -1.0, 0), 9.0, 9),
+    "due_before": lambda table: list(table.due_before(9.0)),
+}
+
+
+@pytest.mark.parametrize(
+    ("read", "change"),
+    [
+        *[(read, "data = x'3136'") for read in READS],
+        *[(read, "key = '(3,'") for read in ("get", "get_many", "rows_from")],
+        ("get", "data = '17'"),
+        ("rows_from", "id = id + 1"),
+    ],
+)
+def test_a_row_that_the_disk_has_changed_is_noticed(database, read, change):
+    table = opened(database, 1)
+    write(table, Block(False, DATED, [ROW_ID, "(1,", b"17", 1.0, 0.0]))
+    database.writer.execute(f"UPDATE rows_0 SET {change}")
+    with pytest.raises(StoreError, match="built again from the last checkpoint"):
+        READS[read](table)
+
+
+def test_a_table_without_checksums_is_read_and_written(database):
+    database.writer.execute("ALTER TABLE rows_0 DROP COLUMN crc")
+    table = opened(database, 1)
+    write(table, Block(False, DATED, [ROW_ID, "(1,", b"17", 1.0, 0.0]))
+    assert all("b'17'" in repr(read(table)) for read in READS.values())
 
 
 def test_rows_of_other_groups_are_not_seen_and_are_deleted_bit_by_bit(database):
