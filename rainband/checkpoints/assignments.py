@@ -13,7 +13,7 @@ from itertools import product
 from typing import NamedTuple
 
 from rainband.checkpoints.mapping import StateMapping
-from rainband.checkpoints.pieces import check_chain, head_of, is_self_contained, only_records
+from rainband.checkpoints.pieces import head_of, only_records
 from rainband.records.checkpoints import Checkpoint, CheckpointPart, GroupAssignment, Inherited, Selection
 from rainband.state.groups import from_to, group_count, groups_by_task, packed, unpacked
 from rainband.state.keys import TIMER_PARTS, TIMERS, lacks_pair_keys
@@ -37,8 +37,7 @@ def assignments_of(checkpoint: Checkpoint, plan: Plan, tasks: Collection[int]) -
         return None
     mapping = StateMapping(checkpoint, plan) if checkpoint.plan else None
     old = mapping.old if mapping else plan
-    is_same_code = not mapping or (bool(plan.bundle) and (plan.bundle, plan.packages) == (old.bundle, old.packages))
-    if not is_same_code and any(part.has_class_keys for part in checkpoint.parts):
+    if has_other_code(checkpoint, plan) and any(part.has_class_keys for part in checkpoint.parts):
         return None
     by_task: dict[int, list[GroupAssignment]] = {}
     for before in old.components.values():
@@ -58,6 +57,14 @@ def assignments_of(checkpoint: Checkpoint, plan: Plan, tasks: Collection[int]) -
         (part, [assignment for task in part.tasks for assignment in by_task.get(task, ())]) for part in checkpoint.parts
     ]
     return [PartAssignments(part, assignments) for part, assignments in found if assignments]
+
+
+def has_other_code(checkpoint: Checkpoint, plan: Plan) -> bool:
+    """Whether the code of `plan` may differ from the code that has written the checkpoint."""
+    if not checkpoint.plan:
+        return False
+    old = Plan.decode(checkpoint.plan)
+    return not plan.bundle or (plan.bundle, plan.packages) != (old.bundle, old.packages)
 
 
 def keyed_tables(component: ComponentPlan) -> list[str]:
@@ -151,9 +158,3 @@ def selected(piece: bytes, selection: Selection) -> bytes:
         return bool(groups & from_to(head.first, head.last) if head.is_block else groups)
 
     return only_records(piece, is_wanted)
-
-
-def check_piece(name: str, data: bytes) -> None:
-    """Raises DamagedFile if the piece is known to be damaged. Records that span pieces cannot be checked alone."""
-    if is_self_contained(name, data):
-        list(check_chain([name], lambda _: data))

@@ -64,6 +64,7 @@ class FileChain:
         self.last_chain: list[str] = []  # becomes `spare` once a checkpoint of the new chain is complete
         parts = start.parts if start is not None else ()
         self.spare = [name for part in parts for name in part.files]  # read if a newer file is damaged
+        self.damaged: set[str] = set()  # no later checkpoint may have these files
         self.disk: DiskPart | None = None
         self.size = self.bytes_whole = self.bytes_since = 0
 
@@ -87,7 +88,7 @@ class FileChain:
         is_new_chain = chain_number(number, self.chain_length) != chain_number(self.number, self.chain_length)
         if is_new_chain:
             self.last_chain = [*self.confirmed, *self.files] if self.confirmed or self.names else []
-        if self.starts_over(is_new_chain):
+        if self.starts_over(is_new_chain) or not self.damaged.isdisjoint(self.names):
             self.names = []
         self.number, self.size = number, 0
         return not self.names

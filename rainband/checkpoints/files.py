@@ -19,16 +19,17 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from rainband.checkpoints.pieces import BLOCK, COLUMNS, Head, bodies_in, framed, head_of, headed
+from rainband.checkpoints.pieces import BLOCK, COLUMNS, DamagedFile, Head, bodies_in, framed, head_of, headed
 from rainband.checkpoints.salvage import Salvage
-from rainband.errors import StoreError
 from rainband.messaging.columns import has_only_types
 from rainband.state.disk.stored import GROUP_SHIFT, Block, decode_rows, rows_in
 from rainband.state.inputs import unpacked_inputs
-from rainband.state.pickles import dumps
+from rainband.state.pickles import Reducers, dumps
 from rainband.state.rows import rows_of
 
 BASIC_TYPES: Final = frozenset((str, int, float))
+
+Loads = Callable[[bytes], Any]
 
 SavedRows = tuple[int, str, list[Any]]
 """Task, table (or another part of the task), and its rows."""
@@ -69,7 +70,7 @@ class StateFiles(Protocol):
         """Whether the file is stored safely. Raises StoreError if writing it has failed."""
 
     def read(self, name: str) -> bytes:
-        """The contents of a file. Raises StoreError if it does not exist."""
+        """The contents of a file. Raises DamagedFile if it is gone, and StoreError if it cannot be read now."""
 
     def adopt(self, name: str, read: Callable[[], bytes], path: Path | None) -> int:
         """Store another worker's file at once, by a link to `path` if possible. Returns its size. Raises StoreError."""
@@ -88,11 +89,11 @@ def packed(record: SavedColumns) -> SavedColumns | tuple[int, str, bytes]:
     return record
 
 
-def encode_record(record: SavedRows | SavedColumns) -> bytes:
+def encode_record(record: SavedRows | SavedColumns, reducers: Reducers | None = None) -> bytes:
     """The bytes of a record. Raises whatever pickle raises for a value that cannot be pickled."""
     if len(record) == 3:
-        return framed(dumps(record))
-    return framed(headed(COLUMNS, record[0], record[1], 0, 0) + dumps(packed(record)))
+        return framed(dumps(record, reducers))
+    return framed(headed(COLUMNS, record[0], record[1], 0, 0) + dumps(packed(record), reducers))
 
 
 def encode_block(task: int, table: str, block: Block) -> bytes:
@@ -105,44 +106,46 @@ def decode_block(body: bytes, head: Head) -> Block:
     return Block(*msgspec.msgpack.decode(memoryview(body)[head.size :]))
 
 
-def read_chain(names: Iterable[str], read: Callable[[str], bytes], skipped: Container[str] = ()) -> Iterator[SavedRows]:
+def read_chain(
+    names: Iterable[str], read: Callable[[str], bytes], skipped: Container[str] = (), loads: Loads = pickle.loads
+) -> Iterator[SavedRows]:
     """The records of a worker's files, oldest first. Those of the WHOLE parts come last. Raises StoreError."""
     wholes: list[SavedRows] = []
     newest: list[SavedRows] = []
     for body in bodies_in(names, read, skipped):
         if not body:
             newest, wholes = wholes, []
-        elif (record := decode_record(body))[1] in WHOLE:
+        elif (record := decode_record(body, loads))[1] in WHOLE:
             wholes.append(record)
         else:
             yield record
     yield from newest
 
 
-def decode_record(body: bytes) -> SavedRows:
+def decode_record(body: bytes, loads: Loads = pickle.loads) -> SavedRows:
     """The rows are SalvagedRows if one of their values cannot be loaded."""
     head = head_of(body)
     if head is not None and head.is_block:
-        return decode_stored(head.task, head.table, rows_in(decode_block(body, head)))
+        return decode_stored(head.task, head.table, rows_in(decode_block(body, head)), loads)
     pickled = body if head is None else body[head.size :]
-    return salvaged(lambda loads: unpacked(loads(pickled), loads))
+    return salvaged(lambda loads: unpacked(loads(pickled), loads), loads)
 
 
-def decode_stored(task: int, table: str, rows: list[bytes]) -> SavedRows:
+def decode_stored(task: int, table: str, rows: list[bytes], loads: Loads) -> SavedRows:
     """As `decode_record`, for rows that were encoded one by one."""
-    return salvaged(lambda loads: (task, table, decode_rows(rows, loads)))
+    return salvaged(lambda loads: (task, table, decode_rows(rows, loads)), loads)
 
 
-def salvaged(decode: Callable[[Callable[[bytes], Any]], SavedRows]) -> SavedRows:
+def salvaged(decode: Callable[[Loads], SavedRows], loads: Loads) -> SavedRows:
     try:
-        return decode(pickle.loads)
+        return decode(loads)
     except Exception:
         salvage = Salvage()
     task, table, rows = decode(salvage.loads)
     return task, table, SalvagedRows(rows, salvage.error_in)
 
 
-def unpacked(record: Any, loads: Callable[[bytes], Any]) -> SavedRows:
+def unpacked(record: Any, loads: Loads) -> SavedRows:
     if record[1] in (INPUTS, ORDERED):
         return record[0], record[1], unpacked_inputs(record[2])
     if record[1] == SINK:
@@ -171,7 +174,7 @@ class MemoryStateFiles:
 
     def read(self, name: str) -> bytes:
         if name not in self.files:
-            raise StoreError(f"there is no state file {name}")
+            raise DamagedFile(f"the state file {name} is gone")
         return self.files[name]
 
     def adopt(self, name: str, read: Callable[[], bytes], path: Path | None) -> int:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import pickle
 from collections.abc import Callable, Container, Iterator
 
-from rainband.checkpoints.files import WHOLE, SavedRows, decode_block, decode_stored, read_chain
+from rainband.checkpoints.files import WHOLE, Loads, SavedRows, decode_block, decode_stored, read_chain
 from rainband.checkpoints.pieces import bodies_in, head_of
 from rainband.records.checkpoints import CheckpointPart, Inherited
 from rainband.state.disk.stored import only_groups, rows_in
@@ -12,27 +13,27 @@ from rainband.state.groups import flags_of, unpacked
 
 
 def part_records(
-    part: CheckpointPart, read: Callable[[str], bytes], skipped: Container[str] = ()
+    part: CheckpointPart, read: Callable[[str], bytes], skipped: Container[str] = (), loads: Loads = pickle.loads
 ) -> Iterator[SavedRows]:
     """The records, oldest first. The rows in `skipped` files may be left out. Raises StoreError."""
     if not part.has_groups:
-        yield from read_chain(part.files, read)
+        yield from read_chain(part.files, read, (), loads)
         return
     start = 0
     for inherited in part.disk.inherited if part.disk else ():
         for body in filter(None, bodies_in(part.files[start : start + inherited.files], read, skipped)):
-            yield from inherited_records(body, inherited)
+            yield from inherited_records(body, inherited, loads)
         start += inherited.files
     newest = part.newest_from
-    yield from (record for record in read_chain(part.files[start:newest], read, skipped) if record[1] not in WHOLE)
-    yield from read_chain(part.files[newest:], read)
+    yield from (one for one in read_chain(part.files[start:newest], read, skipped, loads) if one[1] not in WHOLE)
+    yield from read_chain(part.files[newest:], read, (), loads)
 
 
-def inherited_records(body: bytes, inherited: Inherited) -> Iterator[SavedRows]:
+def inherited_records(body: bytes, inherited: Inherited, loads: Loads) -> Iterator[SavedRows]:
     head = head_of(body)
     assert head is not None
     for assignment in inherited.shares:
         if (assignment.task, assignment.table) == (head.task, head.table):
             block = only_groups(decode_block(body, head), flags_of(unpacked(assignment.groups)))
             if block.values:
-                yield decode_stored(assignment.to_task, assignment.to_table, rows_in(block))
+                yield decode_stored(assignment.to_task, assignment.to_table, rows_in(block), loads)

@@ -7,7 +7,7 @@ several, which end with MORE. In format 2 any record may do so, and the pieces e
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -35,7 +35,7 @@ class Head(NamedTuple):
 
 
 class DamagedFile(StoreError):
-    """A state file exists, but its content is not what was written."""
+    """A state file is gone, or its content is not what was written."""
 
 
 def headed(kind: bytes, task: int, table: str, first: int, last: int) -> bytes:
@@ -68,15 +68,6 @@ def bodies_in(names: Iterable[str], read: Callable[[str], bytes], skipped: Conta
             yield from records_in(name, piece, unread)
             if piece.endswith((LAST, END)):
                 yield b""
-
-
-def check_chain(names: Sequence[str], read: Callable[[str], bytes]) -> Iterator[None]:
-    """Read the files, one piece per step, without loading their rows. Raises StoreError."""
-    unread = bytearray()
-    for name in names:
-        for _ in records_in(name, read(name), unread):
-            pass
-        yield None
 
 
 def is_self_contained(name: str, piece: bytes) -> bool:

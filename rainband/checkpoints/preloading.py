@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 
 from rainband.checkpoints.assignments import assignments_of
+from rainband.checkpoints.class_changes import keeps_stored_rows
 from rainband.checkpoints.database import StateDatabase
 from rainband.checkpoints.database_tables import DatabaseTable
 from rainband.checkpoints.loading import Loading, Target
@@ -27,9 +28,7 @@ def preload(
     A worker may be using that database. A later call, and the worker that starts with it, apply only later changes.
     """
     is_on_disk = Config.layer(plan.config)["topology.state.memory.mb"] is not None
-    taken = (
-        assignments_of(checkpoint, plan, tasks) if is_on_disk and all(part.disk for part in checkpoint.parts) else None
-    )
+    taken = assignments_of(checkpoint, plan, tasks) if is_on_disk and keeps_stored_rows(checkpoint, plan) else None
     if not taken:
         return
     with contextlib.closing(StateDatabase(database_path, CACHE_BYTES, is_preloading=True)) as database:

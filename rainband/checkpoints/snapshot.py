@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 from rainband.checkpoints.files import INPUTS, WHOLE, SavedRows, encode_record
 from rainband.state.inputs import Input, inputs_of
+from rainband.state.pickles import Reducers
 from rainband.state.rows import Rows
 from rainband.topology.tuples import Source, Tuple, make_tuple
 
@@ -26,11 +27,12 @@ RECORD_BYTES = 1 << 20
 class Snapshot:
     """Collects one worker's part of checkpoint `number`. Unless it is `whole`, tables save only their changes."""
 
-    def __init__(self, number: int, whole: bool, now: float, wall: float) -> None:
+    def __init__(self, number: int, whole: bool, now: float, wall: float, reducers: Reducers) -> None:
         self.number = number
         self.whole = whole
         self.now = now
         self.wall = wall
+        self.reducers = reducers  # they collect the classes in tables
         self.records: list[bytes] = []
         self.changes: list[SavedRows] = []  # of parts that are neither tables nor complete in each file
         self.inputs: dict[int, list[Any]] = {}  # the tuples that were in flight, by receiving task
@@ -60,7 +62,7 @@ class Snapshot:
         """The parts of which later files have only the changes. After each None the worker should do its other work."""
         for task, name, rows in self.tables:
             while (columns := rows.take(rows_at_once(rows)))[0]:
-                record = encode_record((task, name, *columns))
+                record = encode_record((task, name, *columns), self.reducers)
                 rows.note_keys(columns[0])
                 rows.note_written(len(columns[0]), len(record))
                 yield record

@@ -6,6 +6,7 @@ A file is written under another name, synced and then renamed, so it is always c
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -13,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from rainband.buckets import make_folders
+from rainband.checkpoints.pieces import DamagedFile
 from rainband.errors import StoreError, UsageError
 from rainband.extras import missing_extra
 
@@ -79,6 +81,8 @@ class HostStateFiles(WrittenBeside):
         try:
             return (here if here.exists() else Path(name)).read_bytes()
         except OSError as error:
+            if error.errno in (errno.ENOENT, errno.EIO) and os.path.isdir(self.root):
+                raise DamagedFile(f"the state file {name} is gone or damaged: {error.strerror}") from None
             raise StoreError(
                 f"cannot read the state file {name}: {error.strerror or error}",
                 "It is on the host whose worker wrote it. Set topology.state.url to a storage that all hosts can reach",
@@ -147,6 +151,8 @@ class RemoteStateFiles(WrittenBeside):
     def read(self, name: str) -> bytes:
         try:
             data: bytes = self._files.cat_file(name)
+        except FileNotFoundError:
+            raise DamagedFile(f"the state file {name} is gone") from None
         except Exception as error:
             raise StoreError(f"cannot read the state file {name}: {error}") from None
         return data

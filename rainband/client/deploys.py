@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from rainband.client.blobs import Control, expect
+from rainband.client.blobs import Control, expect, is_uploaded
 from rainband.client.savepoints import POLL_MAX_S, Adjustments, take_over_state
 from rainband.errors import NotUploaded, Refused, SavepointOutdated, TopologyNotFound, TopologyUnreadable, WireError
 from rainband.records.checkpoints import Checkpoint
@@ -107,5 +107,9 @@ def rollback_target(control: Control, name: str, number: int | None, with_state:
     kept = found[-1]
     if with_state and kept.savepoint is None and Plan.decode(kept.plan).has_state:
         what = f"the state of version {kept.version.number} of {name} could not be saved when it ended"
+        raise Refused(what, "Choose another version, or leave out --with-state")
+    # Nimbus checks each file that it is asked for.
+    if with_state and kept.savepoint and not all(is_uploaded(control, digest) for digest in kept.savepoint.blobs):
+        what = f"a file with the state of version {kept.version.number} of {name} is damaged or gone at Nimbus"
         raise Refused(what, "Choose another version, or leave out --with-state")
     return kept

@@ -1,4 +1,4 @@
-"""Begins the drain of a supervisor, and waits until its topologies run elsewhere."""
+"""Begins the drain of a supervisor, and waits until its topologies have completed a checkpoint elsewhere."""
 
 from __future__ import annotations
 
@@ -48,6 +48,10 @@ def drain(
 
 
 def _not_empty(progress: DrainProgress) -> NotReached:
-    left = "; ".join(f"{name} {progress.stuck.get(name, 'is still moving')}" for name in progress.left)
+    why = progress.stuck | {
+        name: f"has moved, but has completed no checkpoint since (`rainband errors {name}` says why)"
+        for name in progress.restoring
+    }
+    left = "; ".join(f"{name} {why.get(name, 'is still moving')}" for name in progress.left)
     fix = f"Keep its disk. The drain continues; to end it: rainband drain {progress.supervisor} --undo"
     return NotReached(f"{progress.supervisor} is not empty: {left}", fix)

@@ -96,9 +96,13 @@ def write_savepoint(path: Path, savepoint: Checkpoint, control: Control, keep_pa
             with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
                 for digest in sorted(savepoint.blobs):
                     with archive.open(digest, "w", force_zip64=True) as entry:
+                        found = hashlib.sha256()
                         for piece in download(control, digest):
                             entry.write(piece)
+                            found.update(piece)
                             keep_paused()
+                    if found.hexdigest() != digest:
+                        raise StoreError(f"Nimbus has sent the state file {digest[:12]} damaged", "Try again")
                 archive.writestr(RECORD, msgspec.msgpack.encode(savepoint))
             file.flush()
             os.fsync(file.fileno())
@@ -173,4 +177,4 @@ def upload_start_savepoint(control: Control, path: Path | str | None, replace: b
         raise UsageError(what, "Use either start_from or replace")
     savepoint = read_savepoint(path)
     upload_savepoint(path, savepoint, control)
-    return savepoint
+    return msgspec.structs.replace(savepoint, sent_by=())  # the file is the second copy

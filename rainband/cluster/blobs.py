@@ -1,7 +1,7 @@
 """Stores large data by content: the name of a blob is the SHA-256 of its bytes, in hexadecimal.
 
 A blob is collected in a file under `incoming/`, checked, synced and then renamed. So a file with a blob's name is
-always complete. Each process checks a blob again before it returns the first piece.
+always complete. A blob is checked again whenever its first piece is read, because a disk may damage it at any time.
 """
 
 from __future__ import annotations
@@ -12,10 +12,11 @@ import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Protocol
+from typing import BinaryIO, Protocol
 
 from rainband.cluster.sqlite_store import disk_error_fix, make_private, sync_directory
 from rainband.errors import NotUploaded, StoreError, UsageError
+from rainband.messaging.checksums import crc32
 
 DIGEST = re.compile(r"[0-9a-f]{64}\Z")
 BLOB_BYTES_MAX = 512 << 20
@@ -107,7 +108,7 @@ class DirectoryBlobs:
             raise UsageError(f"cannot clean {self.incoming}: {error.strerror}") from None
         self._sizes: dict[str, int] = {}
         self._last_piece: dict[str, float] = {}
-        self._checked: set[str] = set()
+        self._checked: dict[str, int] = {}  # the CRC-32 of each good blob, which is much faster than its digest
 
     def has(self, digest: str) -> bool:
         return DIGEST.match(digest) is not None and (self.directory / digest).is_file()
@@ -137,7 +138,8 @@ class DirectoryBlobs:
             raise unknown_blob(digest)
         try:
             with open(self.directory / digest, "rb") as file:
-                if digest not in self._checked:
+                if digest not in self._checked or (offset == 0 and crc32_of(file) != self._checked[digest]):
+                    file.seek(0)
                     found = hashlib.file_digest(file, "sha256").hexdigest()
                     if found != digest:
                         (self.directory / digest).unlink(missing_ok=True)
@@ -145,7 +147,7 @@ class DirectoryBlobs:
                             f"blob {digest} is corrupt: its content has the digest {found}",
                             "Submit the topology again from its source",
                         )
-                    self._checked.add(digest)
+                    self._checked[digest] = crc32_of(file)
                 size = os.fstat(file.fileno()).st_size
                 return os.pread(file.fileno(), length, offset), size
         except OSError as error:
@@ -162,7 +164,7 @@ class DirectoryBlobs:
             (self.directory / check_digest(digest)).unlink(missing_ok=True)
         except OSError as error:
             raise self._trouble(error) from error
-        self._checked.discard(digest)
+        self._checked.pop(digest, None)
 
     def expire(self, before: float) -> None:
         trouble: OSError | None = None
@@ -188,7 +190,7 @@ class DirectoryBlobs:
     def _finish(self, digest: str) -> None:
         path = self.incoming / digest
         with open(path, "rb") as file:
-            found = hashlib.file_digest(file, "sha256").hexdigest()
+            found, check = hashlib.file_digest(file, "sha256").hexdigest(), crc32_of(file)
             os.fsync(file.fileno())
         if found != digest:
             self._drop(digest)
@@ -197,12 +199,20 @@ class DirectoryBlobs:
         sync_directory(self.directory)
         self._sizes.pop(digest)
         self._last_piece.pop(digest)
-        self._checked.add(digest)
+        self._checked[digest] = check
 
     def _drop(self, digest: str) -> None:
         self._sizes.pop(digest, None)
         self._last_piece.pop(digest, None)
         (self.incoming / digest).unlink(missing_ok=True)
+
+
+def crc32_of(file: BinaryIO) -> int:
+    file.seek(0)
+    check = 0
+    while data := file.read(PIECE_BYTES):
+        check = crc32(data, check)
+    return check
 
 
 def check_digest(digest: str) -> str:

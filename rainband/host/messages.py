@@ -52,13 +52,14 @@ class PeerDied(Record, frozen=True, tag="gone"):
 class CheckpointDone(Record, frozen=True, tag="checkpoint_done"):
     """To a worker: checkpoint `number` of its topology is complete.
 
-    The files in `uploading` must not be deleted yet. `is_copied`: Nimbus copies the state ahead of a pause, and has
-    found no damaged file.
+    The files in `uploading` must not be deleted yet. `is_copied`: Nimbus copies the state ahead of a pause. The next
+    checkpoint must do without the files in `damaged`.
     """
 
     number: int
     uploading: tuple[str, ...] = ()
     is_copied: bool = False
+    damaged: tuple[str, ...] = ()
 
 
 # Questions of clients go to the workers as they are, and so do their answers to the supervisor.

@@ -1,6 +1,8 @@
-"""Remembers the files that this host has sent for a savepoint, so that it need not fetch them back from Nimbus.
+"""Remembers the files that this host has sent for a savepoint, so that it need not fetch them back from Nimbus, and
+can send them again if Nimbus finds its own copy damaged.
 
-They are symbolic links named by digest, which keep no file on the disk. Whatever fails here only causes a download.
+They are symbolic links named by digest, which keep no file on the disk. For a file at a `topology.state.url`, a small
+file has its name.
 """
 
 from __future__ import annotations
@@ -19,6 +21,26 @@ def note_sent(home: Path, digest: str, file: Path) -> None:
             if link.name == digest or not link.exists():
                 link.unlink()
         (home / SENT / digest).symlink_to(file.absolute())
+
+
+def note_sent_remote(home: Path, digest: str, name: str) -> None:
+    with contextlib.suppress(OSError):
+        (home / SENT).mkdir(mode=0o700, exist_ok=True)
+        (home / SENT / f"{digest}.name").write_text(name)
+
+
+def name_of_sent(home: Path, digest: str) -> str | None:
+    """The name of the state file with this digest, if it was sent from this home."""
+    with contextlib.suppress(OSError):
+        return str((home / SENT / digest).readlink())
+    with contextlib.suppress(OSError, ValueError):
+        return (home / SENT / f"{digest}.name").read_text()
+    return None
+
+
+def have_sent(topologies: Path) -> list[str]:
+    """The ids of the topologies that have sent files from here."""
+    return [path.parent.name for path in topologies.glob(f"*/{SENT}")]
 
 
 def find_sent(topologies: Path, topology_id: str, digest: str) -> Path | None:

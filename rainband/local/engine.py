@@ -17,6 +17,7 @@ from random import Random
 import msgspec
 
 from rainband.checkpoints.files import StateFiles
+from rainband.checkpoints.verification import verified
 from rainband.client.blobs import PIECE_BYTES
 from rainband.client.deploys import rollback_target
 from rainband.clock import Clock
@@ -383,8 +384,8 @@ class Engine:
                 self._adopt(assignment.topology_id)
         host.obey(reply, now)
         for topology_id, names in reply.state_wanted.items():
-            for name in names:
-                self._upload_state(topology_id, name)
+            for pieces in verified(names, self.submitted_topologies[topology_id].state_files.read):
+                self._upload_state(topology_id, pieces)
 
     def _adopt(self, topology_id: str) -> None:
         """Give a topology that a rebalance has made the code and the records of the one before it."""
@@ -395,14 +396,16 @@ class Engine:
         files = self.storage.begin(topology_id, plan)
         self.submitted_topologies[topology_id] = SubmittedTopology(old.topology, plan, old.load, old.recorder, files)
 
-    def _upload_state(self, topology_id: str, name: str) -> None:
-        """Copy a file of a savepoint to Nimbus's blobs, as a supervisor uploads it."""
+    def _upload_state(self, topology_id: str, pieces: dict[str, bytes | None]) -> None:
+        """Copy files of a savepoint to Nimbus's blobs, as a supervisor uploads them."""
         now, wall = self.clock.now(), self.clock.wall()
-        data = self.submitted_topologies[topology_id].state_files.read(name)
-        digest = hashlib.sha256(data).hexdigest()
-        for at in range(0, len(data), PIECE_BYTES):
-            self._blobs.add_piece(digest, at, data[at : at + PIECE_BYTES], at + PIECE_BYTES >= len(data), now)
-        self.nimbus.handle(StateCopied(topology_id, {name: digest}), now, wall)
+        digests = {}
+        for name, data in pieces.items():
+            if data is not None:
+                digest = digests[name] = hashlib.sha256(data).hexdigest()
+                for at in range(0, len(data), PIECE_BYTES):
+                    self._blobs.add_piece(digest, at, data[at : at + PIECE_BYTES], at + PIECE_BYTES >= len(data), now)
+        self.nimbus.handle(StateCopied(topology_id, digests, damaged=(*pieces.keys() - digests.keys(),)), now, wall)
 
     def _report_problems(self, host: LocalSupervisor) -> None:
         """Report calls that block everything else, and tuples that a ManualBolt has neither acked nor failed."""

@@ -126,7 +126,7 @@ class NimbusCore:
         self._copies = EarlyCopies(topologies, self._load_checks)
         self._waits = Waits(topologies, self._copies, float(self.config["nimbus.task.launch.secs"]), now)
         write = partial(store.write, self.epoch)
-        self._drains = Drains(drained, self._capacity, topologies.is_pinned, topologies.hosts_awaited, write, self.news)
+        self._drains = Drains(drained, topologies, write)
         self.worker_questions = WorkerQuestions()
         self._watched_at = now
         self._handlers: dict[type, Callable[..., Response]] = {
@@ -143,7 +143,7 @@ class NimbusCore:
             Upload: self._take_upload,
             Download: lambda request, now, wall: self._bundles.give(request, now),
             TakeSavepoint: self._take_savepoint,
-            StateCopied: lambda request, now, wall: self._savepoints.copied(request, now),
+            StateCopied: self._state_copied,
             **Questions(
                 topologies, self.worker_questions, store,
                 lambda: (address, *[known for known in self.members if known != address]),
@@ -196,7 +196,7 @@ class NimbusCore:
         self._topologies.attempt("drain", partial(self._drain, now))
 
     def _drain(self, now: float) -> None:
-        for entry in filter(self._topologies.is_pinned, leaving(self._capacity)):
+        for entry in leaving(self._capacity):
             # Workers that keep crashing or have a full disk complete no checkpoint, but their state must leave.
             statistics = self._topologies.by_id[entry.topology_id].statistics
             if savepoints.is_paused_to_copy(entry) and (not statistics.moved(entry) or statistics.write_error(entry)):
@@ -397,6 +397,11 @@ class NimbusCore:
             self._savepoints.not_stored(error.message)
             raise
 
+    def _state_copied(self, request: StateCopied, now: float, wall: float) -> Response:
+        if request.damaged and request.topology_id in self._entries:
+            self._topologies.to_notify |= self._entries[request.topology_id].supervisors
+        return self._savepoints.copied(request, now)
+
     def _take_savepoint(self, request: TakeSavepoint, now: float, wall: float) -> Response:
         """Pause the spouts until the savepoint is taken, and for as long as the client repeats the request."""
         known = self._topologies.find(request.name)
@@ -469,7 +474,12 @@ class NimbusCore:
         ])
         alive = self._registry.liveness.alive
         lacking = self._bundles.to_ask_for(beat.supervisor, wanted.values(), alive, now) if self._require_bundle else ()
-        done = self._savepoints.complete({i: (e, self._topologies.last_checkpoint(e)) for i, e in wanted.items()}, now)
+        newest = {i: (entry, self._topologies.last_checkpoint(entry)) for i, entry in wanted.items()}
+        done = self._savepoints.complete(newest, now)
+        damaged = {i: names for i, (_, last) in newest.items() if (names := self._savepoints.damaged_in(i, last))}
+        restoring = self._topologies.restoring_from(beat.supervisor)
+        sent = self._savepoints.sent_by(beat.supervisor).union(*[start.blobs for start in restoring.values()])
+        lacking += tuple(sorted([digest for digest in sent if not self._bundles.has(digest)]))
         state = self._savepoints.wanted(beat.supervisor)
         # The supervisor stops the workers of every topology that is not in this list. Those of topologies that cannot
         # be read must keep running.
@@ -477,7 +487,9 @@ class NimbusCore:
         checks = self._load_checks.hear(beat, now)
         ended = tuple(sorted(beat.known.keys() - self._entries.keys() - {*known}))
         cluster_id, copying = self._store.cluster_id, self._copies.sources()
-        return HeartbeatReply(changed, known, self.epoch, cluster_id, lacking, done, state, checks, ended, copying)
+        return HeartbeatReply(
+            changed, known, self.epoch, cluster_id, lacking, done, state, checks, ended, copying, damaged, (*restoring,)
+        )
 
     def _check_known_assignments(self, beat: SupervisorHeartbeat) -> None:
         """Rewrite assignments of which a supervisor has a later version."""
@@ -546,8 +558,10 @@ class NimbusCore:
         assert entry.assignment is not None
         part = worker.part if self._savepoints.may_follow(entry) else None
         if worker.ended_generation == entry.assignment.generation:
-            last = known.before_damage() if worker.is_damaged else None
-            self._begin_generation(entry, last or self._topologies.last_checkpoint(entry), wall)
+            last = self._topologies.last_checkpoint(entry)
+            # What came before a savepoint belongs to other tasks or hosts.
+            goes_back = worker.is_damaged and last is not None and not last.plan
+            self._begin_generation(entry, known.before_damage() if goes_back else last, wall)
         elif (checkpoint := known.completed_by(slot, part, entry.assignment, wall)) is not None:
             change = Put(f"checkpoint/{topology_id}", msgspec.msgpack.encode(checkpoint))
             if self._topologies.attempt(topology_id, partial(self._store.write, self.epoch, [change])):

@@ -2,6 +2,7 @@
 
     drain a                      stored: a gets no new workers
     wc has a worker on a         wc is rebalanced, which takes its state along; with too few slots, on fewer workers
+    wc completes a checkpoint    a is empty, because nobody needs its copy of the state any more
     there are more slots again   wc is rebalanced once more, because workers with state cannot just be added
 
 Only the drained supervisors are stored. The moves follow from them, so the next leader simply continues.
@@ -18,10 +19,10 @@ from rainband.cluster.store import Change, Put
 from rainband.errors import Refused, did_you_mean
 from rainband.nimbus.capacity import Capacity
 from rainband.nimbus.entries import TopologyEntry
-from rainband.nimbus.event_log import EventLog
 from rainband.nimbus.lifecycle import Phase
 from rainband.nimbus.registry import SILENT_S
 from rainband.nimbus.savepoints import is_paused_to_copy
+from rainband.nimbus.topologies import KnownTopologies
 from rainband.nimbus.views import workers_wanted_by
 from rainband.records.drains import Drain, DrainProgress
 from rainband.records.heartbeats import SupervisorHeartbeat
@@ -43,24 +44,15 @@ def read_drained(values: Mapping[str, bytes]) -> Drained:
 
 
 class Drains:
-    """Changes `drained`, which `capacity` reads. `write` stores a change, or raises StoreError."""
+    """Changes `drained`, which the capacity of `topologies` reads. `write` stores a change, or raises StoreError."""
 
-    def __init__(
-        self,
-        drained: Drained,
-        capacity: Capacity,
-        is_pinned: Callable[[TopologyEntry], bool],
-        hosts_awaited: Callable[[TopologyEntry], list[str]],
-        write: Callable[[list[Change]], None],
-        news: EventLog,
-    ) -> None:
+    def __init__(self, drained: Drained, topologies: KnownTopologies, write: Callable[[list[Change]], None]) -> None:
         self._drained = drained
-        self._capacity = capacity
-        self._registry = capacity.registry
-        self._is_pinned = is_pinned
-        self._hosts_awaited = hosts_awaited
+        self._topologies = topologies
+        self._capacity = topologies.capacity
+        self._registry = topologies.registry
         self._write = write
-        self._news = news
+        self._news = topologies.news
         self._look_at = 0.0
         self._tried: dict[str, tuple[TopologyEntry, float]] = {}  # each topology as it was before its move, and when
 
@@ -78,10 +70,12 @@ class Drains:
         if request.action == "undo":
             self._end(name)
             return DrainProgress(name)
-        left = self._left_on(name)
+        running = self._left_on(name)
+        restoring = tuple(sorted(self._topologies.restoring_from(name).keys() - {*running}))
+        left = tuple(sorted([*running, *restoring]))
         if left and name not in self._drained:
             raise Refused(f"the drain of {name} has ended before it was empty", "It was undone, or has restarted")
-        return DrainProgress(name, left, {} if is_early else dict(self._stuck_on(name)))
+        return DrainProgress(name, left, {} if is_early else dict(self._stuck_on(name)), restoring=restoring)
 
     def hear(self, beat: SupervisorHeartbeat) -> None:
         if self._drained.get(beat.supervisor) not in (None, beat.incarnation):
@@ -100,7 +94,8 @@ class Drains:
         }
         if any(entries[one].phase is Phase.COPYING or is_paused_to_copy(entries[one]) for one in self._tried):
             return None
-        short = [one for one in entries.values() if self._is_pinned(one) and len(one.slots) < workers_wanted_by(one)]
+        pinned = filter(self._topologies.is_pinned, entries.values())
+        short = [one for one in pinned if len(one.slots) < workers_wanted_by(one)]
         for entry in [*leaving(self._capacity), *short]:
             if entry.phase is Phase.RUNNING and not self._obstacle(entry):
                 slots = set(self._capacity.elsewhere(entry).slots.values())
@@ -169,7 +164,7 @@ class Drains:
 
     def _obstacle(self, entry: TopologyEntry) -> str:
         """Why it cannot move even if there is room, or ''."""
-        if down := self._hosts_awaited(entry):
+        if down := self._topologies.hosts_awaited(entry):
             return f"has state that only {', '.join(down)} can send, which is down"
         if self._has_failed(entry.topology_id):
             return f"was rebalanced, but has not moved (`rainband health {entry.name}` says why)"

@@ -160,7 +160,7 @@ class TopologyEntry:
         if self.phase not in (Phase.REBALANCING, Phase.RESCALING) or self.assignment is None:
             return False
         following = self.row.successor
-        return self.plan.moves_state if following is None else self.plan.has_state and following.row.start is None
+        return self.plan.has_state and (following is None or following.row.start is None)
 
     @property
     def shown_status(self) -> TopologyStatus:

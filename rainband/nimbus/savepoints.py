@@ -10,13 +10,16 @@ leader dies, only time is lost, because the next one finds the pause in the stor
 Another topology may start from a savepoint, and repeat everything after it. So no later checkpoint may become complete
 before the spouts continue. Otherwise sinks would write the same rows twice.
 
+Supervisors check each file before they upload it. If one is damaged, its checkpoint is given up as a savepoint. The
+worker is told, and writes its state again, so that a later checkpoint can be chosen.
+
 If some workers keep crashing or have a full disk, no checkpoint follows the pause. Then the last one from before
 becomes the savepoint, so that other code or another host can take over its state.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 
 import msgspec
@@ -55,7 +58,7 @@ class SavepointUpload:
     progress: dict[int, int] = field(default_factory=dict)  # `state_progress`, by incarnation
     trouble: str = ""  # why Nimbus could not store a file
     progressed_at: float = 0.0  # when its checkpoint was chosen, or a file has arrived
-    has_damage: bool = False
+    has_damage: bool = False  # a checkpoint was given up, and no other one has been chosen since
 
     @property
     def is_complete(self) -> bool:
@@ -68,6 +71,7 @@ class SavepointUpload:
     def choose(self, checkpoint: Checkpoint, assignment: Assignment, now: float) -> None:
         """Request the files of this checkpoint. Files never change, so those that have arrived still count."""
         self.checkpoint, self.progressed_at, self.waits_until = checkpoint, now, now + PAUSE_S
+        self.has_damage = False
         placements = assignment.placements_by_task()
         self.hosts = {
             name: placements[part.tasks[0]].slot.supervisor
@@ -75,6 +79,11 @@ class SavepointUpload:
             if part.tasks
             for name in part.files
         }
+
+    def give_up(self, damaged: Set[str]) -> None:
+        """Choose again if the checkpoint has one of these files, unless a good copy of it has arrived before."""
+        if (damaged & self.hosts.keys()) - self.digests.keys():
+            self.checkpoint, self.hosts, self.has_damage = None, {}, True
 
     def savepoint(self, entry: TopologyEntry) -> Checkpoint | None:
         """The chosen checkpoint as a savepoint, if all its files have arrived."""
@@ -86,8 +95,10 @@ class SavepointUpload:
             msgspec.structs.replace(part, files=tuple([self.digests[name] for name in part.files]))
             for part in self.checkpoint.parts
         ])
-        plan, topology_id = entry.plan.encode(), entry.topology_id
-        return msgspec.structs.replace(self.checkpoint, parts=parts, plan=plan, taken_from=topology_id)
+        plan, hosts = entry.plan.encode(), tuple(sorted({*self.hosts.values()}))
+        return msgspec.structs.replace(
+            self.checkpoint, parts=parts, plan=plan, before=None, taken_from=entry.topology_id, sent_by=hosts
+        )
 
 
 class Savepoints:
@@ -96,6 +107,7 @@ class Savepoints:
     def __init__(self) -> None:
         self._uploads: dict[str, SavepointUpload] = {}
         self.early: dict[str, SavepointUpload] = {}
+        self._damaged: dict[str, set[str]] = {}
 
     def begin(self, topology_id: str, still_by: float, last: Checkpoint | None) -> None:
         """Prepare for a pause of the spouts. `last` is the newest checkpoint from before."""
@@ -124,7 +136,18 @@ class Savepoints:
         if upload is not None and upload.trouble:
             return Refused(f"{what}: Nimbus cannot store it: {upload.trouble}", "Make room on the disk of Nimbus")
         fix = f"See: rainband checkpoints {entry.name}, rainband errors {entry.name}"
+        if self.has_damage(entry.topology_id):
+            return Refused(f"{what}: a file of its state is damaged, and its worker has not written it again", fix)
         return Refused(f"{what}: its workers complete no checkpoint, or cannot send it", fix)
+
+    def has_damage(self, topology_id: str) -> bool:
+        """Whether a damaged file holds up its savepoint."""
+        return topology_id in self._uploads and self._uploads[topology_id].has_damage
+
+    def damaged_in(self, topology_id: str, checkpoint: Checkpoint | None) -> tuple[str, ...]:
+        """The files of a checkpoint that are known to be damaged."""
+        known = self._damaged.get(topology_id)
+        return tuple(sorted(known & checkpoint.files)) if known and checkpoint is not None else ()
 
     def not_stored(self, reason: str) -> None:
         """Record that an upload has failed. It does not say whose file it was, but all share one disk."""
@@ -183,6 +206,9 @@ class Savepoints:
                 return False
             if not (last.is_still or last.is_stuck) and now < upload.still_by:
                 return False
+            if self.damaged_in(entry.topology_id, last):
+                upload.has_damage = True
+                return False
             upload.choose(last, assignment, now)
         return not upload.is_complete
 
@@ -197,6 +223,8 @@ class Savepoints:
             return
         if last is None or last.plan:
             upload.checkpoint = last or Checkpoint(0, 0, (), plan=entry.plan.encode())
+        elif self.damaged_in(entry.topology_id, last):
+            upload.has_damage = True
         elif now >= upload.still_by:
             upload.choose(last, entry.assignment, now)
 
@@ -221,23 +249,36 @@ class Savepoints:
         return {topology_id: tuple(names) for topology_id, names in found.items()}
 
     def copied(self, request: StateCopied, now: float) -> Done:
-        """Record files that have been uploaded."""
+        """Record files that have been uploaded, or are damaged."""
+        damaged = {*request.damaged, *(request.digests if request.is_damaged else ())}
         for topology_id, upload in self._all():
             if topology_id == request.topology_id:
-                upload.digests.update({name: found for name, found in request.digests.items() if name in upload.hosts})
+                self._damaged.setdefault(topology_id, set()).update(damaged)
+                upload.give_up(damaged)
+                good = (request.digests.keys() - damaged) & upload.hosts.keys()
+                upload.digests.update({name: request.digests[name] for name in good})
                 upload.progressed_at, upload.waits_until, upload.trouble = now, now + PAUSE_S, ""
-                upload.has_damage |= request.is_damaged
         return Done(request.topology_id)
 
     def blobs(self) -> set[str]:
         """What has arrived of the savepoints. A large one may take longer than unused blobs are kept."""
         return {digest for _, upload in self._all() for digest in upload.digests.values()}
 
+    def sent_by(self, supervisor: str) -> set[str]:
+        """The digests of the files that this supervisor has uploaded for the chosen checkpoints."""
+        return {
+            upload.digests[name]
+            for _, upload in self._all()
+            for name, host in upload.hosts.items()
+            if host == supervisor and name in upload.digests
+        }
+
     def _all(self) -> list[tuple[str, SavepointUpload]]:
         return [*self._uploads.items(), *self.early.items()]
 
     def forget(self, topology_id: str) -> None:
         self._uploads.pop(topology_id, None)
+        self._damaged.pop(topology_id, None)
 
 
 def check_state(entry: TopologyEntry, wait_s: float | None) -> float:

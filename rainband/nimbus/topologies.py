@@ -107,6 +107,11 @@ class KnownTopologies:
         down = [name for name in sorted(entry.supervisors) if not self.registry.liveness.alive(name)]
         return down if self.is_pinned(entry) else []
 
+    def restoring_from(self, supervisor: str) -> dict[str, Checkpoint]:
+        """By name, the savepoints with files from this supervisor after which no checkpoint is complete yet."""
+        starts = [(entry.name, self.last_checkpoint(entry)) for entry in self.entries.values() if entry.row.start]
+        return {name: start for name, start in starts if start is not None and supervisor in start.sent_by}
+
     def tell_scaling(self, entry: TopologyEntry, text: str) -> None:
         self.by_id[entry.topology_id].statistics.scaling = text
         self.news.scaling(entry, text)

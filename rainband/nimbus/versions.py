@@ -27,7 +27,7 @@ def start_of(request: Submit, old: TopologyEntry | None) -> Checkpoint | None:
 
 def kept_state(old: TopologyEntry | None, name: str, number: int) -> Checkpoint | None:
     kept = kept_version(old, name, number)
-    return kept.savepoint and replace(kept.savepoint, taken_from=kept.version.topology_id)
+    return kept.savepoint and replace(kept.savepoint, taken_from=kept.version.topology_id, sent_by=())
 
 
 def kept_version(old: TopologyEntry | None, name: str, number: int) -> KeptVersion:

@@ -56,8 +56,7 @@ class Waits:
         known = self._topologies.by_id[entry.topology_id]
         status, action = known.entry.step(event)
         assert action is TopologyAction.START_WAIT
-        moves_state = entry.plan.moves_state or (entry.plan.has_state and entry.row.successor is not None)
-        if event is TopologyEvent.REBALANCE and moves_state and self._copies.is_worth(entry):
+        if event is TopologyEvent.REBALANCE and self._copies.is_worth(entry):
             status, _ = known.entry.step(TopologyEvent.COPY)
             self._write(known, entry.with_row(status=status, remaining_s=PLACE_AGAIN_S, pause_s=wait_s), *also)
             self._copies.forget(entry.topology_id)
@@ -165,7 +164,8 @@ class Waits:
             if start is entry.row.start and not self._savepoints.is_stuck(entry.topology_id, now):
                 known.due = now + PLACE_AGAIN_S
                 return
-        stays = start is entry.row.start and topologies.is_pinned(entry)
+        is_held = topologies.is_pinned(entry) or self._savepoints.has_damage(entry.topology_id)
+        stays = start is entry.row.start and is_held
         # The old assignment stays until the new one is written, so that a failed write changes nothing.
         new = entry.with_row(status=status, remaining_s=self._launch_s, reshape=None, moving=True, start=start)
         if entry.row.reshape is not None and not stays:

@@ -55,6 +55,13 @@ class DiskPart(Record, frozen=True):
     inherited: tuple[Inherited, ...] = ()
 
 
+class StoredClass(Record, frozen=True):
+    """A class of which the state has instances. See `state/fingerprints.py`."""
+
+    fingerprint: str
+    fields: tuple[str, ...] = ()
+
+
 class CheckpointPart(Record, frozen=True):
     """The state of one worker's tasks. Each of the `files` contains what has changed since the one before it.
 
@@ -82,6 +89,7 @@ class CheckpointPart(Record, frozen=True):
     newest_from: int = 0  # the index of the first piece of the newest file
     has_class_keys: bool = False  # some keys are instances of users' classes, so other code may hash them differently
     series_length: int = FILES_MAX  # so many checkpoints share one chain of files: see `chain_number`
+    classes: dict[str, StoredClass] | None = None  # those in its tables, by name. None if they are unknown
 
     @property
     def has_groups(self) -> bool:
@@ -113,6 +121,7 @@ class Checkpoint(Record, frozen=True):
     `before` is the newest checkpoint that shares no file with this one. It is used when a file is damaged.
     `tallies` count all rows that were given up before this moment, by component.
     `taken_from` is the id of the topology that a savepoint was taken from, whose hosts may still have its files.
+    The supervisors in `sent_by` keep theirs until the topology that starts from it has completed a checkpoint.
     `rescaled_from` is only set in what earlier releases have stored.
     A topology without state leaves no files. Its savepoint has the encoded `spout_positions` and dead letters, by task.
     """
@@ -130,6 +139,7 @@ class Checkpoint(Record, frozen=True):
     spout_positions: dict[int, bytes] = {}
     taken_from: str = ""
     has_bad_values: bool = False  # the new code cannot load a few values, so workers must decode all to find them
+    sent_by: tuple[str, ...] = ()
 
     @property
     def is_still(self) -> bool:
@@ -147,9 +157,13 @@ class Checkpoint(Record, frozen=True):
         return all(OLDEST_FORMAT <= part.format <= FORMAT for part in self.parts)
 
     @property
+    def files(self) -> frozenset[str]:
+        return frozenset(name for part in self.parts for name in part.files)
+
+    @property
     def blobs(self) -> frozenset[str]:
         """The digests of a savepoint's files."""
-        return frozenset(name for part in self.parts for name in part.files) if self.plan else frozenset()
+        return self.files if self.plan else frozenset()
 
 
 def chain_number(number: int, length: int = FILES_MAX) -> int:

@@ -20,6 +20,7 @@ class Drain(Record, frozen=True, tag="drain"):
 
 class DrainProgress(Record, frozen=True, tag="drain_progress"):
     """`left` names the topologies that are still there, and `stuck` says for some of them why they cannot move.
+    Those that are also in `restoring` have moved, but have completed no checkpoint since.
 
     `is_early`: a new leader has not heard of all supervisors yet, so it has done nothing. Repeat the request.
     """
@@ -28,3 +29,4 @@ class DrainProgress(Record, frozen=True, tag="drain_progress"):
     left: tuple[str, ...] = ()
     stuck: dict[str, str] = {}
     is_early: bool = False
+    restoring: tuple[str, ...] = ()

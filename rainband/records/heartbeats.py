@@ -219,7 +219,7 @@ class WorkerHeartbeat(Record, frozen=True):
     exhausted: bool = False
     generation: int = 0
     memory_left_bytes: int | None = None  # on its host, as its supervisor has found
-    state_progress: int = 0  # grows while it checks or copies all its state on disk, which may take minutes
+    state_progress: int = 0  # grows while it copies all its state on disk, which may take minutes
     write_error: str = ""  # why it keeps failing to write its state
     blocked_by: int = 0  # the task whose call blocks its loop, as its supervisor has found
     held_errors: tuple[HeldErrors, ...] = ()
@@ -254,10 +254,12 @@ class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):
 class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     """New assignments for this supervisor, and the ids of all topologies that it should run.
 
-    `checkpoints` has the newest complete checkpoint of each topology with state. `lacking` are digests of bundles that
+    `checkpoints` has the newest complete checkpoint of each topology with state. `lacking` are digests of blobs that
     this Nimbus has lost and the supervisor may have. `state_wanted` are state files on this supervisor's host, by
     topology id, that belong to a savepoint. `ended` are the ids that the supervisor knows, but that no longer exist.
-    `copying` are the ids of all topologies whose state is being copied ahead of a pause.
+    `copying` are the ids of all topologies whose state is being copied ahead of a pause. `damaged` are files of the
+    newest checkpoint that workers must write again, by topology id. `restoring` are the names of topologies that start
+    from files of this host and have completed no checkpoint yet, so all their homes must stay.
     """
 
     assignments: tuple[Assignment, ...] = ()
@@ -270,6 +272,8 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     load_checks: tuple[CheckLoad, ...] = ()
     ended: tuple[str, ...] = ()
     copying: tuple[str, ...] = ()
+    damaged: dict[str, tuple[str, ...]] = {}
+    restoring: tuple[str, ...] = ()
 
 
 class HeartbeatWanted(Record, frozen=True, tag="progress"):

@@ -127,11 +127,15 @@ class TakeSavepoint(Record, frozen=True, tag="take_savepoint"):
 
 
 class StateCopied(Record, frozen=True, tag="state_copied"):
-    """State files that were uploaded for a savepoint: the digest of each, by name."""
+    """State files that were checked and uploaded for a savepoint: the digest of each, by name.
+
+    The files in `damaged` have failed the check, or are gone. Earlier releases upload them, and set `is_damaged`.
+    """
 
     topology_id: str
     digests: dict[str, str]
     is_damaged: bool = False
+    damaged: tuple[str, ...] = ()
 
 
 class ListTopologies(Record, frozen=True, tag="list"):

@@ -3,8 +3,9 @@
     stored by the old code:  Cart(cents=500, note="")
     loaded by the new code:  Cart(coupons=[], cents=500)      `coupons` has its default, and `note` is gone
 
-A class that defines how it is pickled keeps its own way. Stored pickles name the functions `member`, `flags`, `build`,
-`blank` and `fill`, so these must stay here.
+A `__setstate__` of the class that loads a value gets what plain pickle would give it. A class that defines how it is
+taken apart keeps its own way. Stored pickles name the functions `member`, `flags`, `build`, `blank` and `fill`, so
+these must stay here.
 """
 
 from __future__ import annotations
@@ -36,20 +37,20 @@ class ClassChanged(Exception):
     """A stored value does not fit the classes of this code."""
 
 
-def dumps(value: object) -> bytes:
-    """A pickle for `pickle.loads`. Raises whatever pickle raises."""
+def dumps(value: object, reducers: Reducers | None = None) -> bytes:
+    """A pickle for `pickle.loads`. The classes in it are added to `reducers`. Raises whatever pickle raises."""
     file = io.BytesIO()
     pickler = pickle.Pickler(file, PROTOCOL)
-    pickler.dispatch_table = Reducers()
+    pickler.dispatch_table = Reducers() if reducers is None else reducers
     pickler.dump(value)
     return file.getvalue()
 
 
-def dumps_each(values: Iterable[object]) -> list[bytes]:
+def dumps_each(values: Iterable[object], reducers: Reducers | None = None) -> list[bytes]:
     """`dumps` for each value. They share a pickler, which costs more to make than a small pickle."""
     file = io.BytesIO()
     pickler = pickle.Pickler(file, PROTOCOL)
-    pickler.dispatch_table = Reducers()
+    pickler.dispatch_table = Reducers() if reducers is None else reducers
     ends = [0]
     for value in values:
         pickler.dump(value)
@@ -74,16 +75,23 @@ def reducer_of(kind: Any) -> Reducer:
     """How to take the instances of a class apart."""
     if issubclass(kind, Tuple):  # joins and windows keep many
         return Tuple.__reduce__
-    modules = [getattr(getattr(kind, hook, None), "__module__", None) or "builtins" for hook in HOOKS]
-    if LIBRARIES.issuperset([module.partition(".")[0] for module in modules]):
-        if issubclass(kind, Enum):
+    hooks = own_hooks(kind)
+    if issubclass(kind, Enum):
+        if not hooks:
             return reduce_flags if issubclass(kind, Flag) else reduce_member
-        if issubclass(kind, msgspec.Struct | tuple):
-            if fields_of(kind):
-                return reduce_built
-        elif fields_of(kind) and kind.__new__ is object.__new__:
-            return reduce_filled
+    elif issubclass(kind, msgspec.Struct | tuple):
+        if not hooks and fields_of(kind):
+            return reduce_built
+    elif hooks <= {"__setstate__"} and fields_of(kind) and kind.__new__ is object.__new__:
+        return reduce_converting if hooks else reduce_filled
     return methodcaller("__reduce_ex__", PROTOCOL)
+
+
+@lru_cache(CLASSES_KEPT)
+def own_hooks(kind: Any) -> frozenset[str]:
+    """Those of pickle's methods that a class has neither from Python nor from the library that makes its fields."""
+    modules = {hook: getattr(getattr(kind, hook, None), "__module__", None) or "builtins" for hook in HOOKS}
+    return frozenset([hook for hook, module in modules.items() if module.partition(".")[0] not in LIBRARIES])
 
 
 # Enums
@@ -133,6 +141,8 @@ def reduce_built(value: Any) -> Any:
 def build(kind: Any, stored: dict[str, object]) -> object:
     known = fields_of(kind)
     fields = {name: value for name, value in stored.items() if name in known or not known}
+    if len(fields) < len(stored) and "__setstate__" in own_hooks(kind):
+        raise ClassChanged(f"{kind.__name__} has lost a field, and no Struct or named tuple is loaded by __setstate__")
     try:
         return kind._make(fields.values()) if tuple(fields) == getattr(kind, "_fields", None) else kind(**fields)
     except TypeError as error:
@@ -150,6 +160,11 @@ def reduce_filled(value: Any) -> Any:
     return blank, (kind,), (fields, others or None), None, None, fill
 
 
+def reduce_converting(value: Any) -> Any:
+    """For a class with a `__setstate__`. The fields are stored by name too, because later code may drop that method."""
+    return blank, (type(value),), (*reduce_filled(value)[2], value.__getstate__()), None, None, fill
+
+
 class Unset:
     """Stands for the value of a field that has none yet."""
 
@@ -160,12 +175,21 @@ def blank(kind: Any) -> object:
     return object.__new__(kind)
 
 
-def fill(instance: object, state: tuple[dict[str, object], dict[str, object] | None]) -> None:
-    """Set the fields and other attributes of a `blank` instance. Like pickle, this calls no `__init__` or validator."""
+def fill(instance: Any, state: tuple[Any, ...]) -> None:
+    """Set the fields and other attributes of a `blank` instance. Like pickle, this calls no `__init__` or validator.
+
+    `state` has the fields, the other attributes, and the result of `__getstate__` if the class had a `__setstate__`.
+    """
     kind: type = type(instance)
     fields, others = state[0], state[1] or {}
     if (family_of(kind) == PYDANTIC) != ("__pydantic_fields_set__" in others):
         raise ClassChanged(f"only one version of {kind.__name__} is a pydantic model")
+    if "__setstate__" in own_hooks(kind):
+        if len(state) == 2:
+            convert(instance, {name: value for name, value in fields.items() if value is not Unset} | others)
+        elif state[2] is not None:
+            instance.__setstate__(state[2])
+        return
     for name, value in others.items():
         object.__setattr__(instance, name, value)
     for name, default in (fields_of(kind) or dict.fromkeys(fields)).items():
@@ -176,3 +200,18 @@ def fill(instance: object, state: tuple[dict[str, object], dict[str, object] | N
             if default is None:
                 raise ClassChanged(f"the new field {kind.__name__}.{name} has no default")
             object.__setattr__(instance, name, default(instance))
+
+
+def convert(instance: Any, attributes: dict[str, object]) -> None:
+    """Give a new `__setstate__` the attributes in the form in which plain pickle would have stored them."""
+    kind: Any = type(instance)
+    state: object = attributes
+    if family_of(kind) == PYDANTIC:
+        slots = {name: value for name, value in attributes.items() if name.startswith("__pydantic_")}
+        state = {"__dict__": {name: value for name, value in attributes.items() if name not in slots}, **slots}
+    elif family_of(kind) == DATACLASS and not hasattr(instance, "__dict__"):
+        state = list(attributes.values()) if kind.__dataclass_params__.frozen else (None, attributes)
+    try:
+        instance.__setstate__(state)
+    except Exception as error:
+        raise ClassChanged(f"{kind.__name__}.__setstate__ raises {error!r} for a value of the old class") from None

@@ -104,17 +104,17 @@ class ForgetReported:
 
 @dataclass(frozen=True, slots=True)
 class OfferBundle:
-    """Nimbus has lost this bundle. Send it if it is here."""
+    """Nimbus has lost this bundle or file of a savepoint. Send it if it is here."""
 
     digest: str
 
 
 @dataclass(frozen=True, slots=True)
 class UploadState:
-    """Send Nimbus a file of a topology's state, for a savepoint."""
+    """Send Nimbus files of a topology's state, for a savepoint."""
 
     topology_id: str
-    name: str
+    names: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,6 +208,7 @@ class SupervisorCore:
         self.trouble = ""
         self.load_checks: tuple[CheckLoad, ...] = ()
         self.copying: tuple[str, ...] = ()  # see HeartbeatReply
+        self.restoring: tuple[str, ...] = ()
         self.death_notices: list[DeathNotice] = []
         self.recent_deaths: dict[int, tuple[str, PeerDied, float]] = {}
 
@@ -235,15 +236,19 @@ class SupervisorCore:
         self.look_at = now + LOOK_S
         return True
 
-    def needed(self) -> set[str]:
+    def needed(self, with_state: Iterable[str] = ()) -> set[str]:
         """The topologies whose homes are needed. A worker that is stopping still reads its own, and one that is
         starting takes its state from that of its predecessor.
+
+        The homes `with_state` have sent files for a savepoint. Only Nimbus knows when these may go.
         """
+        kept = {one for one in with_state if not self.heard or one.rsplit("-", 2)[0] in self.restoring}
         slots = [view.slot for view in self.slots.values()]
         running = {name for slot in slots for name in (slot.topology, slot.wanted) if name is not None}
         starting = {slot.wanted for slot in slots if slot.state is not SlotPhase.RUNNING}
         starts = [one.checkpoint for name, one in self.memory.assignments.items() if name in starting]
-        return running | set(self.memory.assignments) | {one.taken_from for one in starts if one and one.taken_from}
+        kept |= {one.taken_from for one in starts if one and one.taken_from}
+        return running | set(self.memory.assignments) | kept
 
     # Heartbeats to Nimbus
 
@@ -281,12 +286,12 @@ class SupervisorCore:
         if changes.refused:
             return actions
         actions += [ForgetReported(), *(OfferBundle(digest) for digest in reply.lacking)]
-        actions += [UploadState(of, name) for of, names in reply.state_wanted.items() for name in names]
+        actions += [UploadState(of, names) for of, names in reply.state_wanted.items()]
         actions += [MarkEnded(topology_id) for topology_id in changes.dropped if topology_id in reply.ended]
         if reply.load_checks != self.load_checks:
             self.load_checks = reply.load_checks
             actions.append(WantLoadChecks(reply.load_checks))
-        self.copying = reply.copying
+        self.copying, self.restoring = reply.copying, reply.restoring
         first, self.heard = not self.heard, True
         before = (memory.cluster_id, memory.epoch)
         memory.cluster_id, memory.epoch = reply.cluster_id, reply.epoch
@@ -306,8 +311,8 @@ class SupervisorCore:
         """
         wanted = wanted_by_port(self.memory.assignments, self.memory.supervisor)
         done = {
-            topology_id: CheckpointDone(number, reply.state_wanted.get(topology_id, ()), topology_id in reply.copying)
-            for topology_id, number in reply.checkpoints.items()
+            of: CheckpointDone(number, reply.state_wanted.get(of, ()), of in reply.copying, reply.damaged.get(of, ()))
+            for of, number in reply.checkpoints.items()
         }
         return [
             SendToWorker(port, done[topology_id])

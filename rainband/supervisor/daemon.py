@@ -33,6 +33,7 @@ from rainband.host import directories
 from rainband.host.control import ControlServer
 from rainband.host.heartbeat_budget import PositionTurns
 from rainband.host.messages import ToWorker
+from rainband.host.sent_files import have_sent
 from rainband.messaging.keys import Keys, key_file
 from rainband.messaging.network import ZmqNetwork
 from rainband.messaging.rpc import RpcClient
@@ -278,8 +279,8 @@ class Supervisor:
                         controller.report_delivered()
                 case core.OfferBundle(digest=digest):
                     self.localizer.offer(digest)
-                case core.UploadState(topology_id=topology_id, name=name):
-                    self.localizer.offer_state(topology_id, name)
+                case core.UploadState(topology_id=topology_id, names=names):
+                    self.localizer.offer_state(topology_id, names)
                 case core.WantLoadChecks(checks=checks):
                     self.load_checker.want(checks)
                 case core.Warn(text=text):
@@ -331,7 +332,8 @@ class Supervisor:
         for controller in self.controllers.values():
             controller.check_worker(now)
         self.memory_left = memory_left() if self.disk.memory.assignments else None
-        self.cleanup.clean(self.core.needed(), now, self.wall(), self.core.copying)
+        needed = self.core.needed(have_sent(self.disk.topologies))
+        self.cleanup.clean(needed, now, self.wall(), self.core.copying)
         if self.network is not None:
             self.network.close_unused(self.core.addresses_elsewhere())
 

@@ -1,5 +1,5 @@
-"""Fetches a topology's plan and code to this host, and checks them. It can also send a bundle back to a Nimbus that has
-lost it.
+"""Fetches a topology's plan and code to this host, and checks them. It also sends Nimbus the files of savepoints, and
+blobs that Nimbus has lost.
 
 This runs on its own thread, so that a long download does not delay other slots. Nothing is unpickled or imported here,
 because only workers may do that.
@@ -13,16 +13,17 @@ import logging
 import queue
 import shutil
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from rainband.checkpoints.assignments import check_piece
-from rainband.checkpoints.storage import RemoteStateFiles
+from rainband.checkpoints.pieces import DamagedFile
+from rainband.checkpoints.storage import HostStateFiles, RemoteStateFiles
+from rainband.checkpoints.verification import verified
 from rainband.errors import InvalidTopology, RainbandError, Refused, StoreError
 from rainband.host.directories import BUNDLE, PLAN, STATE, home_of, read_plan, write_file
 from rainband.host.downloads import PIECE_BYTES, Call, download
-from rainband.host.sent_files import note_sent
+from rainband.host.sent_files import name_of_sent, note_sent, note_sent_remote
 from rainband.packaging.bundle import is_opened, open_again, open_bundle
 from rainband.records.requests import Download, GetTopology, StateCopied, Upload
 from rainband.records.statistics import TopologySummary
@@ -43,17 +44,17 @@ class WantedTopology:
 
 @dataclass(frozen=True, slots=True)
 class OfferedBundle:
-    """A bundle to send to Nimbus."""
+    """A bundle, or a file that was sent for a savepoint before, to send to Nimbus."""
 
     digest: str
 
 
 @dataclass(frozen=True, slots=True)
 class OfferedState:
-    """A file of a topology's state to send to Nimbus."""
+    """Files of a topology's state to send to Nimbus."""
 
     topology_id: str
-    name: str
+    names: tuple[str, ...]
 
 
 Errand = WantedTopology | OfferedBundle | OfferedState
@@ -92,9 +93,12 @@ class Localizer:
         """Send a bundle to Nimbus if it is here. There is no answer. If it does not arrive, Nimbus asks again."""
         self._offer(OfferedBundle(digest))
 
-    def offer_state(self, topology_id: str, name: str) -> None:
-        """Send a state file to Nimbus, which asks again if it did not arrive."""
-        self._offer(OfferedState(topology_id, name))
+    def offer_state(self, topology_id: str, names: Sequence[str]) -> None:
+        """Send state files to Nimbus, which asks again for those that did not arrive."""
+        offered = [one for one in self._offered.copy() if isinstance(one, OfferedState)]
+        on_their_way = {name for one in offered if one.topology_id == topology_id for name in one.names}
+        if others := tuple([name for name in names if name not in on_their_way]):
+            self._offer(OfferedState(topology_id, others))
 
     def _offer(self, errand: Errand) -> None:
         if errand not in self._offered:
@@ -119,8 +123,9 @@ class Localizer:
                     localize(self._topologies, todo.topology_id, self._call)
                 elif isinstance(todo, OfferedBundle):
                     upload_bundle(self._topologies, todo.digest, self._call)
+                    upload_state_again(self._topologies, todo.digest, self._call)
                 else:
-                    upload_state(self._topologies, todo.topology_id, todo.name, self._call)
+                    upload_state(self._topologies, todo.topology_id, todo.names, self._call)
             except RainbandError as error:
                 reason = str(error)
             except OSError as error:
@@ -130,7 +135,7 @@ class Localizer:
             else:
                 self._offered.discard(todo)
                 if reason:
-                    log.warning("%s failed: %s", todo, reason)
+                    log.warning("%.300s failed: %s", todo, reason)
 
 
 def localized(topologies: Path, topology_id: str) -> bool:
@@ -183,34 +188,52 @@ def upload_bundle(topologies: Path, digest: str, call: Call) -> None:
             return
 
 
-def upload_state(topologies: Path, topology_id: str, name: str, call: Call) -> None:
-    """Send Nimbus a file that belongs to a savepoint, and its name. Raises a RainbandError or OSError."""
+def upload_state(topologies: Path, topology_id: str, names: Sequence[str], call: Call) -> None:
+    """Send Nimbus files that belong to a savepoint, unless one is damaged. Raises a RainbandError or OSError."""
     home = home_of(topologies, topology_id)
+    remote = _remote_files(home)
+    for pieces in verified(names, lambda name: _read_state(home, remote, name)):
+        digests = {}
+        for name, data in pieces.items():
+            if data is None:
+                log.warning("the state file %s is damaged or gone, so it is not sent to Nimbus", name)
+                continue
+            digest = digests[name] = hashlib.sha256(data).hexdigest()
+            try:
+                call(Download(digest, 0, 0))  # after a deploy in place, Nimbus has most files already
+            except StoreError:
+                _upload(digest, data, call)
+            if remote is None:
+                note_sent(home, digest, home / STATE / Path(name).name)
+            else:
+                note_sent_remote(home, digest, name)
+        call(StateCopied(topology_id, digests, damaged=tuple([name for name in pieces if name not in digests])))
+
+
+def upload_state_again(topologies: Path, digest: str, call: Call) -> None:
+    """Send Nimbus a file of a savepoint that it has lost, if it is here and undamaged. Raises as `upload_state`."""
+    for home in sorted(topologies.iterdir()):
+        if (name := name_of_sent(home, digest)) is not None:
+            with contextlib.suppress(DamagedFile):
+                data = _read_state(home, _remote_files(home), name)
+                if hashlib.sha256(data).hexdigest() == digest:
+                    _upload(digest, data, call)
+                    log.warning("sent the state file %s again, because Nimbus had lost it or found it damaged", name)
+                    return
+
+
+def _remote_files(home: Path) -> RemoteStateFiles | None:
     plan = _plan_in(home)
     url = plan.config.get("topology.state.url") if plan is not None else None
-    if isinstance(url, str):
-        data = RemoteStateFiles(url, topology_id).read(name)
-    elif Path(name).parent.parts[-2:] == (home.name, STATE):  # the state directory may have moved
-        data = (home / STATE / Path(name).name).read_bytes()
-    else:
-        raise Refused(f"{name[:200]} is not a state file of {topology_id}")
-    digest = hashlib.sha256(data).hexdigest()
-    try:
-        call(Download(digest, 0, 0))  # after a deploy in place, Nimbus has most files already
-    except StoreError:
-        _upload(digest, data, call)
-    if url is None:
-        note_sent(home, digest, home / STATE / Path(name).name)
-    call(StateCopied(topology_id, {name: digest}, _is_damaged(name, data)))
+    return RemoteStateFiles(url, home.name) if isinstance(url, str) else None
 
 
-def _is_damaged(name: str, data: bytes) -> bool:
-    try:
-        check_piece(name, data)
-    except StoreError as error:
-        log.warning("%s", error)
-        return True
-    return False
+def _read_state(home: Path, remote: RemoteStateFiles | None, name: str) -> bytes:
+    if remote is not None:
+        return remote.read(name)
+    if Path(name).parent.parts[-2:] != (home.name, STATE):  # the state directory may have moved
+        raise Refused(f"{name[:200]} is not a state file of {home.name}")
+    return HostStateFiles(home / STATE).read(str(home / STATE / Path(name).name))
 
 
 def _upload(digest: str, data: bytes, call: Call) -> None:

@@ -64,8 +64,7 @@ class WorkerShell:
         elif isinstance(message, PeerDied):
             self.worker.peer_died(message.slot, message.incarnation, now, message.age_s)
         elif isinstance(message, CheckpointDone):
-            self.worker.keeper.note_copy(message.uploading, message.is_copied)
-            self.worker.keeper.confirm(message.number, now)
+            self.worker.keeper.confirm(message, now)
         elif isinstance(message, Stop):
             self.stop_wanted = True
             if not message.drain:

@@ -20,6 +20,7 @@ import msgspec
 
 from rainband.checkpoints import file_chain
 from rainband.clock import VirtualClock
+from rainband.host.messages import CheckpointDone
 from rainband.messaging.memory_network import MemoryHub
 from rainband.nimbus.checkpoints import TopologyCheckpoints
 from rainband.records.heartbeats import WorkerState
@@ -168,7 +169,7 @@ class DenseCluster:
     def confirm(self, worker: Worker, number: int) -> None:
         """Tell a worker that a checkpoint is complete, if it still runs."""
         if self.workers.get(worker.slot) is worker:
-            worker.keeper.confirm(number, self.clock.now())
+            worker.keeper.confirm(CheckpointDone(number), self.clock.now())
 
     def round(self) -> None:
         self.clock.advance(STEP_S)

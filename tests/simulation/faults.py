@@ -7,7 +7,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from rainband.nimbus.admission import apply_reshape
-from rainband.nimbus.entries import Reshape
+from rainband.nimbus.entries import Reshape, read_checkpoints
 from rainband.records.probes import AskProbe
 from rainband.records.requests import Activate, Deactivate, Kill, Rebalance, Submit
 from simulation.control import ControlFaults
@@ -208,6 +208,19 @@ class Faults(ControlFaults):
         blobs.failing, blobs.flipping = failing and not self.healed, flipping and not self.healed
         if self.world.ensemble is None:
             self.world.disk.failing = blobs.failing
+
+    def _damage_file(self, fault: Fault) -> None:
+        """Flip a bit in a file of the newest checkpoint, or cut it, and rebalance. Only supervisors see the damage,
+        because a restart from an earlier checkpoint repeats rows, which the laws forbid.
+        """
+        world = self.world
+        for topology_id, checkpoint in read_checkpoints(world.disk.values).items():
+            name = sorted(checkpoint.files)[fault.other % len(checkpoint.files)]
+            if data := bytearray(world.submitted_topologies[topology_id].oracle.files.get(name, b"")):
+                at = int(fault.size * len(data))
+                data[at] ^= 1 << fault.number % 8
+                world.damaged_files[topology_id, name] = bytes(data if fault.number % 3 else data[:at])
+        (self._rescale if fault.other % 2 else self._rebalance)(fault)
 
     def _disk_full(self, fault: Fault) -> None:
         self.world.disk.full = True

@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Any, cast
 
 import msgspec
 
+from rainband.checkpoints.pieces import DamagedFile
+from rainband.checkpoints.verification import verified
 from rainband.cluster.positions import MemoryPositions
 from rainband.errors import SupervisorReplaced
 from rainband.host.heartbeat_budget import PositionTurns
@@ -31,6 +33,7 @@ from rainband.supervisor.slot import SlotPhase, SlotTimeouts
 from rainband.supervisor.slot_controller import SlotController, worker_reports
 from rainband.supervisor.worker_liveness import ProcessSample, WorkerLiveness
 from simulation.deploys import LOAD_S, HostFiles
+from simulation.drains import check_copy_may_go
 from simulation.processes import BEAT_S, CONTROL_S, Handle, HostClock, WorkerProcess
 from simulation.stateful import SimStateFiles
 
@@ -60,6 +63,7 @@ class Host:
         self.positions: dict[str, MemoryPositions] = {}
         self.saved_positions: dict[str, MemoryPositions] = {}
         self.state_files: list[SimStateFiles] = []
+        self.sent: dict[str, dict[str, bytes]] = {}  # the files of savepoints, by topology id and digest
         self.files = HostFiles(world, name)
         self.saved_homes: set[str] = set()
         self.saved_memory = msgspec.json.encode(self.memory)
@@ -364,8 +368,8 @@ class Supervisor:
                         controller.report_delivered()
                 case core.OfferBundle(digest=digest):
                     self._give(digest)
-                case core.UploadState(topology_id=topology_id, name=name) if self.world.options.edition >= 6:
-                    self._upload_state(topology_id, name)
+                case core.UploadState(topology_id=topology_id, names=names) if self.world.options.edition >= 6:
+                    self._upload_state(topology_id, names)
                 case core.WantLoadChecks(checks=checks):
                     for check in checks:
                         if check.token not in self.load_results:
@@ -395,10 +399,12 @@ class Supervisor:
     def _look(self, now: float) -> None:
         for controller in self.controllers.values():
             controller.check_worker(now)
-        needed = self.core.needed()
+        needed = self.core.needed(self.machine.sent)
         for topology_id in [name for name in self.machine.homes if name not in needed]:
             del self.machine.homes[topology_id]
             self.machine.files.remove_home(topology_id)
+            if self.machine.sent.pop(topology_id, None):
+                check_copy_may_go(self.world, self.machine.name, topology_id)
 
     def _localized(self, topology_id: str, reason: str) -> None:
         """The code is here; or it is not, for `reason`."""
@@ -436,25 +442,47 @@ class Supervisor:
         self.world.ask(self.machine.name, beat, answered, UNANSWERED_S, self)
 
     def _give(self, digest: str) -> None:
-        """Send Nimbus a bundle that it has lost."""
+        """Send Nimbus a bundle, or a file of a savepoint, that it has lost."""
+        for sent in self.machine.sent.values():
+            if digest in sent:
+                self._tell(Upload(digest, 0, sent[digest], True))
+                return
         for topology_id in self.machine.homes:
             data = self.world.bundle_of(topology_id.partition("-")[0])
             if hashlib.sha256(data).hexdigest() == digest:
-                self.world.ask(self.machine.name, Upload(digest, 0, data, True), lambda reply: None, UNANSWERED_S, self)
+                self._tell(Upload(digest, 0, data, True))
                 return
 
-    def _upload_state(self, topology_id: str, name: str) -> None:
-        world, source = self.world, self.machine.name
-        if (data := world.submitted_topologies[topology_id].oracle.files.get(name)) is None:
-            return
-        digest = hashlib.sha256(data).hexdigest()
+    def _upload_state(self, topology_id: str, names: tuple[str, ...]) -> None:
+        world = self.world
+        files = world.submitted_topologies[topology_id].oracle.files
+
+        def read(name: str) -> bytes:
+            if name not in files:
+                raise DamagedFile(f"{name} is gone")
+            return world.damaged_files.get((topology_id, name), files[name])
+
+        for pieces in verified(names, read):
+            for name, data in pieces.items():
+                if data is None:
+                    self._tell(StateCopied(topology_id, {}, damaged=(name,)))
+                else:
+                    self._upload_file(topology_id, name, data)
+
+    def _upload_file(self, topology_id: str, name: str, data: bytes) -> None:
+        world, digest = self.world, hashlib.sha256(data).hexdigest()
+        if (topology_id, name) in world.damaged_files:
+            world.wrong("A14", f"the damaged file {name} is sent to Nimbus")
 
         def uploaded(reply: Response | None) -> None:
             if isinstance(reply, Done):
-                world.uploaded[digest] = data
-                world.ask(source, StateCopied(topology_id, {name: digest}), lambda reply: None, UNANSWERED_S, self)
+                world.uploaded[digest] = self.machine.sent.setdefault(topology_id, {})[digest] = data
+                self._tell(StateCopied(topology_id, {name: digest}))
 
-        world.ask(source, Upload(digest, 0, data, True), uploaded, UNANSWERED_S, self)
+        world.ask(self.machine.name, Upload(digest, 0, data, True), uploaded, UNANSWERED_S, self)
+
+    def _tell(self, request: StateCopied | Upload) -> None:
+        self.world.ask(self.machine.name, request, lambda reply: None, UNANSWERED_S, self)
 
     def _send_death_notices(self) -> None:
         now = self.clock_now()

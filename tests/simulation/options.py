@@ -22,7 +22,7 @@ TOGETHER = (
 )  # fmt: skip
 
 
-EDITION = 7
+EDITION = 8
 NAMING_BOLTS = 2  # what Load adds to some topologies
 LATER = ("stop_host", "jump_clock", "disk_error")
 
@@ -199,6 +199,8 @@ def draw_more(rng: Random, kinds: tuple[str, ...], edition: int) -> dict[str, An
         if kinds and more.get("stateful"):
             drawn = [kind for kind in ("replace_topology", "rescale", "drain") if rng.random() < 0.4]
             more["faults"] = tuple(sorted({*more["faults"], *drawn}))
+    if edition >= 8 and kinds and more.get("stateful") and rng.random() < 0.5:
+        more["faults"] = tuple(sorted((*more["faults"], "damage_file")))
     return more
 
 

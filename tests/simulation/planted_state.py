@@ -6,6 +6,7 @@ from typing import Any
 
 from rainband.checkpoints.snapshot import Snapshot
 from rainband.messaging.topology_numbers import topology_number
+from rainband.nimbus.topologies import KnownTopologies
 from rainband.state.rows import Row, Rows
 from rainband.worker import worker
 from rainband.worker.checkpointing.protocol import WorkerCheckpoints
@@ -139,6 +140,11 @@ def sinks_write_before_the_manifest() -> None:
         self.confirm(saved.number)
 
     put(SinkTask, "take_snapshot", take_snapshot)
+
+
+@bug(faulty("drain", every_s=2.0) | STATE)
+def hosts_may_leave_before_the_first_checkpoint_elsewhere() -> None:
+    put(KnownTopologies, "restoring_from", lambda self, supervisor: {})
 
 
 @bug(STATE)

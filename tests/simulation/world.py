@@ -119,6 +119,7 @@ class World:
         self.ensemble = Ensemble(self, self.disk) if options.nimbuses > 1 else None
         self.blobs = [SimBlobs() for _ in range(options.nimbuses)]
         self.uploaded: dict[str, bytes] = {}  # files of savepoints by digest; their way to the workers is left out
+        self.damaged_files: dict[tuple[str, str], bytes] = {}  # what supervisors read, by topology id and name
         self.callers: dict[str, Caller] = {}
         self.loads = {
             f"t{number}": (StatefulLoad if options.stateful else Load)(f"t{number}", options, number)
@@ -287,6 +288,8 @@ class World:
         for error in beat.errors:
             if error.count == 0 or error.error.startswith("gave up a row: "):
                 continue  # whether it may be is for the oracle to say
+            if any(f"the state file {name} is damaged or gone" in error.error for _, name in self.damaged_files):
+                continue
             if "Trouble" not in error.error and "declared this one dead" not in error.error:
                 self.wrong("X1", f"{error.component} task {error.task}: {error.error}\n{error.traceback}")
         for counter in ("frames_malformed", "frames_broken"):

@@ -16,14 +16,16 @@ from rainband.state.disk.stored import (
     encode_rows,
     stored_key,
 )
+from rainband.state.pickles import Reducers
 from rainband.state.rows import Columns, Saved, rows_of
 
 
 class Changes:
     """The values of rows as a `Block` has them, by key group. That spares sorting them."""
 
-    def __init__(self, rows: CachedRows) -> None:
+    def __init__(self, rows: CachedRows, reducers: Reducers) -> None:
         self.rows = rows
+        self.reducers = reducers
         self.kept: dict[int, list[Any]] = {}
         self.gone: dict[int, list[Any]] = {}
         self.width = PLAIN
@@ -44,7 +46,7 @@ class Changes:
 
     def add(self, saved: list[Saved]) -> None:
         """Raises whatever pickle raises."""
-        rows, encoded, size = self.rows, encode_rows(saved), 0
+        rows, encoded, size = self.rows, encode_rows(saved, self.reducers), 0
         for index, row in enumerate(saved):
             values = self._append(self.gone if len(row) == 1 else self.kept, row[0], encoded[index])
             size += len(encoded[index])

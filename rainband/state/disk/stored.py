@@ -17,7 +17,7 @@ from mypy_extensions import i64
 from rainband.errors import ValueRefused
 from rainband.groupings.hashing import INT_MAX, canonical, spread_of_int, spread_of_str, stable_hash
 from rainband.state.keys import looks_like_record
-from rainband.state.pickles import dumps, dumps_each
+from rainband.state.pickles import Reducers, dumps, dumps_each
 from rainband.state.rows import Saved
 
 FLAT_TYPES: Final[frozenset[type]] = frozenset((str, int, float, bytes, bool, type(None)))
@@ -144,14 +144,14 @@ class StoredTable(Protocol):
         """Iterate over the encoded rows that are due before `time`, latest first."""
 
 
-def encode_rows(rows: list[Saved]) -> list[bytes]:
+def encode_rows(rows: list[Saved], reducers: Reducers | None = None) -> list[bytes]:
     """Each row by itself. Raises whatever pickle raises."""
     if all(type(row[0]) in FLAT_TYPES and (len(row) == 1 or type(row[1]) in FLAT_TYPES) for row in rows):
         try:
             return [encode_flat(row) for row in rows]
         except (OverflowError, UnicodeError):  # a very large integer, or half of a surrogate pair
             pass
-    return dumps_each(rows)
+    return dumps_each(rows, reducers)
 
 
 def encode_pairs(keys: list[object], contents: list[object]) -> list[bytes] | None:

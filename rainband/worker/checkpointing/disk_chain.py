@@ -6,8 +6,8 @@
 
 A worker that starts inherits the files with its rows, so its first checkpoint has only changes too.
 
-An old file may be damaged without anybody noticing, because restarts use the database. So the chain is checked before
-it becomes a savepoint, and written anew from the database if need be.
+An old file may be damaged without anybody noticing, because restarts use the database. The supervisor finds that out
+before the file becomes part of a savepoint. Then the chain is written anew from the database.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ from pathlib import PurePath
 
 from rainband.checkpoints.assignments import PartAssignments, runs_of_files
 from rainband.checkpoints.file_chain import FileChain, SmallFile, Step
-from rainband.checkpoints.pieces import check_chain
 from rainband.checkpoints.snapshot import Snapshot
 from rainband.errors import StoreError
 from rainband.records.checkpoints import Checkpoint, CheckpointPart, DiskPart, Inherited
@@ -63,8 +62,7 @@ class DiskChain(FileChain):
         self.changed_bytes = 0
         self.may_compact = True
         self.copy_from: CopyPosition | None = CopyPosition()  # None once the chain has all rows
-        self.checking: Iterator[None] = iter(())
-        self.progress = 0  # the steps of copies and checks, for which a savepoint waits
+        self.progress = 0  # the steps of copies, for which a savepoint waits
 
     @property
     def files(self) -> list[str]:
@@ -99,27 +97,15 @@ class DiskChain(FileChain):
                     runs.append(Inherited(len(indexes), found))
         self.rows, self.copy_from = replace(rows, inherited=tuple(runs)), None
 
-    def check(self, read: Callable[[str], bytes]) -> None:
-        """Let the next checkpoint begin by reading all files."""
-        self.checking = self._check(read)
-
-    def _check(self, read: Callable[[str], bytes]) -> Iterator[None]:
-        try:
-            yield from check_chain(self.files, read)
-        except StoreError as error:
-            self.rows, self.copy_from = RowFiles(self.tables.number), CopyPosition()
-            raise StoreError(error.message, "Nothing is lost: the files are written again from the database") from None
-
     # Checkpoints
 
     def starts_over(self, is_new_chain: bool) -> bool:
         return self.bytes_whole < FILE_BYTES or super().starts_over(is_new_chain)
 
     def steps(self, snapshot: Snapshot) -> Iterator[Step]:
-        # These take as long as the state is large. If the checkpoint is given up meanwhile, the next continues them.
-        for step in self.checking:
-            self.progress += 1
-            yield step
+        if any(name in self.damaged for name, _ in self.rows.pieces):
+            self.rows, self.copy_from = RowFiles(self.tables.number), CopyPosition()
+        # This takes as long as the state is large. If the checkpoint is given up meanwhile, the next continues it.
         while self.copy_from is not None:
             self.copy_from = yield from self._slice(self.rows, f"{self.name}-copy", self.copy_from, COPY_BYTES)
             self.progress += 1

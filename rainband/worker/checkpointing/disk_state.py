@@ -50,7 +50,7 @@ class DiskState:
         self.bolts = bolts
         self.database = StateDatabase(path, int(PAGES_SHARE * budget_bytes))
         self.budget_bytes = budget_bytes
-        self.tables = DiskTables(self.database, self.bolts, checkpoints.wiring.plan)
+        self.tables = DiskTables(self.database, self.bolts, checkpoints.wiring.plan, checkpoints.classes.reducers)
         caches = [table.rows for table in self.tables.cached.values()]
         self.budget = MemoryBudget(ROWS_SHARE * budget_bytes, caches, list(self.bolts.values()))
         self.chain = DiskChain(checkpoints.chain, checkpoints.assignment.checkpoint, self.tables)
@@ -66,7 +66,6 @@ class DiskState:
         self.has_stray_rows = False  # the database may have rows that are to be deleted
         self.preloaded_until = -inf
         self.passes = 0
-        self.is_saving = False
 
     def restore(self, point: RestorePoint) -> list[SavedRows]:
         """Bring the database to the checkpoint. Returns the records that the tasks restore themselves."""
@@ -93,6 +92,7 @@ class DiskState:
             with self.database.rebuild(cache_bytes):
                 loading.run(point.read)
         for part, assignments in taken:
+            self.checkpoints.classes.inherit(part.classes)
             for assignment in assignments:
                 self.tables.cached[assignment.to_task, assignment.to_table].rows.has_class_keys |= part.has_class_keys
         if (own := point.own_part()) is not None and self.chain.is_own(own):
@@ -115,10 +115,8 @@ class DiskState:
         if self.database.read_error is not None:
             raise self.database.read_error
         self.passes += 1
-        was_saving, self.is_saving = self.is_saving, self.checkpoints.assignment.status in SAVING
-        if self.is_saving and not was_saving and not self.checkpoints.is_copied:
-            self.chain.check(self.checkpoints.files.read)
-        self.chain.may_compact = not (self.is_saving or self.checkpoints.is_copied)  # a pause is to send only changes
+        is_saving = self.checkpoints.assignment.status in SAVING
+        self.chain.may_compact = not (is_saving or self.checkpoints.is_copied)  # a pause is to send only changes
         if not self.chain.may_compact:
             self.preloaded_until = now + KEEP_PRELOADED_S
         if not self.chain.may_compact or not (self.tidying is None or self.tidying.done()):

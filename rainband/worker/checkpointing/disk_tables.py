@@ -18,6 +18,7 @@ from rainband.state.disk.due_rows import Expiry, StoredTimerQueue
 from rainband.state.disk.stored import Block, RowIds, rows_in
 from rainband.state.groups import flags_of, group_count, groups_by_task, packed
 from rainband.state.keys import TIMERS
+from rainband.state.pickles import Reducers
 from rainband.state.tables import FOREVER, SavedPart
 from rainband.state.timers import Timers
 from rainband.topology.plan import Plan
@@ -48,8 +49,11 @@ class DiskTables:
     Each start takes a new name, because the checkpoints after a return to an earlier one are another history.
     """
 
-    def __init__(self, database: StateDatabase, bolts: Mapping[int, StatefulTask], plan: Plan) -> None:
+    def __init__(
+        self, database: StateDatabase, bolts: Mapping[int, StatefulTask], plan: Plan, reducers: Reducers
+    ) -> None:
         self.database = database
+        self.reducers = reducers
         self.name = secrets.token_hex(8)
         self.number = 0  # the checkpoint that the database has
         self.cached: dict[Place, DiskTable] = {}
@@ -83,7 +87,7 @@ class DiskTables:
             if (table := self.cached.get((task, name))) is None:
                 yield task, name, rows
                 continue
-            changes, part = Changes(table.rows), table.rows.part
+            changes, part = Changes(table.rows, self.reducers), table.rows.part
             changes.add([numbered(row, part) for row in rows] if isinstance(part, Timers) else rows)
             for block in changes.blocks():
                 table.stored.load(block)
@@ -120,7 +124,7 @@ class DiskTables:
     def changed_records(self, writes: Writes) -> Iterator[bytes | None]:
         """The changes at the last snapshot, as in `Snapshot.changed_records`. `writes` gets them too."""
         for place, (rows, stored, _) in self.cached.items():
-            changes = Changes(rows)
+            changes = Changes(rows, self.reducers)
             while (columns := rows.take(rows_at_once(rows)))[0]:
                 changes.add_columns(columns)
                 yield None

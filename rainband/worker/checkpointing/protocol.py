@@ -11,7 +11,7 @@ all barriers have arrived, every tuple has been saved exactly once.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from struct import Struct
 from typing import Final
 
@@ -23,6 +23,7 @@ from rainband.errors import RainbandError, StoreError, WireError, describe_error
 from rainband.records.checkpoints import FILES_MAX, FORMAT, CheckpointPart
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.records.tallies import Tally, summed, tallies_of
+from rainband.state.fingerprints import StoredClasses
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.giving_up import announce
@@ -58,7 +59,8 @@ class WorkerCheckpoints:
         number = checkpoint.number if checkpoint is not None else 0
         self.number = number
         self.confirmed = number
-        self.snapshot = Snapshot(number, True, 0.0, 0.0)
+        self.classes = StoredClasses()
+        self.snapshot = Snapshot(number, True, 0.0, 0.0, self.classes.reducers)
         self.tallies: dict[str, Tally] = {}
         # Each chain begins with a copy of all state in memory, which a short interval must not make more frequent.
         chain_length = FILES_MAX * max(1, round(1 / max(interval_s, SHORTEST_S)))
@@ -104,7 +106,7 @@ class WorkerCheckpoints:
         self.paused_in = self.assignment.version if self.is_paused else -1
         self.began_at = now
         self.writing = ""
-        self.snapshot = Snapshot(number, self.chain.begin(number), now, self.wall())
+        self.snapshot = Snapshot(number, self.chain.begin(number), now, self.wall(), self.classes.reducers)
         self.snapshot.awaited_barriers = awaited_barriers
         self.steps = self.chain.steps(self.snapshot)
         for local_task in self.tasks.values():
@@ -185,6 +187,15 @@ class WorkerCheckpoints:
         """Start the next checkpoint without waiting for its interval, unless one is under way or has failed."""
         if self.confirmed == self.number:
             self.next_at, self.work_covered = 0.0, -1
+
+    def replace_damaged(self, names: Collection[str]) -> None:
+        """Write the state again if one of these files is in the chain."""
+        for name in sorted({*names} & {*self.chain.files}):
+            if name not in self.chain.damaged:
+                self.chain.damaged.add(name)
+                fix = f"Nothing is lost: it is written again from {'the database' if self.chain.disk else 'memory'}"
+                self.report(min(self.tasks), StoreError(f"the state file {name} is damaged or gone", fix), None)
+            self.hurry()
 
     def work_done(self) -> int:
         """How many rows spouts have emitted and bolts have executed. Any worker with new work may start a checkpoint.
@@ -276,6 +287,7 @@ class WorkerCheckpoints:
             newest_from=len(self.chain.files) - self.chain.newest_pieces,
             has_class_keys=any(rows.has_class_keys for _, _, rows in self.snapshot.tables),
             series_length=self.chain.chain_length,
+            classes=self.classes.by_name(),
         )
 
     def confirm(self, number: int, now: float) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from rainband.checkpoints.assignments import PartAssignments, assignments_of
+from rainband.checkpoints.class_changes import keeps_stored_rows
 from rainband.checkpoints.files import SavedRows
 from rainband.checkpoints.losses import Losses
 from rainband.records.checkpoints import CheckpointPart
@@ -47,9 +48,7 @@ class RestorePoint:
 
     def assignments_on_disk(self) -> list[PartAssignments] | None:
         """The assignments, if a database can take their rows as they are."""
-        saved = self.checkpoint
-        must_decode = saved is not None and (saved.has_bad_values or not all(part.disk for part in saved.parts))
-        return None if must_decode else self.assignments
+        return self.assignments if self.checkpoint is None or keeps_stored_rows(self.checkpoint, self.plan) else None
 
     def own_part(self) -> CheckpointPart | None:
         """The part that the very same tasks have written, if there is one."""

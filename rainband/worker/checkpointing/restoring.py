@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from rainband.checkpoints.class_changes import notices_of_renamed_fields
 from rainband.checkpoints.files import INPUTS, SavedRows
 from rainband.checkpoints.mapping import StateMapping
 from rainband.checkpoints.pieces import DamagedFile
 from rainband.checkpoints.snapshot import Restoring
-from rainband.errors import StoreError
+from rainband.errors import Notice, StoreError
 from rainband.records.checkpoints import Checkpoint
 from rainband.state.inputs import Input
 from rainband.topology.plan import Plan
@@ -33,6 +34,9 @@ def saved_state(
     for task, lost in left_out(point):
         if task in checkpoints.tasks:
             checkpoints.report(task, lost, None)
+    if point.checkpoint is not None and point.is_savepoint and (task := checkpoints.first_task) in checkpoints.tasks:
+        for notice in notices_of_renamed_fields(point.checkpoint):
+            checkpoints.report(task, Notice(notice), None)
 
 
 def restore_tasks(
@@ -59,7 +63,7 @@ def restore_tasks(
 def explained(error: DamagedFile, checkpoint: Checkpoint | None) -> StoreError:
     """The error, with what follows from it."""
     fix = "There is no earlier checkpoint. Submit the topology again, from a savepoint if there is one"
-    if checkpoint is not None and checkpoint.before is not None:
+    if checkpoint is not None and checkpoint.before is not None and not checkpoint.plan:
         fix = "All tasks return to an earlier checkpoint, and sinks repeat all rows since then"
     return StoreError(str(error), fix)
 

@@ -14,6 +14,8 @@ from collections.abc import Callable, Collection, Container, Iterator, Mapping, 
 from typing import Any
 
 from rainband.checkpoints.assignments import MAP, assignments_of, needed_files, selected
+from rainband.checkpoints.class_changes import may_merge_keys
+from rainband.checkpoints.equal_keys import check_keys
 from rainband.checkpoints.files import (
     CAUGHT_UP,
     INPUTS,
@@ -129,6 +131,9 @@ def check_savepoint(
             if record[1] in WHOLE:  # finding the task of each key would take long, and cannot fail
                 list(redistribution.moved(record))
         losses.check()
+        is_refused = any(isinstance(loss.error, ClassChanged) for loss in losses.found.values())
+        if not is_refused and may_merge_keys(savepoint, plan):
+            check_keys(savepoint, read, redistribution.mapping, checked)
     except StoreError as error:
         raise Refused(f"{cannot}: {error.message}", error.fix) from None
     for loss in losses.found.values():

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from rainband.checkpoints.snapshot import Restoring
+from rainband.host.messages import CheckpointDone
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import TaskCount
 from rainband.records.placement import Assignment, Slot, TopologyStatus
@@ -113,15 +114,12 @@ class StateKeeper:
         wake_at = min(self.watermarks.wake_at, inf if self.disk is None else self.disk.wakes_at(now))
         return min(wake_at, now + WRITING_LOOK_S if checkpoints.is_writing else inf)
 
-    def note_copy(self, uploading: tuple[str, ...], is_copied: bool) -> None:
-        """Take note of what a CheckpointDone says about the copy for a savepoint."""
-        if self.checkpoints is not None:
-            self.checkpoints.uploading, self.checkpoints.is_copied = frozenset(uploading), is_copied
-
-    def confirm(self, number: int, now: float) -> None:
-        """Confirm checkpoint `number`, which is complete in all workers."""
-        if self.checkpoints is not None:
-            self.checkpoints.confirm(number, now)
+    def confirm(self, done: CheckpointDone, now: float) -> None:
+        """Confirm a checkpoint that is complete in all workers, and take note of what Nimbus says about its files."""
+        if (checkpoints := self.checkpoints) is not None:
+            checkpoints.uploading, checkpoints.is_copied = frozenset(done.uploading), done.is_copied
+            checkpoints.confirm(done.number, now)
+            checkpoints.replace_damaged(done.damaged)
 
     # Reports
 

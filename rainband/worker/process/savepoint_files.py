@@ -15,6 +15,7 @@ from pathlib import Path
 
 import msgspec
 
+from rainband.checkpoints.verification import is_copy_of
 from rainband.clock import SystemClock
 from rainband.errors import ClusterUnavailable, StoreError
 from rainband.host.directories import read_nimbus, write_file
@@ -25,7 +26,7 @@ from rainband.messaging.rpc import RpcClient
 from rainband.records.checkpoints import Checkpoint, Selection
 from rainband.records.requests import Request, Response
 
-FETCH_S = 20.0  # a new leader may have to be elected, and to get the file from another Nimbus
+FETCH_S = 20.0  # a new leader may have to be elected, and to get the file from another Nimbus or a supervisor
 RETRY_S = 0.5
 
 
@@ -69,20 +70,29 @@ class SavepointFiles:
         self._topologies = topologies
         self._directory = directory
         self._call = call
+        self._damaged: set[str] = set()
 
     def read(self, digest: str) -> bytes:
-        for path in (self._place(digest), find_sent(self._topologies, self._taken_from, digest)):
+        for path in filter(None, (self._place(digest), self._sent(digest))):
             with contextlib.suppress(OSError):
-                if path is not None:
-                    return path.read_bytes()
+                if self._is_good(digest, data := path.read_bytes()):
+                    return data
+                self._damaged.add(digest)
+                self._place(digest).unlink()  # so that `path` fetches it again
         return self._download(digest)
+
+    def _sent(self, digest: str) -> Path | None:
+        return None if digest in self._damaged else find_sent(self._topologies, self._taken_from, digest)
+
+    def _is_good(self, digest: str, data: bytes) -> bool:
+        return is_copy_of(digest, data, is_selection=self._shares.get(digest) is not None)
 
     def path(self, digest: str) -> Path:
         """The file in `directory`."""
         path = self._place(digest)
         try:
             self._directory.mkdir(mode=0o700, exist_ok=True)
-            if not path.exists() and (sent := find_sent(self._topologies, self._taken_from, digest)) is not None:
+            if not path.exists() and (sent := self._sent(digest)) is not None:
                 with contextlib.suppress(OSError):  # its worker may have deleted it just now
                     os.link(sent, path)
             if not path.exists():
@@ -101,7 +111,10 @@ class SavepointFiles:
         until = clock.now() + FETCH_S
         while True:
             try:
-                return download(digest, self._call, self._shares.get(digest))
+                data = download(digest, self._call, self._shares.get(digest))
+                if self._shares.get(digest) is None or self._is_good(digest, data):
+                    return data
+                raise StoreError("it has arrived damaged")
             except (ClusterUnavailable, StoreError) as error:
                 if clock.now() >= until:
                     raise StoreError(f"cannot fetch the state file {digest[:12]}: {error.message}", error.fix) from None

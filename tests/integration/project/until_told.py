@@ -1,4 +1,7 @@
-"""Sums numbers by key until the secret `end` says yes. A start from the beginning leaves a mark."""
+"""Sums numbers by key until the secret `end` says yes. A start from the beginning leaves a mark.
+
+No worker can start while the file `broken` exists.
+"""
 
 import time
 from pathlib import Path
@@ -42,6 +45,12 @@ class Numbers(ReliableSpout):
 class Sum(StatefulBolt):
     sum = State(0)
 
+    def __init__(self, directory):
+        self.directory = Path(directory)
+
+    def prepare(self, context):
+        assert not (self.directory / "broken").exists()
+
     def execute(self, tup):
         self.sum += tup["n"]
 
@@ -49,7 +58,7 @@ class Sum(StatefulBolt):
 def topology(directory):
     builder = TopologyBuilder("sums", config={"topology.workers": 2, "topology.spout.wait.ms": 50})
     builder.set_spout("numbers", Numbers(directory))
-    builder.set_bolt("sum", Sum(), parallelism=2, cpu=0.25).fields_grouping("numbers", ["key"])
+    builder.set_bolt("sum", Sum(directory), parallelism=2, cpu=0.25).fields_grouping("numbers", ["key"])
     return builder.create_topology()
 
 

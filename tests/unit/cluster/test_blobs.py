@@ -116,6 +116,14 @@ def test_a_flipped_bit_is_found_before_it_is_handed_out(tmp_path: Path) -> None:
         DirectoryBlobs(tmp_path).read(DIGEST, 0, 10)
 
 
+def test_a_blob_that_was_good_is_checked_again(tmp_path: Path) -> None:
+    add(blobs := DirectoryBlobs(tmp_path), DATA)
+    assert blobs.read(DIGEST, 0, 1)[0] == DATA[:1]
+    (tmp_path / DIGEST).write_bytes(b"R" + DATA[1:])
+    with pytest.raises(StoreError, match="is corrupt"):
+        blobs.read(DIGEST, 0, 0)
+
+
 def test_a_corrupt_blob_is_gone_once_it_was_found_and_may_come_again(tmp_path: Path) -> None:
     add(DirectoryBlobs(tmp_path), DATA)
     (tmp_path / DIGEST).write_bytes(b"R" + DATA[1:])

@@ -71,9 +71,9 @@ def assert_counted_once(running, bolt="count"):
 def test_files_are_uploaded_before_the_spouts_pause_and_only_once(cluster, running, monkeypatch):
     uploads, upload = [], Engine._upload_state
 
-    def note(engine, topology_id, name):
-        uploads.append((name, engine.nimbus._entries[topology_id].row.status))
-        upload(engine, topology_id, name)
+    def note(engine, topology_id, pieces):
+        uploads.extend((name, engine.nimbus._entries[topology_id].row.status) for name in pieces)
+        upload(engine, topology_id, pieces)
 
     monkeypatch.setattr(Engine, "_upload_state", note)
     cluster.submit(topology(), replace=True)

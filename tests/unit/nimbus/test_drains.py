@@ -83,10 +83,12 @@ def test_the_state_of_crashing_workers_moves_too(cluster, monkeypatch):
     running = submit(cluster, config={"topology.message.timeout.secs": 2})
     monkeypatch.setenv("COUNT_IS_BROKEN", "1")
     cluster.kill_worker()
-    assert (drain(cluster, "local-1"), hosts(running)) == (["t"], ["2", "3"])
-    assert running.statistics().workers_running == 0
+    with pytest.raises(NotReached, match=r"t has moved, but has completed no checkpoint since.*Keep its disk"):
+        drain(cluster, "local-1")
+    assert (hosts(running), running.statistics().workers_running) == (["2", "3"], 0)
     monkeypatch.undo()
     assert running.wait_drained(120).emitted == 50
+    assert drain(cluster, "local-1") == []
     assert running.state("count", 0) == {"count": 10}
 
 
@@ -101,8 +103,13 @@ def fill_disks(cluster, monkeypatch):
     return running
 
 
+def drain_without_a_checkpoint(cluster):
+    with pytest.raises(NotReached, match="t has moved, but has completed no checkpoint"):
+        drain(cluster, "local-1")
+
+
 @pytest.mark.parametrize(
-    "move", [lambda on: drain(on, "local-1"), lambda on: on.topology("t").rebalance(parallelism={"count": 3})]
+    "move", [drain_without_a_checkpoint, lambda on: on.topology("t").rebalance(parallelism={"count": 3})]
 )
 def test_state_leaves_a_full_disk(cluster, monkeypatch, move):
     running = fill_disks(cluster, monkeypatch)

@@ -9,6 +9,7 @@ import pytest
 
 from rainband.checkpoints.files import encode_record, read_chain
 from rainband.checkpoints.pieces import END, MORE, DamagedFile
+from rainband.state.fingerprints import StoredClasses, changed_classes
 from rainband.state.pickles import ClassChanged, dumps
 from rainband.state.values import copied, problem_of, same
 
@@ -62,6 +63,63 @@ def test_members_are_found_by_name(deploy, base):
 def test_a_class_that_pickles_itself_keeps_its_way(deploy):
     models = deploy("@dataclass\nclass Cart:\n cents: int\n def __setstate__(self, state): self.cents = -1")
     assert pickle.loads(dumps(models.Cart(5))).cents == -1
+
+
+@pytest.mark.parametrize("kind", [kind for kind in KINDS if "Struct" not in kind and "NamedTuple" not in kind])
+def test_a_new_setstate_gets_what_plain_pickle_would_give_it(deploy, kind):
+    kind = kind.replace("cache_hash=True", "")
+    cart = deploy(f"{kind} user: str; euros: int").Cart(user="ann", euros=5)
+    stored, plain = dumps(cart), pickle.dumps(cart)
+    new = deploy(f"got = []\n{kind}\n user: str; cents: int = 0\ndef convert(self, state): got.append(state)")
+    new.Cart.__setstate__ = new.convert
+    pickle.loads(stored), pickle.loads(plain)
+    assert new.got[0] == new.got[1]
+
+
+def test_a_setstate_that_cannot_convert_an_old_value_is_a_change_of_the_class(deploy):
+    stored = dumps(deploy("@dataclass\nclass Cart: euros: int").Cart(5))
+    deploy("@dataclass\nclass Cart:\n cents: int\n def __setstate__(self, state): self.cents = state['cents']")
+    with pytest.raises(ClassChanged, match=r"Cart.__setstate__ raises KeyError\('cents'\)"):
+        pickle.loads(stored)
+    stored = dumps(deploy("class Cart(msgspec.Struct): euros: int").Cart(5))
+    deploy("class Cart(msgspec.Struct):\n cents: int = 0\n def __setstate__(self, state): pass")
+    with pytest.raises(ClassChanged, match="no Struct or named tuple is loaded by __setstate__"):
+        pickle.loads(stored)
+
+
+CONVERTS = """
+CENTS = 100
+def in_cents(euros): return CENTS * euros
+@dataclass
+class Cart:
+ cents: int
+ def __setstate__(self, state): self.cents = state.get("cents") or in_cents(state["euros"]) + self.TIP
+ def show(self): return "a"
+ TIP = 0
+"""
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_changed"),
+    [
+        ('"a"', '"b"', False),
+        ("@dataclass", "# A comment moves the lines.\n@dataclass", False),
+        ("cents: int", "cents: int; note: str = ''", True),
+        ("@dataclass", "@dataclass(frozen=True)", True),
+        (" or ", " and ", True),
+        ("CENTS * euros", "CENTS + euros", True),
+        ("100", "10", True),
+        ("TIP = 0", "TIP = 1", True),
+        ("class Cart", "class Basket", True),
+    ],
+)
+def test_a_fingerprint_changes_with_all_that_loads_a_value(deploy, old, new, is_changed):
+    classes = StoredClasses()
+    dumps([deploy(CONVERTS).Cart(1), datetime(2024, 1, 1)], classes.reducers)
+    stored = classes.by_name()
+    assert list(stored) == ["models:Cart"]
+    deploy(CONVERTS.replace(old, new))
+    assert bool(list(changed_classes(stored))) == is_changed
 
 
 def test_values_may_refer_to_themselves(deploy):

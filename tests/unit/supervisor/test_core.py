@@ -134,6 +134,15 @@ def test_a_question_goes_to_the_workers_of_one_topology(made: SupervisorCore, sh
     assert made.pushed(HeartbeatWanted("other", AskStacks("t")), 1.0) == []
 
 
+def test_homes_that_have_sent_state_stay_until_nimbus_lets_them_go(made: SupervisorCore) -> None:
+    homes = ["word-count-1-5", "word-2-5"]
+    assert made.needed(homes) == set(homes)
+    made.answered(HeartbeatReply(restoring=("word-count",)), 0.0)
+    assert made.needed(homes) == {"word-count-1-5"}
+    made.answered(HeartbeatReply(), 1.0)
+    assert made.needed(homes) == set()
+
+
 def test_what_a_stopping_worker_reads_is_needed(made: SupervisorCore, shell: Shell) -> None:
     shell.do(made.answered(reply(assigned(1, 1)), 0.0))
     made.answered(reply(), 1.0)

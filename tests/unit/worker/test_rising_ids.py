@@ -5,6 +5,7 @@ import pytest
 from rainband import ReliableSpout, State, StatefulBolt, TopologyBuilder
 from rainband.checkpoints.files import MemoryStateFiles
 from rainband.clock import VirtualClock
+from rainband.host.messages import CheckpointDone
 from rainband.messaging.memory_network import MemoryHub
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
 from rainband.worker.surroundings import Surroundings
@@ -65,7 +66,7 @@ def test_only_pending_ids_are_refused(ids, refused):
         clock.advance(1)
         worker.step(clock.now())
         if part := worker.keeper.checkpoints.part:
-            worker.keeper.confirm(part.number, clock.now())
+            worker.keeper.confirm(CheckpointDone(part.number), clock.now())
     assert spout.drained
     count = spout.report(clock.now())
     assert (count.acked, count.dead_letters) == (len(ids) - refused, refused)

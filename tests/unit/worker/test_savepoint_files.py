@@ -1,10 +1,12 @@
 """A worker takes what its host has of a savepoint, and fetches only the rest."""
 
 import hashlib
+import os
 import shutil
 
 import pytest
 
+from rainband.checkpoints.pieces import LAST, framed
 from rainband.errors import ClusterUnavailable, StoreError
 from rainband.host.directories import database_path, warm_directory
 from rainband.host.sent_files import note_sent
@@ -40,13 +42,32 @@ def test_of_the_state_that_a_host_has_sent_only_what_is_gone_or_damaged_is_fetch
     assert sorted(fetched) == [b"damaged", b"gone"]
 
 
+@pytest.mark.parametrize("selection", [None, Selection()])
+def test_a_flipped_bit_in_a_copy_on_this_host_or_in_a_download_is_not_read(tmp_path, monkeypatch, selection):
+    monkeypatch.setattr(savepoint_files, "RETRY_S", 0.0)
+    good = framed(b"row") + LAST
+    digest, bad = hashlib.sha256(good).hexdigest(), good.replace(b"row", b"rov")
+    (sent := tmp_path / "t-1-1" / "file").parent.mkdir()
+    sent.write_bytes(bad)
+    os.utime(sent, (0, 0))  # a disk that flips a bit leaves the time alone
+    note_sent(sent.parent, digest, sent)
+    answers = [good, good, bad]
+    files = SavepointFiles(
+        SAVEPOINT, {digest: selection}, tmp_path, tmp_path / "fetched", lambda _: Piece(answers.pop(), len(good))
+    )
+    files.path(digest)
+    assert files.read(digest) == files.path(digest).read_bytes() == good
+
+
 def test_a_share_of_a_file_is_not_taken_for_the_whole(tmp_path):
+    share = framed(b"ke") + LAST
+
     def download(request):
-        return Piece(b"kept", 4) if request.selection is None else Piece(b"ke", 2)
+        return Piece(b"kept", 4) if request.selection is None else Piece(share, len(share))
 
     assert (
         SavepointFiles(SAVEPOINT, {DIGEST: Selection()}, tmp_path, tmp_path, download).path(DIGEST).read_bytes()
-        == b"ke"
+        == share
     )
     assert SavepointFiles(SAVEPOINT, {}, tmp_path, tmp_path, download).read(DIGEST) == b"kept"
 

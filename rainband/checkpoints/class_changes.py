@@ -1,0 +1,52 @@
+"""Decides what new code must do about the classes of stored values: rewrite rows, compare keys, or tell the user."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import Enum
+
+from rainband.checkpoints.assignments import has_other_code
+from rainband.models import field_names
+from rainband.records.checkpoints import Checkpoint
+from rainband.state.fingerprints import changed_classes, class_named
+from rainband.state.pickles import own_hooks
+from rainband.topology.plan import Plan
+
+
+def changes_in(checkpoint: Checkpoint, plan: Plan) -> Iterator[type | None]:
+    """The stored classes that the code in this process has changed. None stands for one that is gone or unknown."""
+    for part in checkpoint.parts if has_other_code(checkpoint, plan) else ():
+        yield from [None] if part.classes is None else changed_classes(part.classes)
+
+
+def keeps_stored_rows(checkpoint: Checkpoint, plan: Plan) -> bool:
+    """Whether rows on disk may pass on without being decoded.
+
+    After a change of a class they may not. A row would keep a removed field, for example, until a later version has a
+    field of that name again.
+    """
+    is_on_disk = all(part.disk for part in checkpoint.parts)
+    return is_on_disk and not checkpoint.has_bad_values and not list(changes_in(checkpoint, plan))
+
+
+def may_merge_keys(checkpoint: Checkpoint, plan: Plan) -> bool:
+    """Whether a class has changed whose instances can be keys, of state or of a dict in it."""
+    return any(kind is None or is_key_class(kind) for kind in changes_in(checkpoint, plan))
+
+
+def is_key_class(kind: type) -> bool:
+    return issubclass(kind, Enum) or kind.__hash__ not in (None, object.__hash__)
+
+
+def notices_of_renamed_fields(checkpoint: Checkpoint) -> Iterator[str]:
+    """A text for each class that has lost and gained fields without converting them. It may have renamed one."""
+    classes = {name: stored for part in checkpoint.parts for name, stored in (part.classes or {}).items()}
+    for name, stored in classes.items():
+        if (kind := class_named(name)) is not None and not own_hooks(kind):
+            lost = ", ".join([field for field in stored.fields if field not in field_names(kind)])
+            gained = ", ".join([field for field in field_names(kind) if field not in stored.fields])
+            if lost and gained:
+                yield (
+                    f"the stored values of {kind.__name__} have lost {lost}, and have the default for {gained}. If a "
+                    "field was only renamed, use rollback --with-state, and convert the values in __setstate__"
+                )

@@ -1,0 +1,212 @@
+"""After any series of deploys that change classes, state on disk and in memory are what the manual says."""
+
+import os
+import sys
+import types
+from random import Random
+from typing import NamedTuple
+
+import pytest
+
+from rainband import LocalCluster, MapState, ReliableSpout, State, StatefulBolt, TopologyBuilder
+from rainband.checkpoints.database_tables import DatabaseTable
+from rainband.errors import Refused
+
+IMPORTS = "import attrs, msgspec, pydantic, typing\nfrom dataclasses import *\nfrom enum import *\n"
+HEADS = {
+    "dataclass": "@dataclass\nclass Cart:",
+    "attrs": "@attrs.define(slots=False)\nclass Cart:",
+    "slots": "@attrs.define\nclass Cart:",
+    "pydantic": "class Cart(pydantic.BaseModel):",
+    "struct": "class Cart(msgspec.Struct):",
+    "tuple": "class Cart(typing.NamedTuple):",
+}
+SETSTATE = """
+ def __setstate__(self, state):
+  state = state[1] if isinstance(state, tuple) else state.get("__dict__", state)
+  state = {{**state, {new!r}: 100 * state[{old!r}]}} if {old!r} in state else state
+  self.__init__(**{{name: state[name] for name in {names!r} if name in state}})
+"""
+MEMORY_MB = {"memory": None, "disk": 1}
+SEEDS = 120 if os.environ.get("RAINBAND_LONG") else len(HEADS)
+script = []
+
+
+class Script(ReliableSpout):
+    """The rows are evaluated by the code that runs."""
+
+    outputs = ("key", "value")
+    next = 0
+
+    def next_tuple(self):
+        if self.next < len(script):
+            key, value = script[self.next]
+            self.emit([evaluated(key), value], message_id=self.next)
+            self.next += 1
+
+    def position(self):
+        return self.next
+
+    def seek(self, position):
+        self.next = position
+
+
+class Keep(StatefulBolt):
+    value = State(None)
+
+    def execute(self, tup):
+        self.value = evaluated(tup["value"])
+
+
+class KeepsEntries(StatefulBolt):
+    value = MapState()
+
+    def execute(self, tup):
+        self.value.update(evaluated(tup["value"]))
+
+
+def evaluated(text):
+    return eval(text, vars(sys.modules["models"]))  # noqa: S307 - the text is in this file
+
+
+@pytest.fixture
+def cluster():
+    script.clear()
+    with LocalCluster(virtual_clock=True, supervisors=1, slots=2, check_values=False) as made:
+        yield made
+
+
+@pytest.fixture
+def deploy(cluster, monkeypatch):
+    """Old and new code share this process. That works, because the old version has nothing left to pickle."""
+
+    def deploy(source, places=tuple(MEMORY_MB), bolt=Keep, tasks=2):
+        module = types.ModuleType("models")
+        monkeypatch.setitem(sys.modules, "models", module)
+        exec(IMPORTS + source, vars(module))
+        for place in places:
+            config = {"topology.state.memory.mb": MEMORY_MB[place], "topology.checkpoint.interval.secs": 0.1}
+            builder = TopologyBuilder(place, config)
+            builder.set_spout("script", Script())
+            builder.set_bolt("keep", bolt(), parallelism=tasks).fields_grouping("script", ["key"])
+            cluster.submit(builder.create_topology(), replace=True)
+        cluster.advance(0.3)
+
+    return deploy
+
+
+def add(cluster, *rows):
+    for row in rows:
+        script.append(row)
+    cluster.advance(0.3)
+
+
+class Version(NamedTuple):
+    """`defaults` are by field. `conversion` names a field of euros, and the field of cents that replaces it."""
+
+    defaults: dict
+    conversion: tuple = ()
+
+    def source(self, family):
+        text = HEADS[family] + "".join(f"\n {name}: int = {value}" for name, value in self.defaults.items())
+        if self.conversion:
+            text += SETSTATE.format(old=self.conversion[0], new=self.conversion[1], names=list(self.defaults))
+        return text
+
+    def loads(self, fields):
+        """What the manual says."""
+        if self.conversion and self.conversion[0] in fields:
+            fields = {**fields, self.conversion[1]: 100 * fields[self.conversion[0]]}
+        return {name: fields.get(name, default) for name, default in self.defaults.items()}
+
+    def changed(self, random, can_convert):
+        names = random.sample("abc", random.randint(1, 2))
+        defaults = {name: random.randrange(9) for name in names}
+        gone = sorted(self.defaults.keys() - names)
+        return Version(defaults, (gone[0], names[0]) if gone and can_convert and random.random() < 0.5 else ())
+
+
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_disk_and_memory_follow_any_series_of_changes(cluster, deploy, seed):
+    random, family = Random(seed), list(HEADS)[seed % len(HEADS)]
+    version, expected = Version({"a": 0, "b": 0}), {}
+    for turn in range(5):
+        deploy(version.source(family), tasks=random.randint(1, 2))
+        expected = {key: version.loads(fields) for key, fields in expected.items()}
+        for key in (turn, random.randrange(9)):
+            expected[key] = {name: random.randrange(10, 99) for name in version.defaults}
+            add(cluster, (str(key), f"[Cart(**{expected[key]})]"))
+        carts = {(key,): {"value": evaluated(f"[Cart(**{fields})]")} for key, fields in expected.items()}
+        for place in MEMORY_MB:
+            assert dict(cluster.topology(place).scan("keep")) == carts, (place, turn, version)
+        version = version.changed(random, can_convert=family not in ("struct", "tuple"))
+
+
+def test_only_a_deploy_that_changes_a_stored_class_rewrites_the_rows(cluster, deploy, monkeypatch):
+    def load(self, block, load=DatabaseTable.load):
+        loaded.extend(block.values)
+        load(self, block)
+
+    loaded, cart = [], "@dataclass\nclass Cart:\n a: int"
+    monkeypatch.setattr(DatabaseTable, "load", load)
+    deploy(cart, ["disk"])
+    add(cluster, ("1", "Cart(1)"))
+    deploy(f"{cart}\n def show(self): pass\nclass Other(Enum): A = 1", ["disk"])
+    assert not loaded
+    deploy(f"{cart}; b: int = 0", ["disk"])  # the version before it has pickled no Cart, but knows of the class
+    assert loaded
+
+
+def test_a_field_that_may_have_been_renamed_is_named_in_a_notice(cluster, deploy):
+    deploy("@dataclass\nclass Cart: euros: int", ["memory"])
+    add(cluster, ("1", "Cart(5)"))
+    deploy("@dataclass\nclass Cart: cents: int = 0", ["memory"])
+    (notice,) = cluster.topology("memory").errors()
+    assert "the stored values of Cart have lost euros, and have the default for cents" in notice.error
+
+
+ACCOUNT = "@dataclass(frozen=True)\nclass Account:\n number: int"
+REGIONS = f"{ACCOUNT}; region: str", "Account(7, 'eu')", "Account(7, 'us')"
+MERGES = {
+    "a field is removed": (*REGIONS, ACCOUNT),
+    "a field is not compared": (*REGIONS, f"{ACCOUNT}; region: str = field(compare=False)"),
+    "a named tuple": (
+        "class A(typing.NamedTuple): x: int; y: int",
+        "A(1, 2)",
+        "A(1, 3)",
+        "class A(typing.NamedTuple): x: int",
+    ),
+    "an alias": ("class A(Enum): X = 1; Y = 2", "(A.X, 1)", "(A.Y, 1)", "class A(Enum): X = 1; Y = 1"),
+    "a plain key": ("class A(IntEnum): X = 1", "A.X", "2", "class A(IntEnum): X = 2"),
+}
+
+
+@pytest.mark.parametrize("place", MEMORY_MB)
+@pytest.mark.parametrize("merge", MERGES)
+def test_a_deploy_under_which_two_keys_become_equal_is_refused(cluster, deploy, merge, place):
+    old, one, other, new = MERGES[merge]
+    deploy(old, [place])
+    add(cluster, (one, "100"))
+    add(cluster, (other, "20"))
+    with pytest.raises(Refused, match=r"the keys .* and .* in 'keep.value' are equal for the new code"):
+        deploy(new, [place])
+    assert cluster.topology(place).statistics().status == "ACTIVE"
+
+
+@pytest.mark.parametrize(("bolt", "value"), [(KeepsEntries, "{%s: 1, %s: 2}"), (Keep, "[Box({%s: 1, %s: 2})]")])
+def test_the_keys_of_a_stored_dict_may_not_become_equal_either(cluster, deploy, bolt, value):
+    box = "\n@dataclass\nclass Box: entries: dict"
+    deploy(REGIONS[0] + box, ["disk"], bolt)
+    add(cluster, ("1", value % REGIONS[1:]))
+    with pytest.raises(Refused, match=r"Account\(number=7, region='eu'\).* of a stored dict in 'keep.value' are equal"):
+        deploy(ACCOUNT + box, ["disk"], bolt)
+
+
+def test_keys_that_stay_apart_may_lose_a_field(cluster, deploy):
+    deploy(REGIONS[0])
+    for row in [(REGIONS[1], "1"), (REGIONS[1], "None"), (REGIONS[2], "2"), (REGIONS[2], "3"), ("Account(8, '')", "4")]:
+        add(cluster, row)
+    deploy(ACCOUNT)
+    for place in MEMORY_MB:
+        found = [cluster.topology(place).state("keep", evaluated(f"Account({number})")) for number in (7, 8)]
+        assert found == [{"value": 3}, {"value": 4}]

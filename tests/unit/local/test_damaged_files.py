@@ -1,0 +1,117 @@
+"""No deploy, rescaling, rebalance or drain hands over a damaged file. Its worker writes the state again instead."""
+
+import pytest
+
+from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder
+from rainband.checkpoints import file_chain
+from rainband.checkpoints.files import MemoryStateFiles
+from rainband.client import drains
+from rainband.errors import Refused, StoreError
+from rainband.nimbus import early_copies, savepoints
+from rainband.records.drains import Drain
+from rainband.sources import IterableSpout
+
+KEYS = 20
+DAMAGES = {
+    "flip": lambda files, name: files.update(
+        {name: files[name][:30] + bytes([files[name][30] ^ 1]) + files[name][31:]}
+    ),
+    "cut": lambda files, name: files.update({name: files[name][:-1]}),
+    "delete": dict.pop,
+}
+MOVES = {
+    "deploy": lambda cluster, config: cluster.submit(topology(config, tasks=2), replace=True),
+    "rescale": lambda cluster, config: cluster.topology("job").rebalance(workers=2, parallelism={"keep": 2}),
+    "rebalance": lambda cluster, config: cluster.topology("job").rebalance(workers=2),
+    "drain": lambda cluster, config: drains.drain(cluster, Drain("local-1"), 20, cluster.clock.now, cluster.advance),
+}
+MEMORY, DISK, URL = {}, {"topology.state.memory.mb": 1}, {"topology.state.url": "memory://state"}
+
+
+class Keep(StatefulBolt):
+    text = State("")
+
+    def execute(self, tup):
+        self.text += str(tup["key"]) * 200
+
+
+def topology(config, tasks=1):
+    builder = TopologyBuilder("job", config)
+    builder.set_spout("keys", IterableSpout(range(KEYS), outputs=["key"]))
+    builder.set_bolt("keep", Keep(), parallelism=tasks).fields_grouping("keys", ["key"])
+    return builder.create_topology()
+
+
+@pytest.fixture
+def cluster():
+    with LocalCluster(virtual_clock=True, supervisors=2, slots=1) as made:
+        yield made
+
+
+def start_and_damage(cluster, config, damage):
+    """The largest file has rows."""
+    running = cluster.submit(topology(config))
+    running.wait_drained(20)
+    ((_, worker),) = cluster.do(lambda engine: engine.hosts[0].workers())
+    files = worker.keeper.checkpoints.files.files
+    DAMAGES[damage](files, max(worker.keeper.checkpoints.chain.files, key=lambda name: len(files[name])))
+    return running
+
+
+def assert_whole(cluster):
+    cluster.advance(2)
+    running = cluster.topology("job")
+    assert dict(running.scan("keep")) == {(key,): {"text": str(key) * 200} for key in range(KEYS)}
+    assert not running.statistics().restarts
+
+
+@pytest.mark.parametrize(
+    ("move", "config", "damage"),
+    [
+        *[(move, config, "flip") for move in MOVES for config in (MEMORY, DISK)],
+        ("rescale", DISK, "cut"),
+        ("rescale", DISK, "delete"),
+        ("deploy", MEMORY, "delete"),
+        ("drain", DISK | URL, "flip"),
+    ],
+)
+def test_a_damaged_file_is_written_again_before_the_state_moves(cluster, move, config, damage):
+    running = start_and_damage(cluster, config, damage)
+    MOVES[move](cluster, config)
+    assert_whole(cluster)
+    if move != "deploy":
+        assert "Nothing is lost: it is written again" in running.errors()[0].error
+
+
+@pytest.mark.parametrize("move", ["deploy", "rescale"])
+def test_damage_in_a_record_of_many_pieces_is_found_by_an_early_copy(cluster, monkeypatch, move):
+    monkeypatch.setattr(early_copies, "WORTH_BYTES", 0)
+    monkeypatch.setattr(file_chain, "PIECE_BYTES", 1000)
+    start_and_damage(cluster, DISK, "flip")
+    MOVES[move](cluster, DISK)
+    assert_whole(cluster)
+
+
+def test_state_stays_where_it_is_while_a_damaged_file_cannot_be_written_again(cluster, monkeypatch):
+    def written(files, name):
+        raise StoreError("has no space left")
+
+    monkeypatch.setattr(savepoints, "PAUSE_S", 4.0)
+    running = start_and_damage(cluster, DISK | {"topology.message.timeout.secs": 2}, "flip")
+    with monkeypatch.context() as patches:
+        patches.setattr(MemoryStateFiles, "written", written)
+        with pytest.raises(Refused, match="a file of its state is damaged, and its worker has not written it again"):
+            running.rebalance(workers=2, parallelism={"keep": 2})
+    cluster.advance(3)
+    MOVES["rescale"](cluster, DISK)
+    assert_whole(cluster)
+
+
+def test_a_rollback_to_state_that_nimbus_has_lost_is_refused(cluster):
+    cluster.submit(topology(MEMORY)).wait_drained(20)
+    running = cluster.submit(topology(MEMORY), replace=True)
+    cluster.advance(2)
+    cluster.do(lambda engine: [engine._blobs.delete(digest) for digest in engine._blobs.digests()])
+    with pytest.raises(Refused, match="the state of version 1 of job is damaged or gone"):
+        running.rollback(with_state=True)
+    assert_whole(cluster)
