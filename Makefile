@@ -19,7 +19,7 @@
 # make soak           a random mix of faults: MINUTES=60 SEED=1
 # make recovery       how long a death is felt: KILLS=30
 # make exactly-once   count words while processes are killed: RUNS=50 SEED=1
-# make series         deploys, rescalings and drains while processes are killed: RUNS=10 SEED=1
+# make series         deploys, rescalings and drains while processes are killed and files damaged: RUNS=10 SEED=1
 # make simulate       many seeds of the simulated cluster: SEEDS=5000 FIRST=1; also simulate-checkpoints, -speed, -bugs
 # Needs Python 3.11 or later. A C compiler makes rainband faster and is not required.
 

@@ -1,10 +1,11 @@
-"""A random series of deploys, rollbacks, rescalings, drains and replays, with kills in the middle of them.
+"""A random series of deploys, rollbacks, rescalings, drains and replays, with kills and damage in the middle of them.
 
-    PYTHONPATH=tests:examples python -m faults.series --runs 10 [--steps 12] [--seed N]
+    PYTHONPATH=tests:examples python -m faults.series --runs 10 [--steps 12] [--seed N] [--damage 0.5]
 
-Each step is a real command. While it runs, a worker, a supervisor, Nimbus or the command itself may get a kill -9. At
-the end the table must have each number once, with the count and the total that a plain loop finds. Even seeds keep
-their state on disk. One line of JSON per run; exit code 1 if a table differs.
+Each step is a real command. While it runs, a worker, a supervisor, Nimbus or the command itself may get a kill -9, and
+one file with state may have a bit flipped, be cut or be deleted. At the end the table must have each number once, with
+the count and the total that a plain loop finds. Even seeds keep their state on disk. One line of JSON per run; exit
+code 1 if a table differs.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from collections import Counter
 from pathlib import Path
 from random import Random, SystemRandom
 
+from faults.damage import Damage
 from faults.project import ledger
 from faults.sums import newest_batch
 
@@ -43,10 +45,11 @@ HANGS_S = 180.0
 
 
 class Series:
-    """One topology on a cluster of its own. `told` has each step, its victim and the exit code of its command."""
+    """One topology on a cluster of its own. `told` has each step, its victim, its damage and its exit code."""
 
-    def __init__(self, arena, rpc, seed):
+    def __init__(self, arena, rpc, seed, damaged_share):
         self.arena, self.rpc, self.dice = arena, rpc, Random(seed)
+        self.damaged_share = damaged_share
         self.budget_mb = 1 - seed % 2
         self.database = arena.directory / "steps.db"
         self.told = []
@@ -56,18 +59,27 @@ class Series:
         self.running = arena.client.topology(NAME)
 
     def play(self, steps):
-        for step in steps:
-            self.wait_flowing()
-            victim = self.dice.choice(VICTIMS)
-            code = self.command(getattr(self, step)(), victim)
-            self.told.append(f"{step}/{victim or '-'}/{code}")
-            assert victim or code == 0, self.explain()
         self.wait_flowing()
+        for step in steps:
+            self.take(step)
         (self.arena.directory / "end").touch()
         assert self.command(self.deploy(options="")) == 0, self.explain()
         assert self.command(self.replay()) == 0, self.explain()
         self.running.wait_drained(HANGS_S)
         return self.verdict()
+
+    def take(self, step):
+        victim, words = self.dice.choice(VICTIMS), getattr(self, step)()
+        # The savepoint of an earlier version exists once, so nothing could replace a file of it.
+        damage = Damage(self.arena, self.dice, spares_nimbus="--with-state" in words)
+        with damage.within(self.took_s) if self.dice.random() < self.damaged_share else contextlib.nullcontext():
+            code = self.command(words, victim)
+            self.told.append(f"{step}/{victim or '-'}/{damage.wait() or '-'}/{code}")
+            assert victim or code == 0, self.explain()
+            self.wait_flowing()
+        # A restart that finds a damaged file returns to an earlier checkpoint.
+        self.may_repeat |= bool(damage.told) and victim not in ("", "client", "nimbus")
+        self.wait_flowing()
 
     # The steps return their command lines.
 
@@ -194,12 +206,12 @@ def summer_in(plan):
     return next(name for name in SUMMERS if name in plan.components)
 
 
-def run(directory, seed, steps):
+def run(directory, seed, steps, damaged_share=0.5):
     with (
         Arena(directory, supervisors=2, slots=3, settings=QUICK) as arena,
         contextlib.closing(RpcClient(arena.address)) as rpc,
     ):
-        return Series(arena, rpc, seed).play(steps)
+        return Series(arena, rpc, seed, damaged_share).play(steps)
 
 
 def main():
@@ -207,11 +219,12 @@ def main():
     flags.add_argument("--runs", type=int, default=10)
     flags.add_argument("--steps", type=int, default=12)
     flags.add_argument("--seed", type=int, default=SystemRandom().randrange(10**6))
+    flags.add_argument("--damage", type=float, default=0.5, help="the share of the steps in which a file is damaged")
     given = flags.parse_args()
     for seed in range(given.seed, given.seed + given.runs):
         directory = Path(tempfile.mkdtemp(prefix=f"rainband-series-{seed}-"))
         print(f"seed {seed} in {directory}", file=sys.stderr)
-        found = run(directory, seed, Random(f"steps {seed}").choices(STEPS, k=given.steps))
+        found = run(directory, seed, Random(f"steps {seed}").choices(STEPS, k=given.steps), given.damage)
         print(json.dumps({"seed": seed, **found}), flush=True)
         if not found["equal"]:
             return 1
