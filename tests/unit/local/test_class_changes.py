@@ -11,6 +11,8 @@ import pytest
 from rainband import LocalCluster, MapState, ReliableSpout, State, StatefulBolt, TopologyBuilder
 from rainband.checkpoints.database_tables import DatabaseTable
 from rainband.errors import Refused
+from rainband.local import engine
+from rainband.worker.checkpointing.savepoints import check_savepoint
 
 IMPORTS = "import attrs, msgspec, pydantic, typing\nfrom dataclasses import *\nfrom enum import *\n"
 HEADS = {
@@ -78,27 +80,36 @@ def cluster():
 
 @pytest.fixture
 def deploy(cluster, monkeypatch):
-    """Old and new code share this process. That works, because the old version has nothing left to pickle."""
+    """Old and new code share this process. The new classes take over once the old version has saved its state."""
 
-    def deploy(source, places=tuple(MEMORY_MB), bolt=Keep, tasks=2):
+    def deploy(source, place, bolt=Keep, tasks=2):
         module = types.ModuleType("models")
-        monkeypatch.setitem(sys.modules, "models", module)
-        exec(IMPORTS + source, vars(module))
-        for place in places:
-            config = {"topology.state.memory.mb": MEMORY_MB[place], "topology.checkpoint.interval.secs": 0.1}
-            builder = TopologyBuilder(place, config)
-            builder.set_spout("script", Script())
-            builder.set_bolt("keep", bolt(), parallelism=tasks).fields_grouping("script", ["key"])
-            cluster.submit(builder.create_topology(), replace=True)
-        cluster.advance(0.3)
+
+        def import_new_classes():
+            monkeypatch.setitem(sys.modules, "models", module)
+            exec(IMPORTS + source, vars(module))
+
+        def check_with_new_classes(*given):
+            import_new_classes()
+            return check_savepoint(*given)
+
+        monkeypatch.setattr(engine, "check_savepoint", check_with_new_classes)
+        if "models" not in sys.modules:
+            import_new_classes()
+        config = {"topology.state.memory.mb": MEMORY_MB[place], "topology.checkpoint.interval.secs": 0.1}
+        builder = TopologyBuilder("job", config)
+        builder.set_spout("script", Script())
+        builder.set_bolt("keep", bolt(), parallelism=tasks).fields_grouping("script", ["key"])
+        running = cluster.submit(builder.create_topology(), replace=True)
+        cluster.advance(0.2)
+        return running
 
     return deploy
 
 
 def add(cluster, *rows):
-    for row in rows:
-        script.append(row)
-    cluster.advance(0.3)
+    script.extend(rows)
+    cluster.advance(0.2)
 
 
 class Version(NamedTuple):
@@ -126,19 +137,20 @@ class Version(NamedTuple):
         return Version(defaults, (gone[0], names[0]) if gone and can_convert and random.random() < 0.5 else ())
 
 
+@pytest.mark.parametrize("place", MEMORY_MB)
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_disk_and_memory_follow_any_series_of_changes(cluster, deploy, seed):
+def test_disk_and_memory_follow_any_series_of_changes(cluster, deploy, seed, place):
     random, family = Random(seed), list(HEADS)[seed % len(HEADS)]
     version, expected = Version({"a": 0, "b": 0}), {}
     for turn in range(5):
-        deploy(version.source(family), tasks=random.randint(1, 2))
+        running = deploy(version.source(family), place, tasks=random.randint(1, 2))
         expected = {key: version.loads(fields) for key, fields in expected.items()}
         for key in (turn, random.randrange(9)):
             expected[key] = {name: random.randrange(10, 99) for name in version.defaults}
-            add(cluster, (str(key), f"[Cart(**{expected[key]})]"))
+            script.append((str(key), f"[Cart(**{expected[key]})]"))
+        cluster.advance(0.2)
         carts = {(key,): {"value": evaluated(f"[Cart(**{fields})]")} for key, fields in expected.items()}
-        for place in MEMORY_MB:
-            assert dict(cluster.topology(place).scan("keep")) == carts, (place, turn, version)
+        assert dict(running.scan("keep")) == carts, (turn, version)
         version = version.changed(random, can_convert=family not in ("struct", "tuple"))
 
 
@@ -149,19 +161,19 @@ def test_only_a_deploy_that_changes_a_stored_class_rewrites_the_rows(cluster, de
 
     loaded, cart = [], "@dataclass\nclass Cart:\n a: int"
     monkeypatch.setattr(DatabaseTable, "load", load)
-    deploy(cart, ["disk"])
+    deploy(cart, "disk")
     add(cluster, ("1", "Cart(1)"))
-    deploy(f"{cart}\n def show(self): pass\nclass Other(Enum): A = 1", ["disk"])
+    deploy(f"{cart}\n def show(self): pass\nclass Other(Enum): A = 1", "disk")
     assert not loaded
-    deploy(f"{cart}; b: int = 0", ["disk"])  # the version before it has pickled no Cart, but knows of the class
+    deploy(f"{cart}; b: int = 0", "disk")  # the version before it has pickled no Cart, but knows of the class
     assert loaded
 
 
 def test_a_field_that_may_have_been_renamed_is_named_in_a_notice(cluster, deploy):
-    deploy("@dataclass\nclass Cart: euros: int", ["memory"])
+    deploy("@dataclass\nclass Cart: euros: int", "memory")
     add(cluster, ("1", "Cart(5)"))
-    deploy("@dataclass\nclass Cart: cents: int = 0", ["memory"])
-    (notice,) = cluster.topology("memory").errors()
+    deploy("@dataclass\nclass Cart: cents: int = 0", "memory")
+    (notice,) = cluster.topology("job").errors()
     assert "the stored values of Cart have lost euros, and have the default for cents" in notice.error
 
 
@@ -185,28 +197,27 @@ MERGES = {
 @pytest.mark.parametrize("merge", MERGES)
 def test_a_deploy_under_which_two_keys_become_equal_is_refused(cluster, deploy, merge, place):
     old, one, other, new = MERGES[merge]
-    deploy(old, [place])
+    deploy(old, place)
     add(cluster, (one, "100"))
     add(cluster, (other, "20"))
     with pytest.raises(Refused, match=r"the keys .* and .* in 'keep.value' are equal for the new code"):
-        deploy(new, [place])
-    assert cluster.topology(place).statistics().status == "ACTIVE"
+        deploy(new, place)
+    assert cluster.topology("job").statistics().status == "ACTIVE"
 
 
 @pytest.mark.parametrize(("bolt", "value"), [(KeepsEntries, "{%s: 1, %s: 2}"), (Keep, "[Box({%s: 1, %s: 2})]")])
 def test_the_keys_of_a_stored_dict_may_not_become_equal_either(cluster, deploy, bolt, value):
     box = "\n@dataclass\nclass Box: entries: dict"
-    deploy(REGIONS[0] + box, ["disk"], bolt)
+    deploy(REGIONS[0] + box, "disk", bolt)
     add(cluster, ("1", value % REGIONS[1:]))
     with pytest.raises(Refused, match=r"Account\(number=7, region='eu'\).* of a stored dict in 'keep.value' are equal"):
-        deploy(ACCOUNT + box, ["disk"], bolt)
+        deploy(ACCOUNT + box, "disk", bolt)
 
 
-def test_keys_that_stay_apart_may_lose_a_field(cluster, deploy):
-    deploy(REGIONS[0])
+@pytest.mark.parametrize("place", MEMORY_MB)
+def test_keys_that_stay_apart_may_lose_a_field(cluster, deploy, place):
+    deploy(REGIONS[0], place)
     for row in [(REGIONS[1], "1"), (REGIONS[1], "None"), (REGIONS[2], "2"), (REGIONS[2], "3"), ("Account(8, '')", "4")]:
         add(cluster, row)
-    deploy(ACCOUNT)
-    for place in MEMORY_MB:
-        found = [cluster.topology(place).state("keep", evaluated(f"Account({number})")) for number in (7, 8)]
-        assert found == [{"value": 3}, {"value": 4}]
+    running = deploy(ACCOUNT, place)
+    assert [running.state("keep", evaluated(f"Account({number})")) for number in (7, 8)] == [{"value": 3}, {"value": 4}]
