@@ -36,6 +36,7 @@ COMPARISONS = {
     "kafka-job": "benchmarks.kafka_job.measure",
     "large-state": "benchmarks.large_state",
     "moving-state": "benchmarks.moving_state",
+    "many-keys": "benchmarks.many_keys",
     "intervals": "benchmarks.intervals",
     "streamparse": "benchmarks.streamparse_job.measure",
     "scaling": "benchmarks.scaling",
@@ -63,6 +64,8 @@ def main(argv: Sequence[str]) -> int:
         print(f"error: {wrong}", file=sys.stderr)
         return 1
     print(json.dumps(found, indent=None if given.json else 2))
+    if given.name in report.APART and given.keys is None:
+        report.keep_apart(given.name, found)
     return 0
 
 
@@ -90,6 +93,6 @@ def flags() -> argparse.ArgumentParser:
     parser.add_argument("--json", action="store_true", help="one line; else indented")
     parser.add_argument("--only", default="", metavar="TEXT", help="all: those whose name contains it")
     parser.add_argument("--rounds", type=int, default=3, help="all, and comparisons: how often each runs")
-    parser.add_argument("--keys", type=int, help="large-state, moving-state: how many keys")
-    parser.add_argument("--budget-mb", type=int, help="large-state, moving-state: topology.state.memory.mb")
+    parser.add_argument("--keys", type=int, help="large-state, moving-state, many-keys: how many keys")
+    parser.add_argument("--budget-mb", type=int, help="the same: topology.state.memory.mb")
     return parser

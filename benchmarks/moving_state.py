@@ -68,9 +68,12 @@ class Job:
         os.kill(self.running.statistics().workers[0].pid, signal.SIGKILL)
 
     def check(self) -> None:
+        # Rows of one task overtake those of another, so the newest batch may have gaps, which the next ones fill.
+        last = max(row for _, _, rows in self.writes() for row, _ in rows)
+        self.wait_for_writes(WRITES_AFTER)
         rows = sorted(row for found in {batch: rows for _, batch, rows in self.writes()}.values() for row in found)
         for expected, (row, count) in enumerate(rows, self.keys):
-            if (row, count) != (expected, expected // self.keys + 1):
+            if expected <= last and (row, count) != (expected, expected // self.keys + 1):
                 raise WrongCount(f"row {row} with the count {count} was written in place of row {expected}")
 
 

@@ -1,6 +1,7 @@
 """docs/benchmarks.md and its charts, made from page.md and the results of one run.
 
-In page.md, `{scaling.cpu_2}` stands for that figure of that benchmark, and `{a.b / c.d}` for the ratio of two.
+In page.md, `{scaling.cpu_2}` stands for that figure of that benchmark, and `{a.b / c.d}` for the ratio of two. The
+lines between `<!-- if a -->` and `<!-- end -->` appear only once that benchmark has been measured.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from benchmarks.charts import Bar, bar_chart, short
 from benchmarks.scaling import WORKERS
 
 TEMPLATE = Path(__file__).with_name("page.md")
+OPTIONAL = re.compile(r"<!-- if (\w+) -->\n(.*?)<!-- end -->\n", re.DOTALL)
 PLACEHOLDER = re.compile(r"\{([^{}]+)\}")
 
 
@@ -25,7 +27,7 @@ def page(template: str, results: Mapping[str, Any]) -> str:
         value, *divisors = (look_up(results, path.split(".")) for path in found[1].split(" / "))
         return value if isinstance(value, str) else number(value / divisors[0] if divisors else value)
 
-    return PLACEHOLDER.sub(figure, template)
+    return PLACEHOLDER.sub(figure, OPTIONAL.sub(lambda found: found[2] if found[1] in results else "", template))
 
 
 def look_up(found: Any, path: list[str]) -> Any:

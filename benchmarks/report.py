@@ -34,6 +34,8 @@ RUN = {
     "query": "state-query",
     "editor": "editor",
 }
+# These take too long for `all`. At its full size, each adds its figures to the page under this name.
+APART = {"many-keys": "many"}
 
 
 def measure_all(rounds: int, only: str) -> int:
@@ -44,7 +46,7 @@ def measure_all(rounds: int, only: str) -> int:
     results = json.loads(RESULTS.read_text()) if RESULTS.exists() else {}
     here = {**machine(), "rounds": rounds}
     if results.get("machine") != here:
-        results = {"machine": here}
+        results = {"machine": here} | {name: results[name] for name in APART.values() if name in results}
     for name, command in RUN.items():
         if only in name:
             began = time.monotonic()
@@ -59,6 +61,15 @@ def measure_all(rounds: int, only: str) -> int:
         return 1
     write_page(results)
     return 0
+
+
+def keep_apart(benchmark: str, found: dict[str, Any]) -> None:
+    results = json.loads(RESULTS.read_text())
+    results[APART[benchmark]] = {key: value for key, value in found.items() if key != "versions"} | {
+        "machine": machine()
+    }
+    RESULTS.write_text(json.dumps(results, indent=1) + "\n")
+    write_page(results)
 
 
 def measure(arguments: list[str], rounds: int) -> Any:

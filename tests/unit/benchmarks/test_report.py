@@ -29,6 +29,11 @@ def test_a_figure_that_was_not_measured_is_refused() -> None:
         page("{ours.latency}", MEASURED)
 
 
+def test_a_section_appears_once_its_benchmark_was_measured() -> None:
+    template = "<!-- if ours -->\n{ours.per_s}\n<!-- end -->\n<!-- if long -->\n{long.gap_s}\n<!-- end -->\nrest"
+    assert page(template, MEASURED) == "1.5 M\nrest"
+
+
 def test_the_page_shows_the_stored_results() -> None:
     assert page(TEMPLATE.read_text(), json.loads(RESULTS.read_text())) == (DOCS / "benchmarks.md").read_text()
 
