@@ -9,8 +9,10 @@ from msgspec.structs import replace
 from rainband import LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
 from rainband.checkpoints.assignments import needed_files, selected
 from rainband.checkpoints.database_tables import DatabaseTable
+from rainband.checkpoints.files import MemoryStateFiles
 from rainband.checkpoints.parts import part_records
 from rainband.checkpoints.preloading import preload
+from rainband.errors import StoreError
 from rainband.state.disk.stored import decode_row, encode_rows
 
 KEYS = 600
@@ -222,6 +224,46 @@ def test_what_was_loaded_ahead_is_not_seen_and_not_loaded_again(cluster, loaded)
     add(cluster, range(30))
     assert_exact(deploy(cluster, future))
     assert 0 < len(loaded) < 30
+
+
+def test_a_preload_stops_when_a_restarted_worker_takes_the_database_over(cluster):
+    deploy(cluster, job(tasks=3))
+    running, future = deploy(cluster, job(tasks=3)), job(tasks=2)
+    add(cluster, range(100))
+    (worker,) = workers(cluster)
+    savepoint, read = last_savepoint(cluster)
+    files = {name: read(name) for name in savepoint.parts[0].files}
+
+    def read_slowly(name):
+        if workers(cluster) == [worker]:
+            cluster.kill_worker()
+            cluster.advance(3)
+            add(cluster, range(100), -1)
+        return files[name]
+
+    with pytest.raises(StoreError, match="another process has taken over"):
+        preload(worker.keeper.disk.database.path, savepoint, read_slowly, future.plan, future.plan.tasks["sums"])
+    add(cluster, range(10))
+    assert_exact(running)
+    assert_exact(deploy(cluster, future))
+
+
+def test_a_worker_that_cannot_adopt_the_old_files_copies_its_database(cluster, monkeypatch):
+    def adopt(self, name, read, path, adopt=MemoryStateFiles.adopt):
+        if not name.endswith("-from0"):
+            raise StoreError("the disk is full")
+        return adopt(self, name, read, path)
+
+    deploy(cluster, job())
+    add(cluster, range(50))
+    add(cluster, range(30, 100))
+    monkeypatch.setattr(MemoryStateFiles, "adopt", adopt)
+    running = deploy(cluster, job(tasks=3))
+    add(cluster, range(10))
+    (worker,) = workers(cluster)
+    assert "-copy" in worker.keeper.checkpoints.part.files[0]
+    rebuild(cluster)
+    assert_exact(running)
 
 
 def test_a_task_fetches_little_more_than_its_groups_and_finds_a_row_by_its_position(cluster):
