@@ -6,6 +6,7 @@ from contextlib import closing
 from decimal import Decimal
 from pathlib import Path
 
+import pytest
 from servers import free_port
 
 from kit.releases import sample_fixture
@@ -46,6 +47,7 @@ def test_a_savepoint(sample):
         assert_it_continues(running, sample)
 
 
+@pytest.mark.slow
 def test_a_state_directory(sample, capsys):
     settings = {"supervisor.secrets.dir": str(Secrets(secrets(sample)).stored(sample / "secrets"))}
     cluster = EmbeddedCluster(sample / "state", slots=1, port=free_port(), slot_ports=[free_port()], settings=settings)

@@ -90,6 +90,7 @@ def around(bolt, rules, tasks=2, events=None):
     return count_below(builder, "ruled")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "blocking"), [(Ruled, False), (Ruled, True), (RuledInOrder, False)])
 def test_rows_wait_for_the_side_input_through_kills_and_deploys(kind, blocking):
     run_with_trouble(lambda tasks: around(kind(60, blocking), Events(60, per_call=1), tasks), int(blocking), ROWS)
