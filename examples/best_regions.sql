@@ -1,4 +1,7 @@
 -- Keeps the three regions with the most sales current in PostgreSQL. The secret `shop` holds the database's URL.
+-- The table `best` only ever shows the result after a whole transaction.
+SET consistency = 'transaction';
+
 CREATE TABLE orders (id BIGINT PRIMARY KEY, buyer BIGINT, cents BIGINT)
 WITH (connector = 'postgres-changes', secret = 'shop');
 

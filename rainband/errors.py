@@ -118,6 +118,7 @@ class FailTuple(RainbandError):
 
     code = "fail_tuple"
     rest_is_written = False
+    were_staged = False
 
     def __init__(
         self,
@@ -126,13 +127,16 @@ class FailTuple(RainbandError):
         *,
         tups: Iterable[object] = (),
         rest_is_written: bool = False,
+        were_staged: bool = False,
     ) -> None:
         """A Sink lists in `tups` those tuples of a batch that can never be written, or maps each to its own reason.
 
-        The others come again, unless `rest_is_written`.
+        The others come again, unless `rest_is_written`. If the rows `were_staged` by earlier calls, the sink makes
+        their tuples with `Tuple.of`, and must leave them out when the whole batch comes again.
         """
         super().__init__(message, fix)
         self.rest_is_written = rest_is_written
+        self.were_staged = were_staged
         self.tups = tuple(tups)
         self.reasons: Mapping[object, str] = tups if isinstance(tups, Mapping) else {}
 

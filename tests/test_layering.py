@@ -50,7 +50,8 @@ LIBRARIES = {
     "connections", "formats", "sql", "streams", "windows", "joins", "patterns", "sinks", "sources",
     "tables",
 }
-SHARED_RULES = {"rainband.groupings.bucket_keys"}  # stored state depends on the engine and the libraries agreeing
+# Stored state depends on the engine and the libraries agreeing on these.
+SHARED_RULES = {"rainband.groupings.bucket_keys", "rainband.messaging.values"}
 LAUNCHERS = {"beam/launching.py"}  # it reads settings, keys and requirements, as the command line does
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary
 

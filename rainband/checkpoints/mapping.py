@@ -26,6 +26,7 @@ LIKE = {"ListState": "State([])", "MapState": "State({})"}
 """Kinds of state whose content is the same."""
 NO_STATE = "the savepoint has state, but this topology has none"
 WITHOUT_SAVEPOINT = "Start without it: submit without --from, kill the topology first, or use rollback --with-state"
+ADVICE = "advice"  # see `Operator.layout`
 
 
 class StateMapping:
@@ -68,7 +69,9 @@ class StateMapping:
     def check(self) -> None:
         """Raises Refused if the new topology cannot start from the savepoint."""
         cannot = "cannot continue from this savepoint" if self.old.has_state else "cannot be replaced"
-        for _, problem, fix in self.problems():
+        advice = {component.layout.get(ADVICE) for component in self.new.components.values()}
+        # Other problems may only follow from one for which a component has its own advice.
+        for _, problem, fix in sorted(self.problems(), key=lambda found: found[2] not in advice):
             raise Refused(f"{self.new.name} {cannot}: {problem}", fix)
 
     def problems(self) -> Iterator[tuple[str, str, str]]:
@@ -143,8 +146,9 @@ class StateMapping:
         if follower and (component.states or component.waits):
             new, fix = self.new.components[follower], f"Change it back, or start without its state: --drop-state {name}"
             for entry, was in component.layout.items():
-                if new.layout.get(entry, was) != was:
-                    yield f"the {entry} of '{name}' was {was}, but is now {new.layout[entry]}", fix
+                if entry != ADVICE and new.layout.get(entry, was) != was:
+                    problem = f"the {entry} of '{name}' was {was}, but is now {new.layout[entry]}"
+                    yield problem, new.layout.get(ADVICE, fix)
             for before, now in self._other_keys(component, new):
                 same = f". If the field was only renamed, use --rename-state {name}={name}" * (name == follower)
                 yield f"the key of '{name}' was {list(before)}, but is now {list(now)}", fix + same

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 from rainband import Batch, FailTuple, RainbandError, Sink, TopologyContext, Tuple, UsageError
@@ -97,15 +97,15 @@ class SqlSink(Sink):
 
     def __deal_with_earlier_rows(self, context: TopologyContext) -> None:
         if self.__owns_table:
-            if (writer := self.__new_writer()).has_rows():
+            if (writer := self._new_writer()).has_rows():
                 writer.delete_all()
         elif self.__owns_table is None and (self.__delete_if or self._is_result):
             # Most sinks never read, so the start must not depend on that right, or on the database being up.
             with suppress(self.sql.exc.SQLAlchemyError):
-                if self.__new_writer().has_rows():
+                if self._new_writer().has_rows():
                     context.report_notice(EARLIER_ROWS.format(self.table))
 
-    def __new_writer(self) -> TableWriter:
+    def _new_writer(self) -> TableWriter:
         from rainband.sinks.tables.writer import TableWriter, find_table
 
         table = find_table(self.engine, self.table, self.__schema, self.key)
@@ -120,10 +120,15 @@ class SqlSink(Sink):
         return type(self).write is SqlSink.write
 
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
+        with self._writing(batch) as writer:
+            writer.write(tups, Batch(batch))
+
+    @contextmanager
+    def _writing(self, batch: str) -> Iterator[TableWriter]:
         try:
-            self.__writer = self.__writer or self.__new_writer()
+            self.__writer = self.__writer or self._new_writer()
             self.__check_previous(self.__writer, Batch(getattr(batch, "previous", "")))
-            self.__writer.write(tups, Batch(batch))
+            yield self.__writer
         except FailTuple:
             raise
         except BaseException as error:

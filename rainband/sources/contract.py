@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from typing import Any
 from zlib import crc32
 
-from rainband import RainbandError, TopologyContext, UsageError
+from rainband import Feed, RainbandError, TopologyContext, UsageError
 from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Decoded
 from rainband.formats.kinds import Format
@@ -30,12 +30,14 @@ class Gap(RainbandError):
 @dataclass
 class SourceContext:
     """`task` has the secrets, settings and metrics. `decoder` makes rows with the spout's fields and format. `now`
-    gives seconds that only grow, and are virtual in tests. `is_alone`: this task reads all partitions."""
+    gives seconds that only grow, and are virtual in tests. `is_alone`: this task reads all partitions. `feed` is
+    the spout's connection to the engine."""
 
     task: TopologyContext
     decoder: Decoder
     now: Callable[[], float] = lambda: datetime.now(UTC).timestamp()
     is_alone: bool = False
+    feed: Feed | None = None
 
     def settings_in(self, secret: str) -> dict[str, str]:
         """The settings in a secret that has one `name=value` on each line. There are none if `secret` is ""."""

@@ -121,7 +121,8 @@ class SourceSpout(ReliableSpout):
         source = self.source_to_read()
         source.context = self.source_context(context)
         self.__partitions = Partitions(source, context, Dating(self.event_time, context.fields()))
-        source.context.now = self.engine_feed().now
+        source.context.feed = feed = self.engine_feed()
+        source.context.now = feed.now
         source.start(source.context)
 
     def next_tuple(self) -> None:

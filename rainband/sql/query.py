@@ -11,6 +11,7 @@ from rainband.sql.database import Function
 from rainband.sql.plan import LARGEST_VALUE, Table
 from rainband.sql.planning.script import planned
 from rainband.sql.topology import Assembly, component_name
+from rainband.sql.transactions import TransactionAssembly
 from rainband.sql.types import columns_of, is_number, is_time
 
 Functions = Sequence[Callable[..., object]]
@@ -43,7 +44,8 @@ class Query:
     def _assembly(self, name: str, show: Bolt | None, parallelism: int | None) -> Assembly:
         settings = {**LARGEST_VALUE, **self._script.settings}
         tasks = settings.pop("parallelism", 1)
-        assembly = Assembly(TopologyBuilder(component_name(name), settings), self._script, parallelism or tasks)
+        kind = TransactionAssembly if self._script.is_transactional else Assembly
+        assembly = kind(TopologyBuilder(component_name(name), settings), self._script, parallelism or tasks)
         assembly.add(RESULT, show or PrintSink())
         return assembly
 
@@ -73,7 +75,7 @@ def add_query(
     """Add the components of a script. The bolt `name` emits the rows of its SELECT. Raises UsageError."""
     tables = [_table(table, given, lateness_s is not None) for table, given in inputs.items()]
     script = planned(text, tables, _functions(functions))
-    if script.settings:
+    if script.settings or script.is_transactional:
         raise UsageError("between bolts, only buckets can be SET", "Pass parallelism=, or config= to the builder")
     Assembly(builder, script, parallelism, lateness_s or 0).add(name)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import PurePath
@@ -49,6 +49,11 @@ def component_name(name: str) -> str:
     return re.sub(r"[^A-Za-z0-9_.-]+", "-", name).strip("-_.")[:40] or "table"
 
 
+def digest_of(recipe: Iterable[str]) -> str:
+    text = "\n".join(sorted(map(unescaped, recipe)))
+    return f"expressions {sha256(text.encode()).hexdigest()[:8]}"
+
+
 def _asks(statics: Sequence[Static]) -> list[str]:
     lookups = [static.lookup for static in statics if static.lookup]
     return [f"asks {lookup.table.name} for the {', '.join(lookup.keys)} of each batch" for lookup in lookups]
@@ -81,8 +86,7 @@ class Assembly:
             sink, table = output.sink or show, output.table
             self.query = name if table is None else component_name(table.state_name)
             self.is_keyed = bool(table and table.key)
-            recipe = "\n".join(sorted(map(unescaped, output.rows.recipe)))
-            self.digest = f"expressions {sha256(recipe.encode()).hexdigest()[:8]}" if recipe else "any"
+            self.digest = self._digest_of(output)
             if sink is None:
                 self._add_results(name, output.rows)
                 continue
@@ -93,15 +97,24 @@ class Assembly:
                 if output is sharing[-1]:
                     self._add_merged([each for each in merged if any(each[0] is one for one in sharing)])
                 continue
-            declarer = self.builder.set_bolt(component, sink, own_option(table, "parallelism") if table else 1)
             if table and table.key:
-                declarer.fields_grouping(rows, table.key)
-            elif output.is_log:
+                self._add_keyed_sink(component, sink, table, rows)
+                continue
+            declarer = self.builder.set_bolt(component, sink, own_option(table, "parallelism") if table else 1)
+            if output.is_log:
                 declarer.global_grouping(rows)
             else:
                 declarer.local_or_shuffle_grouping(rows)
         if self.loaded:
             self._add_static_letters(f"{name}-static")
+
+    def _digest_of(self, output: Output) -> str:
+        """A deploy that changes it is refused."""
+        return digest_of(output.rows.recipe) if output.rows.recipe else "any"
+
+    def _add_keyed_sink(self, name: str, sink: Bolt, table: Table, rows: str, stream: str = "default") -> None:
+        tasks = own_option(table, "parallelism") if stream == "default" else 1
+        self.builder.set_bolt(name, sink, tasks).fields_grouping(rows, table.key, stream=stream)
 
     def _sharing_table(self, output: Output) -> list[Output]:
         """All INSERTs into the table of this one, if there are several and one of them deletes rows."""
@@ -128,13 +141,13 @@ class Assembly:
             declarer.fields_grouping(rows, table.key)
         sink = sink_of(table, columns, is_endless=True)
         self.described[component] = [f"writes {name} with {type(sink).__name__}"]
-        self.builder.set_bolt(component, sink, own_option(table, "parallelism")).fields_grouping(name, table.key)
+        self._add_keyed_sink(component, sink, table, name)
         # Up to release 0.2.0 each INSERT had a sink, and a deploy is refused if one with waiting rows would be gone.
         for output, _, former in parts[1:]:
             assert output.table
             self.described[former] = ["writes only the rows that waited in it before a deploy"]
             sink = sink_of(replace(output.table, options={**output.table.options, "owns_table": False}), columns)
-            self.builder.set_bolt(former, sink).fields_grouping(name, table.key, stream=UNUSED)
+            self._add_keyed_sink(former, sink, table, name, UNUSED)
 
     def _add_static_letters(self, wanted: str) -> None:
         """The spout has a position, so it must stay when a changed condition can no longer fail."""

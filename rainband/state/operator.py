@@ -52,7 +52,10 @@ class Operator:
         return ()
 
     def layout(self) -> dict[str, str]:
-        """What the state means, such as {"window": "Tumbling(60)"}. A deploy that changes an entry is refused."""
+        """What the state means, such as {"window": "Tumbling(60)"}. A deploy that changes an entry is refused.
+
+        The entry "advice" is not compared. It says what to do instead of dropping the state.
+        """
         return {}
 
     def keys_and_windows(self, rows: Mapping[str, int], timers: int) -> tuple[int, int]:

@@ -35,6 +35,8 @@ class Feed(Protocol):
     """Another text after each submit or replace."""
     safe: int
     """The number of the last batch that will never have to be read again."""
+    is_drained: bool
+    """False from a call of `drain` until what it waits for has happened."""
     notes: dict[str, Any]
     """Stored with the position, without being part of it."""
     stored_notes: dict[str, Any]
@@ -54,6 +56,12 @@ class Feed(Protocol):
 
     def hurry(self) -> None:
         """Ask for a checkpoint before its interval is over, because the source waits for what was sent to be safe."""
+
+    def drain(self) -> None:
+        """Ask to be called again, with `is_drained` set, once the bolts have executed all that this task has sent.
+
+        That includes what the present call still sends, and the tuples that a restart has brought back.
+        """
 
     def expect(self, partition: str, time: float | None = None) -> None:
         """Let event time wait for a partition, whose next row has this `time` if that is known."""

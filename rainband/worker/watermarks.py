@@ -111,6 +111,11 @@ class WorkerWatermarks:
         exchange.advance(now)
         wall = END if wiring.virtual else wiring.wall()  # event times cannot be compared with a virtual clock
         due = False
+        awaits_restored = exchange.sources[RESTORED].combined.watermark != END
+        for local_spout in wiring.local_spouts.values():
+            feed = local_spout.reliable.feed if local_spout.reliable is not None else None
+            if feed is not None and feed.awaits_restored != awaits_restored:
+                feed.awaits_restored, due = awaits_restored, True
         for spout, reading in spouts:
             name, must_wait = spout.emitter.component, False
             if name in exchange.rivals:

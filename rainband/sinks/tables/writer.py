@@ -75,10 +75,10 @@ class TableWriter:
         try:
             with self._transaction(batch, changes, by_halves=False) as connection:
                 if connection is not None:
-                    self._apply(connection, changes)
+                    self.apply(connection, changes)
             return
         except Exception as error:
-            if self._reason_of(error) is None:
+            if self.reason_of(error) is None:
                 raise
             if not isinstance(error, sql.exc.IntegrityError):
                 self.table.columns = {}  # read them again: a user may have made room for this value
@@ -87,7 +87,7 @@ class TableWriter:
         with self._transaction(batch, changes, by_halves=True) as connection:
             if connection is None:
                 return
-            if refused := find_refused(tups, partial(self._attempt, connection), self._reason_of):
+            if refused := find_refused(tups, partial(self.attempt, connection), self.reason_of):
                 raise FailTuple("rejected by the database", tups=refused)
 
     @contextmanager
@@ -96,7 +96,7 @@ class TableWriter:
         for _ in range(ALTERATIONS_MAX):
             with self.engine.connect() as connection:
                 self.table.read(connection)  # first, because MariaDB cannot read a table that is newer than a snapshot
-                if not self._is_new(connection, batch):
+                if not self.is_new(connection, batch):
                     yield None
                     return
                 if not self.shaper.alterations(connection, changes):
@@ -130,9 +130,9 @@ class TableWriter:
 
     def delete_all(self) -> None:
         with self.engine.begin() as connection:
-            self._apply(connection, [Change((), [], (), deletes=True)])
+            self.apply(connection, [Change((), [], (), deletes=True)])
 
-    def _is_new(self, connection: Connection, batch: Batch) -> bool:
+    def is_new(self, connection: Connection, batch: Batch) -> bool:
         """Store the number of the batch. Returns False if it was written before. Waits for a concurrent writer."""
         batches = self.batches
         own = batches.c.writer == batch.writer
@@ -143,11 +143,11 @@ class TableWriter:
         later = batches.update().where(own, batches.c.number < batch.number)
         return connection.execute(later, {"number": batch.number}).rowcount > 0
 
-    def _attempt(self, connection: Connection, tups: Sequence[Tuple]) -> None:
+    def attempt(self, connection: Connection, tups: Sequence[Tuple]) -> None:
         with connection.begin_nested():
-            self._apply(connection, self.changes_of(tups))
+            self.apply(connection, self.changes_of(tups))
 
-    def _apply(self, connection: Connection, changes: Sequence[Change]) -> None:
+    def apply(self, connection: Connection, changes: Sequence[Change]) -> None:
         table = self.table
         for change in changes:
             if change.truncates:  # TRUNCATE would end the transaction in MariaDB
@@ -160,7 +160,7 @@ class TableWriter:
             columns = {name: table.columns[name].stored(values, types[name]) for name, values in change.columns.items()}
             (table.delete if change.deletes else table.store)(connection, columns)
 
-    def _reason_of(self, error: Exception) -> str | None:
+    def reason_of(self, error: Exception) -> str | None:
         """Why a row is refused, or None if the error is not about its values."""
         if not isinstance(error, sql.exc.DBAPIError):
             return reason_of_value(getattr(error, "orig", error))

@@ -98,8 +98,12 @@ class Parser:
         return max(self.start, (self.lsn, self.number))
 
     def take(self, limit: int, end: int | None) -> list[Change]:
-        """The next changes, of transactions before the LSN `end`."""
+        """The next changes, of transactions before the LSN `end`. They end with a commit, if one is among them."""
         taken = [change for change in self.changes[:limit] if end is None or change.transaction.lsn < end]
+        unfinished = self.changes[len(taken)].transaction if len(taken) < len(self.changes) else self.transaction
+        if taken and taken[0].transaction is not unfinished:
+            while taken[-1].transaction is unfinished:
+                taken.pop()
         self.changes = self.changes[len(taken) :]
         return taken
 

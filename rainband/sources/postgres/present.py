@@ -38,7 +38,8 @@ class PresentReader(Reader):
         catalog = Catalog(connection, exact=bool(source.exact_values))
         tables = {table.oid: table for table in [catalog.table(name, needs_key=True) for name in source.tables]}
         for table in tables.values():
-            source.rows.check(table.name, list(table.types), list(catalog.types(table.oid, generated=True)))
+            generated = list(catalog.types(table.oid, generated=True))
+            source.of_table(table.name).rows.check(table.name, list(table.types), generated)
         self.copied = {oid: dict(self.position or ()).get(oid, ()) for oid in tables}
         unfinished = [(tables[oid], last) for oid, last in self.copied.items() if last is not None]
         self.snapshot = Snapshot(catalog, lsn_number(catalog.rows(END_OF_LOG)[0][0]), "", unfinished)
@@ -52,6 +53,10 @@ class PresentReader(Reader):
         self.copied[oid] = rows[-1].key if rows else None
         self.position, self.ended = tuple(self.copied.items()), not self.snapshot.relations
         return self.source.block_of(rows) if rows else ()
+
+    @property
+    def is_at_commit(self) -> bool:
+        return self.ended
 
     def lag(self) -> int:
         return max(1, self.snapshot.estimated_rows)

@@ -44,7 +44,10 @@ UNSTORED_LOOKS = 6  # calls of `lag`. Unlike seconds, they do not pass while the
 
 
 class ChangeReader(Reader):
-    """`copied` has the last key of each table by its oid: () before the first, and None after the last."""
+    """`copied` has the last key of each table by its oid: () before the first, and None after the last.
+
+    A value that was fetched from its table may be as new as the LSN `unsure_until`.
+    """
 
     def __init__(self, source: ChangeSource, position: Any) -> None:
         self.source = source
@@ -55,7 +58,8 @@ class ChangeReader(Reader):
         self.start_over = f"Start over with --replace --drop-state {context.task.component}, and empty what it filled"
         self.left_out: list[str] = []
         self.entries: dict[int, int | None] = {}
-        self.committed = 0
+        self.committed = self.unsure_until = 0
+        self.has_fetched = False
         self.unstored = deque([0] * UNSTORED_LOOKS)
         self.snapshot: Snapshot | None = None
         self.check_at = context.now() + CHECK_S
@@ -79,6 +83,11 @@ class ChangeReader(Reader):
         self._note_position()
         self.has_unread = self.snapshot is not None or self.parser.transaction is not None
         return self.source.block_of(changes) if changes else ()
+
+    @property
+    def is_at_commit(self) -> bool:
+        """Whether all that was read so far gives the tables as they were after some transaction."""
+        return self.snapshot is None and self.place[0] > self.last_transaction and self.place[0] >= self.unsure_until
 
     def commit(self, position: Any) -> None:
         self.committed = position[0]
@@ -116,8 +125,9 @@ class ChangeReader(Reader):
         self.timeline = log.timelines[-1]
         self.tables = self._find_tables()
         for table in self.tables.values():
-            source.rows.check(table.name, list(table.types), list(catalog.types(table.oid, generated=True)))
-            source.check_key(self.context.task, table)
+            own = source.of_table(table.name)
+            own.rows.check(table.name, list(table.types), list(catalog.types(table.oid, generated=True)))
+            own.check_key(self.context.task, table)
         if position is not None:
             self._check_position(position, log, at_slot)
         catalog.drop_if_lost(source.slot)
@@ -129,6 +139,7 @@ class ChangeReader(Reader):
                 self.snapshot = Snapshot(self._catalog(), lsn, name, unfinished)
             self.place = self.place if position else (lsn, 0)
         self.parser = Parser(self.place, self._describe)
+        self.last_transaction = self.place[0] if self.place[1] else 0
         # Another publication has other transactions.
         self._start(position.mark if position and position.publication == source.publication else None)
         self._note_position()
@@ -226,7 +237,8 @@ class ChangeReader(Reader):
         # With REPLICA IDENTITY FULL, the log does not say which key the table had at the time of a change.
         self.keys[oid].update(table.key)
         relation = self.catalog.relation(table, types)
-        relation.reader_key = [at for at, name in enumerate(types) if name in self.source.reader_columns(types)]
+        reader_columns = self.source.of_table(table.name).reader_columns(types)
+        relation.reader_key = [at for at, name in enumerate(types) if name in reader_columns]
         relation.identity = [at for at, name in enumerate(types) if name in self.keys[oid]] + relation.reader_key
         return relation
 
@@ -249,6 +261,7 @@ class ChangeReader(Reader):
         self._parse(limit)
         changes = self.parser.take(limit, None if self.snapshot is None else self.snapshot.lsn)
         self.place = self.parser.place
+        self.last_transaction = changes[-1].transaction.lsn if changes else self.last_transaction
         if self.snapshot is not None:
             self.place = min(self.place, (self.snapshot.lsn, 0))
             if self.has_checkpoints:  # otherwise more may have been emitted than the position says
@@ -256,6 +269,8 @@ class ChangeReader(Reader):
         for change in changes:
             if not change.is_whole and change.op in (INSERT, UPDATE):
                 self._complete(change)
+        if self.has_fetched:
+            self.has_fetched, self.unsure_until = False, self.catalog.end_of_log()
         return changes
 
     def _of_copied_rows(self, changes: list[Change]) -> list[Change]:
@@ -270,10 +285,11 @@ class ChangeReader(Reader):
 
     def _complete(self, change: Change) -> None:
         """Fetch large values that the log does not repeat. If they are newer, the change that made them follows."""
-        relation = change.relation
-        unchanged = {relation.columns[at] for at in self.source.rows.wanted(relation) if change.cells[at] is UNSET}
-        if unchanged and (change.op == INSERT or self.source.fetch_unchanged):
+        relation, source = change.relation, self.source.of_table(change.relation.name)
+        unchanged = {relation.columns[at] for at in source.rows.wanted(relation) if change.cells[at] is UNSET}
+        if unchanged and (change.op == INSERT or source.fetch_unchanged):
             found = self.catalog.current_cells(self.tables[relation.oid], change, unchanged)
+            self.has_fetched = True
             change.cells = list(map(found.get, relation.columns, change.cells))
             unchanged -= found.keys()
         change.is_whole = not unchanged

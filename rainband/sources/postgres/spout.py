@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Sequence
 from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any, ClassVar, Self
 from zlib import crc32
 
@@ -132,6 +132,10 @@ class ChangeSource(MessageSource):
 
         return (PresentReader if self.ends else ChangeReader)(self, position)
 
+    def of_table(self, name: str) -> ChangeSource:
+        """The source that makes the rows of one of its `tables`."""
+        return self
+
     def reader_columns(self, columns: Iterable[str]) -> set[str]:
         """Those of a table's columns that are in `reader_key`."""
         wanted = set(map(plain_name, self.reader_key))
@@ -156,6 +160,21 @@ class ChangeSource(MessageSource):
             return self.rows.rows(records)
         again = RowMaker(self.context.decoder, self.op_field, as_dict=self.as_dict)
         return [again.row(**raw) for raw in records]
+
+
+class SharedSlot(ChangeSource):
+    """Reads the tables of several sources through one slot, so that their changes come in one order.
+
+    The `parts` must be started first. Each makes its own rows of the `records` of a block.
+    """
+
+    def __init__(self, parts: Sequence[ChangeSource]) -> None:
+        self.parts = {name: part for part in parts for name in part.tables}
+        super().__init__(*[getattr(parts[0], field.name) for field in fields(ChangeSource)])
+        self.tables = list(self.parts)
+
+    def of_table(self, name: str) -> ChangeSource:
+        return self.parts[name]
 
 
 def _raw(change: Change) -> dict[str, Any]:

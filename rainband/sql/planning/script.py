@@ -18,6 +18,7 @@ from rainband.sql.database import Function, not_null, reason
 from rainband.sql.plan import Columns, Static, Table
 from rainband.sql.planning.aliases import escape, names_in_plan, suspect_names, unescaped, with_source_names
 from rainband.sql.planning.binder import Binder
+from rainband.sql.planning.consistency import LEVELS, check_consistency
 from rainband.sql.planning.declarations import (
     column_of,
     constant,
@@ -163,6 +164,7 @@ class Script:
         self.statics: list[Static] = []
         self.settings: dict[str, Any] = {}
         self.buckets = 8  # each costs time for every batch, and lets one more task share the state of a stage
+        self.is_transactional = False
         self.outputs: list[Output] = []
         for function in functions:
             self._add_function(function)
@@ -184,6 +186,8 @@ class Script:
                 raise without_connector(inner.table, inner.create)
         if not self.outputs:
             raise QueryRefused(at(None, "there is nothing to run"), "Add a SELECT, or INSERT INTO table SELECT ...")
+        if self.is_transactional:
+            check_consistency(statements, list(self.sources.values()), [output.table for output in self.outputs])
         return self
 
     def _statement(self, statement: Node) -> None:
@@ -225,10 +229,16 @@ class Script:
         elif name.lower() == "timezone":
             if str(value).upper() != "UTC":
                 raise UsageError("the time zone of a query is always UTC", f"Select time AT TIME ZONE '{value}'")
+        elif name == "consistency":
+            if value not in LEVELS:
+                raise UsageError(f"consistency is {value!r}", "Write 'transaction', or leave it out")
+            self.is_transactional = value == "transaction"
         elif name == "parallelism" or name.startswith("topology."):
             self.settings[name] = value
         else:
-            raise UsageError(f"there is no setting {name}", "Set parallelism, buckets, or one such as topology.workers")
+            raise UsageError(
+                f"there is no setting {name}", "Set parallelism, buckets, consistency, or one such as topology.workers"
+            )
 
     def _add_function(self, function: Function) -> None:
         function.register(self.binder.connection)

@@ -41,6 +41,10 @@ from rainband.sql.running.store import DISK_PAGE_BYTES, PAGE_BYTES, Store
 from rainband.sql.running.streams import CHANGES, PIECE, visible
 from rainband.sql.running.tables import BUCKETS_MAX, Arrow, combined, filtered, in_buckets, with_column
 
+START_OVER = (
+    "Change it back, or submit it as a new topology, with owns_table = true, so that it reads its tables from the "
+    "start. With --drop-state, its results would lack the rows that were already read"
+)
 ALL_ROWS = -1  # as the side of a piece: the table was truncated
 
 
@@ -78,7 +82,8 @@ class KeepOperator(RunOperator):
         self.statements: dict[str, Statement] = {}
 
     def layout(self) -> dict[str, str]:
-        return {**self.revision.layout(), "query": self.bolt.digest, "number of buckets": str(self.bolt.buckets)}
+        own = {"query": self.bolt.digest, "number of buckets": str(self.bolt.buckets), "advice": START_OVER}
+        return self.revision.layout() | own
 
     def take(self, tups: Sequence[Tuple]) -> None:
         self.pieces = {tup[0]: tup for tup in tups}

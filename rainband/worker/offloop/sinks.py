@@ -10,7 +10,7 @@ the same name, and a rollback never affects rows that were written.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -255,6 +255,8 @@ class SinkTask(TransactionTask):
             self.retries.succeeded(WRITE)
             self.written += batch.count
             self.last_written = self.batches.popleft().name
+        elif isinstance(error, FailTuple) and error.were_staged:
+            self.remove_refused(batch, {*map(id, error.tups)}, error)
         elif isinstance(error, FailTuple) and batch.whole is not None:
             batch.tups, batch.whole = batch.all_tuples(), None  # an older row may take the place of a refused one
             batch.weight = weight_of(batch.tups)
@@ -305,7 +307,8 @@ class SinkTask(TransactionTask):
         The others wait for a checkpoint that has the dead letters. Otherwise a restart could lose those, because the
         batch would count as written. But a moved batch cannot wait, because that checkpoint waits for it.
         """
-        for tup in batch.tups:
+        named: Sequence[Any] = error.tups if error.were_staged else batch.tups
+        for tup in named:
             if id(tup) in refused:
                 self.give_up(tup, describe_error(FailTuple(error.reasons[tup]) if tup in error.reasons else error), 0)
         kept = [tup for tup in batch.tups if id(tup) not in refused]

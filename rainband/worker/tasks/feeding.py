@@ -42,6 +42,9 @@ class SpoutFeed:
         self.safe = 0
         self.records = 0
         self.wants_checkpoint = False
+        self.is_drained = True
+        self.is_draining = False
+        self.awaits_restored = spout.emitter.by_turn  # the tuples from the checkpoint, in any worker
         self.unacked: deque[tuple[int, PositionSegment]] = deque()  # batches, if rows are replayed one by one
         self.acked: deque[tuple[int, int]] = deque()  # then with the version of the letters that they wait for
         self.snapshots: deque[tuple[int, int]] = deque()  # otherwise: checkpoints, with the last batch in each
@@ -81,6 +84,10 @@ class SpoutFeed:
     def hurry(self) -> None:
         self.task.on_loop(self._want_checkpoint)
 
+    def drain(self) -> None:
+        self.is_drained = False
+        self.task.on_loop(self._begin_draining)
+
     def expect(self, partition: str, time: float | None = None) -> None:
         self.task.on_loop(lambda: self.spout.emitter.expect(partition, time))
 
@@ -107,6 +114,9 @@ class SpoutFeed:
             self.acked.append((self.unacked.popleft()[0], letters.awaited_version))
         while self.acked and self.acked[0][1] <= letters.saved_version:
             self.safe = self.acked.popleft()[0]
+        if self.is_draining and not (self.awaits_restored or len(self.spout.emitter.pending) or self.task.is_reading):
+            self.is_draining, self.is_drained = False, True
+            self.task.idle_until = 0.0
         if now >= self.tend_at and not self.task.busy:
             self.tend_at = now + TEND_S
             self.task.call_aside(self.tend)
@@ -122,6 +132,9 @@ class SpoutFeed:
 
     def _want_checkpoint(self) -> None:
         self.wants_checkpoint = True
+
+    def _begin_draining(self) -> None:
+        self.is_draining = True
 
     def _count_move(self) -> None:
         self.task.moves += 1

@@ -1,0 +1,195 @@
+"""Writes several tables of one database in one transaction, and shows rows only when they are published.
+
+Until then, rows wait in the table `rainband_staged`, so their number is not limited by memory. They are spread over
+parts by their keys. Publishing reads a few parts at a time, and so writes each key once: not even a trigger sees a
+value in between.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from operator import itemgetter
+from typing import Any
+
+import sqlalchemy as sql
+from sqlalchemy import Connection
+
+from rainband import Batch, FailTuple, RainbandError, Tuple, UsageError, stable_hash
+from rainband.messaging.values import decode_rows, encode_rows
+from rainband.sinks.refusals import find_refused
+from rainband.sinks.tables.changes import Change
+from rainband.sinks.tables.shaping import create_missing
+from rainband.sinks.tables.writer import ALTERATIONS_MAX, TableWriter
+
+STAGED = "rainband_staged"
+PARTS = 256
+ROWS_AT_ONCE = 50_000
+LONG_BYTES = 1 << 31  # without a length, MariaDB would take only 64 kB
+
+Row = tuple[Any, ...]
+Rows = Mapping[str, Sequence[Tuple]]
+"""By the component that has emitted them. Each component stands for one table."""
+
+
+class Target:
+    """A table, and the `fields` of the rows that `component` emits for it. `refused` has keys to leave out."""
+
+    def __init__(self, writer: TableWriter, component: str, fields: Sequence[str]) -> None:
+        self.writer = writer
+        self.component = component
+        self.fields = fields
+        self.name = f"{writer.table.quoted} {component}"
+        self.key_of = itemgetter(*map(fields.index, writer.table.key))
+        self.refused: set[object] = set()
+
+    def by_part(self, tups: Sequence[Tuple]) -> dict[int, dict[object, Row]]:
+        """The newest row of each key."""
+        parts: dict[int, dict[object, Row]] = defaultdict(dict)
+        for key, row in {self.key_of(row): row for row in [tup.values for tup in tups]}.items():
+            parts[stable_hash(key) % PARTS][key] = row
+        return parts
+
+    def tuples(self, rows: Mapping[object, Row]) -> list[Tuple]:
+        return [Tuple.of(row, self.fields, self.component) for key, row in rows.items() if key not in self.refused]
+
+
+class MustAlter(Exception):
+    """A table has to be created or widened, which needs a transaction of its own."""
+
+    def __init__(self, writer: TableWriter, changes: Sequence[Change]) -> None:
+        self.writer = writer
+        self.changes = changes
+
+
+class TransactionWriter:
+    """Staged rows are found by the names of their table and component, so a deploy finds those of its predecessor."""
+
+    def __init__(self, targets: Sequence[Target]) -> None:
+        self.targets = targets
+        self.first = first = targets[0].writer
+        self.engine = first.engine
+        self.staged = sql.Table(
+            STAGED,
+            sql.MetaData(),
+            sql.Column("target", sql.String(255), primary_key=True),
+            sql.Column("part", sql.Integer, primary_key=True, autoincrement=False),
+            sql.Column("number", sql.BigInteger, primary_key=True, autoincrement=False),
+            sql.Column("row_count", sql.Integer),
+            sql.Column("content", sql.LargeBinary(LONG_BYTES)),
+            schema=first.table.schema,
+        )
+        create_missing(self.engine, first.batches)
+        create_missing(self.engine, self.staged)
+
+    def forget_staged(self) -> None:
+        """For a new topology: an earlier one may have ended in the middle of a transaction."""
+        with self.engine.begin() as connection:
+            for target in self.targets:
+                connection.execute(self.staged.delete().where(self._of(target)))
+
+    def write(self, published: Rows | None, staged: Rows, batch: Batch) -> None:
+        """Show all that was staged and then `published`, unless that is None. Then stage further rows.
+
+        Raises FailTuple with the rows that are refused. The next call leaves them out.
+        """
+        try:
+            self._write_or_alter(published, staged, batch, by_halves=False)
+        except Exception as error:
+            if all(target.writer.reason_of(error) is None for target in self.targets):
+                raise
+            for target in self.targets:
+                target.writer.table.columns = {}  # read them again: a user may have made room for this value
+            self._write_or_alter(published, staged, batch, by_halves=True)
+        for target in self.targets:
+            target.refused.clear()
+
+    def _write_or_alter(self, published: Rows | None, staged: Rows, batch: Batch, *, by_halves: bool) -> None:
+        for _ in range(ALTERATIONS_MAX * len(self.targets)):
+            try:
+                return self._write(published, staged, batch, by_halves=by_halves)
+            except MustAlter as wish:
+                shaper = wish.writer.shaper
+                (shaper.alter if wish.writer.table.columns else shaper.create)(self.engine, wish.changes)
+        raise UsageError("the columns of the tables keep changing", "Create the tables yourself")
+
+    def _write(self, published: Rows | None, staged: Rows, batch: Batch, *, by_halves: bool) -> None:
+        with self.engine.connect() as connection:
+            for table in [target.writer.table for target in self.targets]:
+                if table.columns or sql.inspect(connection).has_table(table.name, table.schema):
+                    table.read(connection)
+            if not self.first.is_new(connection, batch):
+                return
+            self.first.table.begin(connection, by_halves=by_halves)
+            refused: dict[Tuple, str] = {}
+            for target in self.targets:
+                if published is not None:
+                    refused |= self._publish(connection, target, published.get(target.component, ()), by_halves)
+                self._stage(connection, target, staged.get(target.component, ()))
+            if refused:
+                raise FailTuple("rejected by the database", tups=refused, were_staged=True)
+            connection.commit()
+
+    def _publish(
+        self, connection: Connection, target: Target, newest: Sequence[Tuple], by_halves: bool
+    ) -> dict[Tuple, str]:
+        """Returns the rows that are refused."""
+        writer, table = target.writer, target.writer.table
+        refused: dict[Tuple, str] = {}
+        for tups in filter(None, map(target.tuples, self._merged(connection, target, newest))):
+            changes = writer.changes_of(tups)
+            if not table.columns or writer.shaper.alterations(connection, changes):
+                raise MustAlter(writer, changes)
+            if not by_halves:
+                writer.apply(connection, changes)
+            else:
+                refused |= _refused(connection, writer, tups)
+            if table.current_version(connection) != table.version:  # only now is it locked
+                raise RainbandError(f"the table '{table.name}' was altered while a batch was written")
+        target.refused.update([target.key_of(tup.values) for tup in refused])
+        return refused
+
+    def _merged(self, connection: Connection, target: Target, newest: Sequence[Tuple]) -> Iterator[dict[object, Row]]:
+        """Takes the staged rows out, and yields the last row of each key, for some parts at a time."""
+        column, own = self.staged.c, self._of(target)
+        sizes = sql.select(column.part, sql.func.sum(column.row_count)).where(own).group_by(column.part)
+        counts = {part: count for part, count in connection.execute(sizes)}  # noqa: C416 (a result has `keys`)
+        if not counts:
+            yield {target.key_of(tup.values): tup.values for tup in newest}
+            return
+        later, start, size = target.by_part(newest), 0, 0
+        for end in range(PARTS):
+            size += counts.get(end, 0)
+            if size >= ROWS_AT_ONCE or end == PARTS - 1:
+                rows: dict[object, Row] = {}
+                chosen = sql.select(column.content).where(own, column.part.between(start, end))
+                for content in connection.execute(chosen.order_by(column.number)).scalars():
+                    rows.update({target.key_of(row): row for row in decode_rows(content)})
+                for part in range(start, end + 1):
+                    rows.update(later.get(part, {}))
+                yield rows
+                start, size = end + 1, 0
+        connection.execute(self.staged.delete().where(own))
+
+    def _stage(self, connection: Connection, target: Target, tups: Sequence[Tuple]) -> None:
+        if tups:
+            last = connection.execute(sql.select(sql.func.max(self.staged.c.number)).where(self._of(target))).scalar()
+            common = {"target": target.name, "number": (last or 0) + 1}
+            parts = [
+                {**common, "part": part, "row_count": len(rows), "content": encode_rows(list(rows.values()))}
+                for part, rows in target.by_part(tups).items()
+            ]
+            connection.execute(self.staged.insert(), parts)
+
+    def _of(self, target: Target) -> sql.ColumnElement[bool]:
+        return self.staged.c.target == target.name
+
+
+def _refused(connection: Connection, writer: TableWriter, tups: Sequence[Tuple]) -> dict[Tuple, str]:
+    """Write those that are accepted."""
+    with suppress(Exception):  # the search raises an error that is not about a row
+        writer.attempt(connection, tups)
+        return {}
+    return find_refused(tups, partial(writer.attempt, connection), writer.reason_of)

@@ -1,0 +1,269 @@
+"""The components for `SET consistency = 'transaction'`, which surround the ordinary ones of the queries.
+
+    TransactionSpout -> ByTable =table=> the queries -> TransactionSink
+                           '------------commit-----------^
+
+Now and then, the spout stops at a commit until all rows so far have reached the sink. Then it sends the signal COMMIT,
+and goes on when that has arrived too. So the sink finds each signal between the results of two transactions, and shows
+only what has come before one. Checkpoints are taken at any time, as in every topology.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Iterable, Mapping, Sequence
+from math import inf
+from typing import TYPE_CHECKING, Any
+
+from rainband import Batch, Bolt, FailTuple, Sink, TopologyContext, Tuple, UsageError
+from rainband.groupings.bucket_keys import bucket_key
+from rainband.sinks import SqlSink
+from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
+from rainband.sources.postgres.spout import SharedSlot
+from rainband.sql.connectors import own_option
+from rainband.sql.database import Function
+from rainband.sql.plan import KEPT_BITS, Table
+from rainband.sql.running.reading import BATCH_BYTES, TableSource
+from rainband.sql.running.streams import BATCH
+from rainband.sql.wording import error_in_sql
+
+if TYPE_CHECKING:
+    from rainband.sinks.tables.transactions import TransactionWriter
+
+START, COMMIT = "default", "commit"  # the streams of the signals. START is for results that need no input
+READ_ROWS = 5000
+READ_S = 0.25
+HOLD = "topology.event.hold.secs"
+
+
+class TransactionReader(Reader):
+    """Its position is that of the `inner` reader, its `unsure_until`, and whether START was sent.
+
+    `owes_commit`: rows were sent after the last COMMIT, or may have been before a restart.
+    """
+
+    def __init__(self, source: TransactionSource, position: Any) -> None:
+        inner, unsure_until, self.has_started = position or (None, 0, False)
+        self.source = source
+        assert source.context.feed is not None
+        self.feed = source.context.feed
+        self.inner: Any = source.slot.open("0", inner)
+        self.inner.unsure_until = unsure_until
+        if len(self.inner.copied) < len(source.slot.tables):
+            self.inner.close()
+            raise UsageError("two tables of the script are the same one in PostgreSQL", "Declare it once")
+        self.changes: list[Any] = []  # which were read, but lie behind the position
+        self.size = 0
+        self.signals = deque([] if self.has_started else [START])
+        self.owes_commit = True
+        self.due_at = -inf
+        self._pause()  # a restart may have brought back a signal, which no row may overtake
+        self._note_position()
+
+    def read(self, limit: int) -> Block | tuple[()]:
+        has_more = self._collect()
+        self.has_unread = bool(self.changes or self.signals)
+        if self.is_paused and not self.feed.is_drained:
+            return Block([None], list, str) if has_more else ()  # a skipped record keeps the spout from resting
+        if self.signals:
+            return self._signal(self.signals.popleft())
+        self.is_paused = False
+        if self._can_commit():
+            self.signals.append(COMMIT)
+            self.owes_commit, self.due_at = False, inf
+            self._pause()
+        elif self.changes and not self._is_full():
+            return Block([None], list, str) if has_more else ()
+        return self._rows()
+
+    def _collect(self) -> bool:
+        """Read until a batch is full or can end with a commit. Returns whether there is more to read at once."""
+        until = self.feed.now() + READ_S
+        while not (self.inner.ended or self._is_full() or (self._can_commit() and not self._is_waiting())):
+            if not (block := self.inner.read(min(self.source.batch_rows, READ_ROWS))):
+                break
+            self.changes += block.records
+            self.size += len(block) * sum([len(cell) for cell in block.records[0].cells if isinstance(cell, bytes)])
+            self.owes_commit = True
+            batch_s = self.source.batch_s
+            self.due_at = min(self.due_at, (self.feed.now() // batch_s + 1) * batch_s)
+            if self.feed.now() >= until:
+                return True
+        return False
+
+    def _is_full(self) -> bool:
+        return len(self.changes) >= self.source.batch_rows or self.size >= BATCH_BYTES
+
+    def _is_waiting(self) -> bool:
+        return bool(self.signals) or (self.is_paused and not self.feed.is_drained)
+
+    def _can_commit(self) -> bool:
+        return self.owes_commit and self.inner.is_at_commit and (self.feed.now() >= self.due_at or self.inner.ended)
+
+    def _pause(self) -> None:
+        self.is_paused = True
+        self.feed.drain()
+
+    def _signal(self, stream: str) -> Block:
+        if stream == START:
+            self.has_started = True
+            self.position = (*self.position[:2], True)
+        else:
+            self._pause()
+            self.ended = self.inner.ended and not self.owes_commit
+        return Block([(stream, None)], list, str)
+
+    def _rows(self) -> Block | tuple[()]:
+        changes, self.changes, self.size = self.changes, [], 0
+        self._note_position()
+        return self.source.decoded(changes) if changes else ()
+
+    def _note_position(self) -> None:
+        self.position = (self.inner.position, self.inner.unsure_until, self.has_started)
+
+    def lag(self) -> int:
+        return int(self.inner.lag()) + len(self.changes)
+
+    def commit(self, position: Any) -> None:
+        self.inner.commit(position[0])
+
+    def close(self) -> None:
+        self.inner.close()
+
+
+class TransactionSource(Source):
+    """Reads the `tables` through one slot. They are by the names of their streams."""
+
+    blocking = True
+
+    def __init__(self, tables: Mapping[str, Table], functions: Sequence[Function]) -> None:
+        self.tables = {stream: TableSource(table, functions) for stream, table in tables.items()}
+        self.slot = SharedSlot([_without_fetching(table) for table in tables.values()])
+        self.batch_rows: int = min([own_option(table, "batch_rows") for table in tables.values()])
+        self.batch_s: float = min([own_option(table, "batch_s") for table in tables.values()])
+
+    def reads_from(self) -> Mapping[str, str | Sequence[str]]:
+        return self.slot.reads_from()
+
+    def stop_at_end(self) -> None:
+        self.ends = self.slot.ends = True
+
+    def start(self, context: SourceContext) -> None:
+        super().start(context)
+        if context.task.config[HOLD]:
+            raise UsageError(f"consistency = 'transaction' must wait for every row, but {HOLD} is set", "Leave it out")
+        for table in self.tables.values():
+            table.start(context)
+        self.slot.start(context)
+
+    def open(self, partition: str, position: Any) -> Reader:
+        return TransactionReader(self, position)
+
+    def decoded(self, changes: Iterable[Any]) -> Block:
+        """The bad records, and one record for the good ones of each table."""
+        by_name = defaultdict(list)
+        for change in changes:
+            by_name[change.relation.name].append(change)
+        good: list[Any] = []
+        bad: list[tuple[Block, int, Exception]] = []
+        for stream, table in self.tables.items():
+            inner: Any = table.inner
+            if blocks := [inner.block_of(by_name[name]) for name in inner.tables if name in by_name]:
+                rows, errors = table.decoder.decode(blocks)
+                good += [(stream, rows)] if len(rows) else []
+                bad += errors
+        records = [*[error_in_sql(error) for _, _, error in bad], *good]
+        origins = [block.origin(index) for block, index, _ in bad] + [stream for stream, _ in good]
+        raws = [block.raw and block.raw(index) for block, index, _ in bad] + [None] * len(good)
+        more_rows = sum([len(rows) - 1 for _, rows in good])
+        return Block(records, list, origins.__getitem__, raw=raws.__getitem__, more_rows=more_rows)
+
+    def decode_again(self, raw: Any, state: Any) -> Any:
+        return ValueError("this row belongs to a transaction that has passed: correct it in its source")
+
+
+def _without_fetching(table: Table) -> Any:
+    """Its source. A large value that the log leaves out is taken from the table's state where that is possible.
+
+    One that is fetched from the database may be newer than its transaction, and delays the next COMMIT.
+    """
+    source = table.spout.make_source()
+    source.fetch_unchanged = bool(table.computed) or len(table.columns) > KEPT_BITS
+    return source
+
+
+class TransactionSpout(SourceSpout):
+    """Emits a batch of a table, or a signal without rows, with the stream on which `ByTable` passes it on."""
+
+    def __init__(self, tables: Mapping[str, Table], functions: Sequence[Function]) -> None:
+        self.tables = tables
+        self.functions = functions
+        super().__init__(outputs=("stream", "arrow_rows"))
+
+    def make_source(self) -> TransactionSource:
+        return TransactionSource(self.tables, self.functions)
+
+
+class ByTable(Bolt):
+    """Gives each table a stream of its own, as its own spout would."""
+
+    def __init__(self, tables: Iterable[str]) -> None:
+        self.outputs = {START: ("bucket", "at"), COMMIT: ("signal",), **dict.fromkeys(tables, BATCH)}
+
+    def prepare(self, context: TopologyContext) -> None:
+        self.context = context
+
+    def execute(self, tup: Tuple) -> None:
+        stream, rows = tup.values
+        if rows is None:
+            self.emit([bucket_key(0), 0] if stream == START else [COMMIT], stream=stream)
+        else:
+            self.emit([rows, 0.0], stream=stream)
+            self.context.count_rows(executed=len(rows) - 1, emitted=len(rows) - 1)
+
+
+class TransactionSink(Sink):
+    """Writes all tables. `sinks` describe them, each by the component that emits its rows."""
+
+    blocking = True
+
+    def __init__(self, sinks: Mapping[str, SqlSink]) -> None:
+        self.sinks = sinks
+        self.writer: TransactionWriter | None = None
+
+    def prepare(self, context: TopologyContext) -> None:
+        self.context = context
+        for sink in self.sinks.values():
+            sink.prepare(context)
+        if context.is_first_start:
+            self._writer().forget_staged()
+
+    def _writer(self) -> TransactionWriter:
+        from rainband.sinks.tables.transactions import Target, TransactionWriter
+
+        if self.writer is None:
+            targets = [Target(sink._new_writer(), name, self.context.fields(name)) for name, sink in self.sinks.items()]
+            self.writer = TransactionWriter(targets)
+        return self.writer
+
+    def write(self, tups: Sequence[Tuple], batch: Batch) -> None:
+        last = next((at for at in reversed(range(len(tups))) if tups[at].stream == COMMIT), -1)
+        published = _by_component(tups[:last]) if last >= 0 else None
+        try:
+            with next(iter(self.sinks.values()))._writing(batch):  # which notices a restored database
+                self._writer().write(published, _by_component(tups[last + 1 :]), batch)
+        except Exception as error:
+            if not isinstance(error, FailTuple):
+                self.writer = None  # read the tables again, because a user may repair them
+            raise
+
+    def cleanup(self) -> None:
+        for sink in self.sinks.values():
+            sink.cleanup()
+
+
+def _by_component(tups: Sequence[Tuple]) -> dict[str, list[Tuple]]:
+    found = defaultdict(list)
+    for tup in tups:
+        found[tup.component].append(tup)
+    return found

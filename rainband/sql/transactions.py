@@ -1,0 +1,65 @@
+"""Adds the components of a script with `SET consistency = 'transaction'`. `running/transactions.py` explains them."""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+from rainband import Bolt
+from rainband.sinks import SqlSink
+from rainband.sql.connectors import poll_ms
+from rainband.sql.plan import Revising, Stage, Table
+from rainband.sql.planning.script import Output
+from rainband.sql.running.run import Stream
+from rainband.sql.running.transactions import COMMIT, START, ByTable, TransactionSink, TransactionSpout
+from rainband.sql.syntax import unique
+from rainband.sql.topology import PENDING_ENDLESS, Assembly, component_name, digest_of
+
+SPOUT, BY_TABLE, SINK = "transactions", "transactions-by-table", "transactions-writer"
+
+
+class TransactionAssembly(Assembly):
+    """One spout reads all tables, and one sink writes all."""
+
+    def add(self, name: str, show: Bolt | None = None) -> None:
+        self.sinks: dict[str, SqlSink] = {}
+        tables = {stream: table for table, stream in self.table_streams.items()}
+        names = ", ".join([table.name for table in tables.values()])
+        self._describe(SPOUT, f"reads {names} through one slot, and pauses at commits", "state: its position")
+        config = {
+            "topology.max.spout.pending": max(self.parallelism, PENDING_ENDLESS),
+            "topology.spout.wait.ms": min(map(poll_ms, tables.values())),
+        }
+        self.builder.set_spout(SPOUT, TransactionSpout(tables, self.script.functions), config=config)
+        self._describe(BY_TABLE, f"reads {SPOUT}", "emits a stream for each table")
+        self.builder.set_bolt(BY_TABLE, ByTable(tables)).global_grouping(SPOUT)
+        self._describe(SINK)
+        super().add(name, show)
+        del self.described[SINK]  # its name was only reserved, and it is shown last
+        self._describe(SINK, f"writes {', '.join(self.sinks)} in one transaction, after a commit of the source")
+        declarer = self.builder.set_bolt(SINK, TransactionSink(self.sinks)).global_grouping(BY_TABLE, stream=COMMIT)
+        for rows, sink in self.sinks.items():
+            declarer.fields_grouping(rows, sink.key)
+
+    @cached_property
+    def table_streams(self) -> dict[Table, str]:
+        streams: dict[Table, str] = {}
+        for table in self.script.sources.values():
+            streams[table] = unique(f"table-{component_name(table.state_name)}", streams.values())
+        return streams
+
+    def _digest_of(self, output: Output) -> str:
+        """That of all queries. One that a deploy adds would miss the rows that were read before."""
+        outputs = [(each.table.state_name, each.rows.recipe) for each in self.script.outputs if each.table]
+        parts = [f"{name}: {part}" for name, recipe in outputs for part in ["", *recipe]]
+        return f"consistency = 'transaction' and {digest_of(parts)}"
+
+    def _add_keyed_sink(self, name: str, sink: Bolt, table: Table, rows: str, stream: str = "default") -> None:
+        assert isinstance(sink, SqlSink)
+        del self.described[name]
+        if stream == "default":
+            self.sinks[rows] = sink
+
+    def _stream(self, feed: Table | Stage | Revising | None) -> Stream:
+        if feed is None or isinstance(feed, Table):
+            return BY_TABLE, START if feed is None else self.table_streams[feed]
+        return super()._stream(feed)
