@@ -19,6 +19,8 @@ UNCONFIRMED_MAX = 2000
 IDLE_POLL_S = 0.5
 ROUTING_KEY_BYTES_MAX = 255
 PERSISTENT = 2
+REJECTS = "it rejects messages"
+STRIKES = 3  # a queue may have been full at the moment of a rejection, and be empty right after it
 TOO_LARGE = re.compile(r"is larger than (?:configured )?max size (\d+)")
 
 
@@ -131,9 +133,21 @@ class Publisher:
                 self.unconfirmed[self.published] = message
             rabbit.wait(self._is_confirmed)
             self.returned.clear()
+            if self.problem and len(some) == 1 and self._never_fits(some[0]):
+                self.outcome.refused[some[0]] = f"the queue {some[0].route!r} rejects it even when it is empty"
+                self.problem = ""
             if self.problem:
                 raise self.server.failure(self.problem)
             self.sink.unconfirmed_max = min(UNCONFIRMED_MAX, self.sink.unconfirmed_max + len(some))
+
+    def _never_fits(self, message: Message) -> bool:
+        """Whether an empty queue keeps rejecting it, as for its x-max-length-bytes. Only a named queue can be asked."""
+        if self.sink.exchange or not self.problem.startswith(REJECTS):
+            return False
+        strikes, name = self.outcome.strikes, self.outcome.id_of(message)
+        queue = self.rabbit.ask(self.rabbit.channel.queue_declare, message.route, passive=True)
+        strikes[name] = 0 if queue.message_count else strikes[name] + 1
+        return strikes[name] >= STRIKES
 
     def _is_confirmed(self) -> bool:
         is_held = self.rabbit.is_blocked and self.unconfirmed
@@ -146,7 +160,7 @@ class Publisher:
         tags = list(takewhile(lambda tag: tag <= last, self.unconfirmed)) if frame.method.multiple else [last]
         for message in map(self.unconfirmed.pop, tags):
             if frame.method.NAME != "Basic.Ack":
-                self.problem = f"it rejects messages for {message.route!r}, as it does when a queue is full"
+                self.problem = f"{REJECTS} for {message.route!r}, as it does when a queue is full"
                 self.sink.unconfirmed_max = 1
             elif not self.returned or self.outcome.id_of(message) not in self.returned:
                 self.outcome.taken.add(message)

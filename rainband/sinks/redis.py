@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec import UNSET
 
-from rainband import Batch, Sink, TopologyContext, Tuple, UsageError
+from rainband import Batch, FailTuple, Sink, TopologyContext, Tuple, UsageError
 from rainband.connections.addresses import REDIS, Address, checked_count
 from rainband.connections.redis import RedisConnection
 from rainband.formats import Format, MessageEncoder, text_of
@@ -99,9 +99,23 @@ class RedisSink(Sink):
             parts = encode_batch(tups, self._parts)
             for done, commands in enumerate(parts, 1):
                 self._connected().run(self._script(commands, batch, len(parts) - done))
-        except ConnectionError:
+        except ConnectionError as error:
             self.cleanup()
+            if self.key and "not a hash" in str(error):
+                self._refuse_other_types(tups[(done - 1) * PART_ROWS :])
             raise
+
+    def _refuse_other_types(self, unwritten: Sequence[Tuple]) -> None:
+        """Without these tuples, the parts that were written already still begin and end at the same rows."""
+        keys = list(map(self._key_of, unwritten))
+        kinds = self._connected().replies([("TYPE", key) for key in keys])
+        refused = {
+            tup: f"the key {key.decode(errors='replace'):.200} holds a {kind.decode()}, not a hash"
+            for tup, key, kind in zip(unwritten, keys, kinds, strict=True)
+            if isinstance(kind, bytes) and kind not in (b"none", b"hash")
+        }
+        if refused:
+            raise FailTuple("Redis has another type under its key", tups=refused)
 
     def cleanup(self) -> None:
         if self.redis is not None:

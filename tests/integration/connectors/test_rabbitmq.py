@@ -13,7 +13,7 @@ from kit.connectors import check_failing, check_query, piped, reading, serving, 
 from kit.notes import Note, notes
 from kit.reading import keeping, kept
 from kit.sinks import prepared, tuples, writing
-from rainband import Batch, LocalCluster
+from rainband import Batch, FailTuple, LocalCluster
 from rainband.editor.previews import Previewer
 from rainband.editor.records import PreviewOrder
 from rainband.sinks import RabbitSink
@@ -152,6 +152,19 @@ def test_a_full_queue_gets_the_rest_later(server):
     sink.write(tups, Batch("w-1"))
     sink.cleanup()
     assert queue.rows() == notes(0, 5)
+
+
+def test_a_row_that_an_empty_queue_rejects_is_refused(server):
+    queue = Queue(server, "out", {"x-max-length-bytes": 500, "x-overflow": "reject-publish"})
+    sink, tups = prepared(RabbitSink("out", url=server.url)), tuples("id text", [(0, "x" * 2000)])
+    for _ in range(3):
+        with pytest.raises(ConnectionError, match="queue is full"):
+            sink.write([*tups, *tuples("id text", notes(1, 2))], Batch("w-1"))
+        queue.rows()
+    with pytest.raises(FailTuple) as refusal:
+        sink.write(tups, Batch("w-1"))
+    sink.cleanup()
+    assert (list(refusal.value.reasons), refusal.value.rest_is_written) == (tups, True)
 
 
 def test_a_full_queue_gives_the_others_of_its_exchange_one_repeat_for_each_try(server):

@@ -11,7 +11,7 @@ from servers.brokers import Redis
 from kit.connectors import check_failing, check_query, piped, read_bounded, reading, serving, survive
 from kit.notes import Note, notes
 from kit.sinks import prepared, tuples, writing
-from rainband import Batch
+from rainband import Batch, FailTuple
 from rainband.formats import Json
 from rainband.sinks import RedisSink
 from rainband.sinks.redis import PART_ROWS
@@ -208,8 +208,9 @@ def test_a_batch_waits_for_a_key_of_another_type(server, client):
 def test_a_large_batch_continues_behind_the_parts_that_were_written(server, client):
     client.set(last := f"note:{2 * PART_ROWS}", "no hash")
     sink, tups = prepared(RedisSink("note", url=server.url, key=["id"])), tuples("id text", notes(0, 2 * PART_ROWS + 1))
-    with pytest.raises(ConnectionError, match="holds a string"):
+    with pytest.raises(FailTuple) as refusal:
         sink.write(tups, Batch("w-1"))
+    assert refusal.value.reasons == {tups[-1]: f"the key {last} holds a string, not a hash"}
     assert client.delete(*client.keys("note:*")) == len(tups)
     sink.write(tups, Batch("w-1"))
     sink.cleanup()
