@@ -60,6 +60,8 @@ def with_health(
             text = sentence(f"`{name}` is degraded: {component.degraded}")
             findings.append(degraded("reported", text, f"See: rainband errors {now.name} {name}", name))
         findings += given_up(now.name, component, lately.of(name))
+    if not any(found.kind == "dead_letters" for found in findings):
+        findings += given_up_before(now, lately)
     if write_error:
         text = sentence(f"No checkpoint succeeds, because {write_error}")
         cure = "Make room or repair the storage. It then continues, and nothing is lost."
@@ -72,6 +74,7 @@ def with_health(
     for found in [] if now.drained else [*unproved, *proofs.of_event_time(now, lately, terms)]:
         if not any(explains(known, found) for known in findings):
             findings.append(found)
+    findings = findings or ([] if now.drained else list(proofs.of_backlog(now, lately)))
     if not findings:
         return now
     # Trees fail at the spout because of what is wrong below it, so that comes first.
@@ -79,7 +82,7 @@ def with_health(
     worst, diagnosis = findings[0], now.diagnosis
     if worst.kind == "silent" and worst.verdict is Verdict.FAILING and diagnosis.cause is not Cause.MISSING_WORKERS:
         diagnosis = Diagnosis(Cause.FAILING, worst.text, worst.cure, worst.component)  # the numbers are too old to tell
-    elif diagnosis.cause in (Cause.SLOW_SOURCE, Cause.PENDING_LIMIT):
+    elif worst.kind != "held_back" and diagnosis.cause in (Cause.SLOW_SOURCE, Cause.PENDING_LIMIT):
         # These two are concluded from idle components, and something that is broken is idle too.
         if worst.verdict is Verdict.FAILING:
             diagnosis = Diagnosis(Cause.FAILING, worst.text, worst.cure, worst.component)
@@ -206,6 +209,14 @@ def given_up(topology: str, component: ComponentStatistics, trend: Trend) -> Ite
         text = f"{rows(trend.late)} came too late for `{name}` in the last minute."
         cure = f"{lateness_advice(component)} {see} --late".strip()
         yield (failing if trend.late >= most else degraded)("late_rows", text, cure, name)
+
+
+def given_up_before(now: Statistics, lately: Lately) -> Iterator[Finding]:
+    """Never failing, because the new version is not to blame. A rollback with state has taken its letters back."""
+    for name, count in lately.given_up_before.items():
+        if name in now.components and (count := min(count, now.components[name].dead_letters)):
+            text = f"`{name}` gave up {rows(count)} just before the last deploy or rollback."
+            yield degraded("dead_letters", text, f"See: rainband dead-letters {now.name}", name)
 
 
 def lateness_advice(component: ComponentStatistics) -> str:

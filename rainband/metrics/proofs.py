@@ -4,6 +4,7 @@
 2. Its oldest row under way does not keep ageing.
 3. Its checkpoints complete.
 4. Its event time moves when rows come.
+5. Its spouts are not held back all the time, unless they report their lag.
 
 These hold whatever the cause of a fault is, also for causes that nobody has thought of. Each function yields a finding
 if its proof fails. Waiting on purpose is no fault: for input, a window, a batch, or a bolt that works off its queue.
@@ -100,6 +101,15 @@ def of_checkpoints(now: Statistics, lately: Lately, overdue_s: float) -> Iterato
     if overdue_s and (sinks_wait or any(trend.awaits_acks for trend in lately.trends.values())):
         text = f"No checkpoint has been completed for {overdue_s:.0f} s, so no sink writes."
         yield failing("no_checkpoint", text, f"See: rainband checkpoints {now.name}")
+
+
+def of_backlog(now: Statistics, lately: Lately) -> Iterator[Finding]:
+    """Only a spout knows how many rows wait in its source. If it does not say, it must catch up now and then."""
+    for name, spout in now.components.items():
+        if spout.kind == "spout" and spout.lag is None and lately.of(name).is_held_back:
+            text = f"`{name}` has been held back for a minute, so rows may pile up in its source."
+            cure = f"{now.diagnosis.cure} If it only works off old rows, let it report them in the gauge `lag`."
+            yield degraded("held_back", text, cure.strip(), name)
 
 
 def of_event_time(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Finding]:

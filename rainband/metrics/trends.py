@@ -15,6 +15,7 @@ LATELY_S = STEPS * STEP_S
 STUCK_STEPS = 6
 STUCK_S = STUCK_STEPS * STEP_S
 FAILED_MIN = 3
+ALWAYS = 0.9  # of the time
 
 
 @dataclass(slots=True)
@@ -30,6 +31,8 @@ class Counts:
     dead_letters: int = 0
     late: int = 0
     backlog: float = 0.0
+    tasks: int = 0
+    blocked_s: float = 0.0
 
 
 @dataclass(slots=True)
@@ -45,6 +48,7 @@ class Trend:
     late: int = 0
     backlog_grows: bool = False
     awaits_acks: bool = False  # for all of the minute
+    is_held_back: bool = False  # likewise
     keeps_emitting: bool = False  # in both halves of the minute
     keeps_failing: bool = False  # likewise
 
@@ -55,11 +59,15 @@ class Trend:
 
 @dataclass(frozen=True, slots=True)
 class Lately:
-    """The recent past of a topology. `crashes` are recent restarts of workers, and `lost` the rows lost with them."""
+    """The recent past of a topology. `crashes` are recent restarts of workers, and `lost` the rows lost with them.
+
+    `given_up_before` has the recent dead letters of the version that a deploy has just replaced, by component.
+    """
 
     trends: Mapping[str, Trend] = field(default_factory=dict)
     crashes: int = 0
     lost: int = 0
+    given_up_before: Mapping[str, int] = field(default_factory=dict)
 
     def of(self, component: str) -> Trend:
         return self.trends.get(component) or Trend()
@@ -97,6 +105,8 @@ def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
         counts.dead_letters += task.dead_letters
         counts.late += task.late
         counts.backlog += task.queued + task.gauges.get(LAG, 0.0)
+        counts.tasks += 1
+        counts.blocked_s += task.blocked_s
     return found
 
 
@@ -116,6 +126,8 @@ def trends_of(workers: Iterable[WorkerTrends]) -> dict[str, Trend]:
             trend.late += max(0, now.late - first.late)
             trend.backlog_grows |= grows([step.backlog for step in steps])
             trend.awaits_acks |= len(steps) > STEPS and first.pending > 0 and first.acked == now.acked
+            blocked_s = now.blocked_s - first.blocked_s
+            trend.is_held_back |= len(steps) > STEPS and blocked_s >= ALWAYS * LATELY_S * now.tasks
             middle = steps[max(0, len(steps) - STUCK_STEPS - 1)]
             trend.keeps_emitting |= first.emitted < middle.emitted < now.emitted
             trend.keeps_failing |= first.failed < middle.failed < now.failed

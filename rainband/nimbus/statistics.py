@@ -12,13 +12,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass
+from math import inf
 
 import msgspec
 
 from rainband.metrics.diagnosis import diagnose
 from rainband.metrics.standstill import standstill
 from rainband.metrics.sums import lasting, plus, without_histograms
-from rainband.metrics.trends import Lately, trends_of
+from rainband.metrics.trends import LATELY_S, Lately, trends_of
 from rainband.nimbus.deaths import Deaths
 from rainband.nimbus.ending import EndOfInput
 from rainband.nimbus.entries import TopologyEntry
@@ -95,6 +96,9 @@ class TopologyStatistics:
         self._rest = QuiescenceProof()
         self.shortage = ""  # of the last try to place it
         self._quiet = False
+        self._given_up_before: dict[str, int] = {}
+        self._heard_at = -inf  # of the last report
+        self._forget_at = -inf  # what its predecessor has given up
         self._ending = EndOfInput()
         self.end_level: int | None = None
         self.scaling = ""
@@ -124,7 +128,15 @@ class TopologyStatistics:
         following._seeking = {task for task in new.spout_tasks if new.component_of[task] in seeking}
         following._restarts = self._restarts + sum(map(self._restarts_of, self._heard))
         following.scaling = self.scaling
+        following.follow(self)
         return following
+
+    def follow(self, earlier: TopologyStatistics) -> None:
+        """Remember the recent dead letters of the version before, so that a deploy does not hide them."""
+        lately = earlier.lately(earlier._heard_at)
+        recent = {name: trend.dead_letters for name, trend in lately.trends.items() if trend.dead_letters}
+        self._given_up_before = dict(Counter(lately.given_up_before) + Counter(recent))
+        self._forget_at = earlier._heard_at + LATELY_S if recent else earlier._forget_at
 
     def hear(self, slot: Slot, beat: WorkerHeartbeat, now: float = 0.0) -> None:
         """Process a report from a slot of the assignment.
@@ -132,6 +144,7 @@ class TopologyStatistics:
         A late report of a process that was replaced is ignored. But if that process reports twice in a row, it is
         alive, and the other one's report was the late one.
         """
+        self._heard_at = now
         left = self._left.pop(slot, None)
         if self._retired.get(slot) != beat.incarnation:
             self._again.discard(slot)
@@ -374,7 +387,8 @@ class TopologyStatistics:
 
     def lately(self, now: float) -> Lately:
         trends = trends_of(heard.recent.trends for heard in self._heard.values() if heard.present)
-        return Lately(trends, self._deaths.in_a_row(now), self._deaths.lost(now))
+        before = self._given_up_before if now < self._forget_at else {}
+        return Lately(trends, self._deaths.in_a_row(now), self._deaths.lost(now), before)
 
     def _restarts_of(self, slot: Slot) -> int:
         """How often the worker of a slot was restarted. The supervisor also counts, but from zero after its restart."""

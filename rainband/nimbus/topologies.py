@@ -173,10 +173,11 @@ class KnownTopologies:
         entry = self.scheduled(entry, schedule)
         removal = changes(instead_of, None) if instead_of is not None else []
         self._store.write(self.epoch, [*removal, *changes(None, entry), *also])
-        if instead_of is not None:
-            self._update_memory(instead_of, None)
         # If there are too few slots, it is placed as soon as there are more.
         known = KnownTopology(entry, TopologyStatistics(self._each_error), missing=schedule.missing)
+        if instead_of is not None:
+            known.statistics.follow(self.by_id[instead_of.topology_id].statistics)
+            self._update_memory(instead_of, None)
         self.by_id[entry.topology_id] = known
         self._update_memory(None, entry)
         return known

@@ -170,6 +170,33 @@ def test_an_overloaded_bolt_is_named_before_its_queue_is_full(cluster):
     assert (found(now), now.diagnosis.component) == (["degraded", "growing_queue"], "bolt")
 
 
+class Endless(ReliableSpout):
+    outputs, next = ("at",), 0
+
+    def next_tuple(self):
+        self.next += 1
+        self.emit([self.next], message_id=self.next)
+
+
+def test_a_spout_without_lag_that_is_always_held_back_degrades(cluster):
+    class Slow(Bolt):
+        async def execute(self, tup):
+            await asyncio.sleep(1)
+
+    cluster.submit(job(Endless(), Slow()).with_config({"topology.max.spout.pending": 3}))
+    assert found(after(30, cluster)) == ["healthy"]
+    assert found(after(45, cluster)) == ["degraded", "held_back"]
+
+
+def test_a_deploy_does_not_hide_the_dead_letters_of_the_last_minute(cluster):
+    cluster.submit(job(Rows(range(10)), Picky()))
+    assert found(after(4, cluster)) == ["degraded", "dead_letters"]
+    for _ in range(2):
+        cluster.submit(job(Rows(range(10)), Picky()), replace=True)
+        assert found(after(5, cluster)) == ["degraded", "dead_letters"]
+    assert found(after(55, cluster)) == ["healthy"]
+
+
 class Refused(Sink):
     def write(self, tups, batch):
         raise ConnectionError("refused")
