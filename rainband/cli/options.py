@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 
+from rainband.cli.output import parse_duration
 from rainband.errors import InvalidConfig, UsageError, did_you_mean
 
 if TYPE_CHECKING:
@@ -19,6 +20,19 @@ if TYPE_CHECKING:
 
 EXECUTORS_MAX = 100_000
 F = TypeVar("F", bound=Callable[..., Any])
+
+
+class Duration(click.ParamType):
+    """Seconds, also written as 10s, 2m or 1h. `bare` checks their range."""
+
+    name = "duration"
+
+    def __init__(self, bare: click.ParamType = click.FLOAT) -> None:
+        self.bare = bare
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        has_unit = isinstance(value, str) and value[:1].isdigit() and value[-1:].isalpha()
+        return self.bare.convert(parse_duration(value) if has_unit else value, param, ctx)
 
 
 def _seconds(ctx: click.Context, param: click.Parameter, value: float | None) -> float | None:
@@ -51,17 +65,17 @@ verbose_option = verbose("Print more, and errors with their traceback.")
 def timeout_option(default: float | None, text: str) -> Callable[[F], F]:
     """The option --timeout SECONDS, which must be 0 or more."""
     return click.option(
-        "--timeout", "timeout_s", type=float, default=default, metavar="SECONDS", callback=_seconds, help=text,
+        "--timeout", "timeout_s", type=Duration(), default=default, metavar="SECONDS", callback=_seconds, help=text,
         show_default=default is not None,
     )  # fmt: skip
 
 
 for_option = click.option(
-    "--for", "for_s", type=float, metavar="SECONDS", callback=_seconds,
+    "--for", "for_s", type=Duration(), metavar="SECONDS", callback=_seconds,
     help="Stop after this time, and count that as success: for spouts that never finish.",
 )  # fmt: skip
 wait_option = click.option(
-    "-w", "--wait", "wait_s", type=float, metavar="SECONDS", callback=_seconds,
+    "-w", "--wait", "wait_s", type=Duration(), metavar="SECONDS", callback=_seconds,
     help="How long pending tuples may take to finish (default: the message timeout).",
 )  # fmt: skip
 workers_option = click.option(

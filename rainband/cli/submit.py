@@ -134,8 +134,9 @@ def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--replace", is_flag=True, help="Replace the running topology; keep its state and positions.")
 @click.option("--from", "start_from", metavar="FILE", help="Continue from this savepoint.")
 @click.option("--dry-run", is_flag=True, help="Say what would continue, start over or be refused; change nothing.")
-@click.option("--verify", "verify_s", type=click.FloatRange(0, 86_400, min_open=True), metavar="SECONDS",
-              help="Watch the new version for so long. If it fails, roll back and exit with 1.")
+@click.option("--verify", "verify_s", type=options.Duration(click.FloatRange(0, 86_400, min_open=True)),
+              metavar="SECONDS", help="Watch the new version for so long. If it fails, roll back and exit with 1.")
+@click.option("--verify-strict", is_flag=True, help="With --verify: exit with 6 if no row has reached the new bolts.")
 @inactive_option
 @state_options
 @requirements_options
@@ -155,6 +156,7 @@ def submit_command(
     start_from: str | None,
     dry_run: bool,
     verify_s: float | None,
+    verify_strict: bool,
     inactive: bool,
     drop_state: tuple[str, ...],
     rename_state: tuple[str, ...],
@@ -192,6 +194,8 @@ def submit_command(
 
     if verify_s is not None and inactive:
         raise UsageError("--verify cannot judge a topology whose spouts are paused", "Leave out --inactive")
+    if verify_strict and verify_s is None:
+        raise UsageError("--verify-strict needs --verify", "Add --verify SECONDS")
     renamed = parse_renames(rename_state)
     with silence_user_code(as_json):
         pinned = install_requirements(target, requirements, wheels, submitting=True)
@@ -240,6 +244,7 @@ def submit_command(
         code, document = print_error(failure, as_json), document | fields
     elif verify_s is not None:
         document |= report_passed(running.statistics(), verify_s, report)
+        code = NotReached.exit_code if verify_strict and not document["verified"] else 0
     elif old is not None and not code:
         point_to_rollback(running, print_note)
     if not code:

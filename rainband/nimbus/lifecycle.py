@@ -94,7 +94,7 @@ WHY_NOT = {
     Phase.REBALANCING: BEING_REBALANCED,
     Phase.MOVING: BEING_REBALANCED,
     Phase.RESCALING: BEING_REBALANCED,
-    Phase.REPLACING: "is being killed",
+    Phase.REPLACING: "is being replaced by a deploy or a rollback; wait until that is done",
     Phase.KILLING: "is being killed",
 }
 

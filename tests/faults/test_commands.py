@@ -208,7 +208,7 @@ def carried_out(running: Running, name: str, options: Mapping[str, object], refu
 
 
 TURNS = {"activate": 6, "deactivate": 8, "rebalance": 2, "kill": 2}
-REFUSED = ("is being rebalanced", "is being killed", "no topology is named")
+REFUSED = ("is being rebalanced", "is being killed", "is being replaced", "no topology is named")
 SETTLED_S = 1.0
 
 

@@ -121,8 +121,9 @@ def test_deploys_are_previewed_paused_verified_and_undone(project):
         assert {one["component"]: one["result"] for one in found["components"]}["add"] == "refused"
         assert len(running.versions()) == 1
 
-        found = json.loads(project.start("submit --replace --verify 1 --json", 2, source=broken))
-        assert (found["verified"], found["idle_bolts"]) == (False, ["add", "out"])
+        for option, code in ("", 0), (" --verify-strict", 6):
+            said = project.start(f"submit --replace --verify 1s --json{option}", 2, source=broken, code=code)
+            assert (json.loads(said)["verified"], json.loads(said)["idle_bolts"]) == (False, ["add", "out"])
         said = project.start("submit --replace", 3, source=broken)
         assert "To undo the deploy: rainband rollback job" in said
         assert "first tuple acked" not in said

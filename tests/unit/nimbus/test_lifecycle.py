@@ -73,6 +73,8 @@ def test_the_phase_follows_from_the_stored_row(status, fields, phase) -> None:
 def test_refusals_say_why() -> None:
     with pytest.raises(Refused, match="it is being killed"):
         step("wc", Phase.KILLING, TopologyStatus.ACTIVE, TopologyEvent.ACTIVATE)
+    with pytest.raises(Refused, match="is being replaced by a deploy"):
+        step("wc", Phase.REPLACING, TopologyStatus.ACTIVE, TopologyEvent.DEACTIVATE)
     with pytest.raises(Refused, match="is being rebalanced; wait until that is done, or kill it"):
         step("wc", Phase.REBALANCING, TopologyStatus.ACTIVE, TopologyEvent.DEACTIVATE)
 
