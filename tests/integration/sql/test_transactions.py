@@ -204,7 +204,7 @@ def server():
 
 @pytest.fixture
 def database(server):
-    """Each note is too large for the log, and names the cents of its row. A trigger records all that is written."""
+    """The notes are too large for the log. A trigger records all that is written."""
     with psycopg.connect(server.url, autocommit=True) as database:
         database.execute("""
             DROP SCHEMA public CASCADE; CREATE SCHEMA public;
@@ -231,7 +231,7 @@ def test_a_trigger_sees_only_committed_totals_through_a_kill_and_a_deploy(server
     dice, committed = Random(1), [0]
     script = "SET topology.checkpoint.interval.secs = 0.2; SET topology.state.memory.mb = 16;" + script_of(server)
 
-    def transfer(_=None):
+    def transfer():
         accounts = dice.choice([1, 1, 1, 2, 250])
         with database.transaction():
             for table, cents in (("cash", -1), ("saved", 1)):
@@ -244,8 +244,15 @@ def test_a_trigger_sees_only_committed_totals_through_a_kill_and_a_deploy(server
         return database.execute("SELECT cents, saved, wealth FROM seen ORDER BY n").fetchall()
 
     def run_for_a_while(running):
-        enough = len(seen()) + 4
-        running.wait_until(lambda _: transfer() or len(seen()) >= enough, 200)
+        """It keeps a few transactions ahead of the sink, so that a slow machine gets no long backlog."""
+
+        def has_seen_enough(_):
+            if len(committed) < 5 or (seen() and seen()[-1][1] >= committed[-4]):
+                transfer()
+            return len(seen()) >= enough
+
+        enough = len(seen()) + 3
+        running.wait_until(has_seen_enough, 200)
 
     with EmbeddedCluster(tmp_path, slots=2) as cluster, Client(cluster.address) as client:
         running = client.submit(topology_of(script, parallelism=2, workers=2))
@@ -262,10 +269,8 @@ def test_a_trigger_sees_only_committed_totals_through_a_kill_and_a_deploy(server
     saved = [saved for _, saved, _ in seen()]
     assert saved == sorted(saved)
     assert set(saved) <= set(committed)
-    assert database.execute("SELECT id, length(note) FROM wealth WHERE note > '' ORDER BY 1").fetchall() == [
-        (1, 5000),
-        (2, 5000),
-    ]
+    notes = database.execute("SELECT id, length(note) FROM wealth WHERE note > '' ORDER BY 1").fetchall()
+    assert notes == [(1, 5000), (2, 5000)]
 
 
 def test_a_deploy_cannot_add_the_setting(server, database):
