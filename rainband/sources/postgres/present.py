@@ -10,6 +10,7 @@ import psycopg
 from rainband.sources.contract import Block, Reader
 from rainband.sources.postgres.catalog import Catalog, connect
 from rainband.sources.postgres.pgoutput import lsn_number
+from rainband.sources.postgres.publication import Publication
 from rainband.sources.postgres.snapshot import Snapshot
 
 if TYPE_CHECKING:
@@ -42,7 +43,8 @@ class PresentReader(Reader):
             source.of_table(table.name).rows.check(table.name, list(table.types), generated)
         self.copied = {oid: dict(self.position or ()).get(oid, ()) for oid in tables}
         unfinished = [(tables[oid], last) for oid, last in self.copied.items() if last is not None]
-        self.snapshot = Snapshot(catalog, lsn_number(catalog.rows(END_OF_LOG)[0][0]), "", unfinished)
+        filters = Publication(catalog, source.publication).filters()
+        self.snapshot = Snapshot(catalog, lsn_number(catalog.rows(END_OF_LOG)[0][0]), "", unfinished, filters)
         self.ended = not unfinished
 
     def read(self, limit: int) -> Block | tuple[()]:

@@ -14,6 +14,10 @@ ENTRIES = """
     SELECT pg_class.oid, entry.oid FROM pg_publication JOIN pg_publication_tables USING (pubname)
     JOIN pg_namespace ON nspname = schemaname JOIN pg_class ON relname = tablename AND relnamespace = pg_namespace.oid
     LEFT JOIN pg_publication_rel entry ON prpubid = pg_publication.oid AND prrelid = pg_class.oid WHERE pubname = %s"""
+# The column rowfilter exists from version 15 on.
+FILTERS = """
+    SELECT (quote_ident(schemaname) || '.' || quote_ident(tablename))::regclass::oid, to_json(entry) ->> 'rowfilter'
+    FROM pg_publication_tables entry WHERE pubname = %s AND to_json(entry) ->> 'rowfilter' IS NOT NULL"""
 OPERATIONS = ("insert", "update", "delete", "truncate")
 SENDS = "SELECT pubinsert, pubupdate, pubdelete, pubtruncate FROM pg_publication WHERE pubname = %s"
 # PostgreSQL refuses updates and deletes there. Those that were counted show that the application makes some.
@@ -36,6 +40,10 @@ class Publication:
     def entries(self) -> dict[int, int | None]:
         """The oid of each table, with that of its entry. There is none if it is published with its whole schema."""
         return dict(self.catalog.rows(ENTRIES, self.name))
+
+    def filters(self) -> dict[int, str]:
+        """By the oid of a table, the condition for the rows whose changes it sends."""
+        return dict(self.catalog.rows(FILTERS, self.name))
 
     def left_out(self) -> list[str]:
         """The operations that it does not send."""

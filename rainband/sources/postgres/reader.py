@@ -26,6 +26,7 @@ from msgspec import UNSET
 
 from rainband import UsageError
 from rainband.sources.contract import Block, Reader
+from rainband.sources.copies import is_copied
 from rainband.sources.postgres.catalog import Catalog, Table, connect
 from rainband.sources.postgres.history import Log, Mark, Marks
 from rainband.sources.postgres.pgoutput import INSERT, TRUNCATE, UPDATE, Change, Parser, Relation, lsn_text
@@ -33,6 +34,7 @@ from rainband.sources.postgres.position import KnownTable, Position, position_of
 from rainband.sources.postgres.publication import Publication
 from rainband.sources.postgres.replication import Replication
 from rainband.sources.postgres.snapshot import Snapshot
+from rainband.sources.postgres.unlogged import Shape, shape_of, unlogged_changes
 
 if TYPE_CHECKING:
     from rainband.sources.postgres.spout import ChangeSource
@@ -62,6 +64,7 @@ class ChangeReader(Reader):
         self.has_fetched = False
         self.unstored = deque([0] * UNSTORED_LOOKS)
         self.snapshot: Snapshot | None = None
+        self.shapes: dict[int, Shape] = {}
         self.check_at = context.now() + CHECK_S
         why = f"{self.server.name} has not begun to send, as when a long transaction is open"
         timer = threading.Timer(SLOW_START_S, context.task.report_outage, [why])
@@ -136,7 +139,7 @@ class ChangeReader(Reader):
         self.place: tuple[int, int] = max(position.place if position else (0, 0), (replication.safe, 0))
         if unfinished := [(self.tables[oid], last) for oid, last in self.copied.items() if last is not None]:
             with replication.snapshot() as (lsn, name):
-                self.snapshot = Snapshot(self._catalog(), lsn, name, unfinished)
+                self.snapshot = Snapshot(self._catalog(), lsn, name, unfinished, self.publication.filters())
             self.place = self.place if position else (lsn, 0)
         self.parser = Parser(self.place, self._describe)
         self.last_transaction = self.place[0] if self.place[1] else 0
@@ -223,6 +226,19 @@ class ChangeReader(Reader):
             problem = f"the publication {name} sends no {' or '.join(left_out)}"
             self.context.report_gap(f"{problem}. Unless that is meant, run ALTER PUBLICATION {name} {fix}")
         self.left_out = left_out
+        for table in tables.values():
+            self._check_shape(table)
+
+    def _check_shape(self, table: Table) -> None:
+        shape = shape_of(self.catalog, table)
+        old, self.shapes[table.oid] = self.shapes.get(table.oid, shape), shape
+        relation = self.catalog.relation(table, table.types)
+        wanted = [relation.columns[at] for at in self.source.rows.wanted(relation)]
+        for what in unlogged_changes(self.catalog, old, shape, wanted):
+            problem = f"in the table {table.name}, {what}, for which PostgreSQL sends no changes"
+            self.context.report_gap(f"{problem}. If that has changed rows: {self.start_over}")
+            if self.source.reader_key or is_copied(self.context):
+                self.context.task.report_degraded(problem)
 
     def _known_tables(self) -> list[KnownTable]:
         return [
@@ -279,8 +295,8 @@ class ChangeReader(Reader):
             own = [at for at, change in enumerate(changes) if change.relation.oid == oid and change.op != TRUNCATE]
             if last and own:
                 answers = self.catalog.are_up_to(self.tables[oid], [changes[at].key for at in own], last)
-                for at, is_copied in zip(own, answers, strict=True):
-                    kept[at] = is_copied
+                for at, answer in zip(own, answers, strict=True):
+                    kept[at] = answer
         return list(compress(changes, kept))
 
     def _complete(self, change: Change) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from itertools import repeat
 
 from rainband.sources.postgres.catalog import Catalog, Table, cells_of, listed
@@ -15,10 +15,12 @@ ROWS_AT_ONCE = 10_000
 class Snapshot:
     """`catalog` has a connection of its own. Each table is read from behind a key, or whole if that is empty.
 
-    `name` is that of an exported snapshot, or "" for the present moment.
+    `name` is that of an exported snapshot, or "" for the present moment. `filters` are conditions, by table.
     """
 
-    def __init__(self, catalog: Catalog, lsn: int, name: str, tables: Iterable[tuple[Table, Cells]]) -> None:
+    def __init__(
+        self, catalog: Catalog, lsn: int, name: str, tables: Iterable[tuple[Table, Cells]], filters: Mapping[int, str]
+    ) -> None:
         self.connection = connection = catalog.connection
         self.lsn = lsn
         connection.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
@@ -30,7 +32,8 @@ class Snapshot:
         # All cursors take their locks now, because a table that is rewritten meanwhile would look empty.
         for table, last in tables:
             key = listed(table.key)
-            where = f"WHERE ({key}) > {catalog.key_literal(table, last)}" if last else ""
+            where = f"WHERE ({filters.get(table.oid, 'true')})"
+            where += f" AND ({key}) > {catalog.key_literal(table, last)}" if last else ""
             query = f"SELECT {listed(table.types)} FROM {table.target} {where} ORDER BY {key}"
             connection.execute(f"DECLARE rows_{table.oid} NO SCROLL CURSOR FOR {query}")
             self.estimated_rows += catalog.rows(f"EXPLAIN (FORMAT JSON) {query}")[0][0][0]["Plan"]["Plan Rows"]

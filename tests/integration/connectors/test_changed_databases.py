@@ -16,6 +16,7 @@ from rainband import UsageError
 from rainband.sinks import SqlSink
 from rainband.sources import PostgresChanges, SqlSpout
 from rainband.sources.postgres import catalog
+from rainband.sources.postgres.unlogged import shape_of, unlogged_changes
 from rainband.sources.sql import _digest
 
 
@@ -144,6 +145,36 @@ def test_a_publication_with_a_filter_and_without_deletes(db):
         run(db, "UPDATE t SET id = 1")
         assert changes.take(1) == [(1, large, "insert")]
     assert "sends no delete or truncate" in str(changes.errors[0])
+
+
+def test_the_snapshot_has_only_the_rows_that_the_publication_sends(db):
+    run(db, "CREATE PUBLICATION five FOR TABLE t WHERE (id = 5)", "INSERT INTO t VALUES (1, 'a'), (5, 'b')")
+    with reading(PostgresChanges("t", url=db.url, outputs=["id"], publication="five")) as changes:
+        assert changes.take(1) == [(5, "snapshot")]
+
+
+def test_changes_that_are_not_in_the_log_are_noticed(db):
+    def partition(number):
+        return f"CREATE TABLE p{number} PARTITION OF p FOR VALUES IN ({number}); INSERT INTO p VALUES ({number}, 1)"
+
+    run(db, "CREATE TABLE p (id int PRIMARY KEY, n int) PARTITION BY LIST (id)", *map(partition, (1, 2, 3)))
+    with catalog.connect(db.url) as connection:
+        asking = catalog.Catalog(connection, exact=False)
+        table = asking.table("p", needs_key=True)
+        for statement, expected in [
+            (partition(4), []),
+            ("VACUUM FULL p1", []),
+            ("ALTER TABLE p ALTER n SET DEFAULT 5, ADD COLUMN unread int DEFAULT 1", []),
+            ("ALTER TABLE p DETACH PARTITION p1", ["the partition p1 was detached or dropped"]),
+            ("ALTER TABLE p ATTACH PARTITION p1 FOR VALUES IN (1)", ["the partition p1 was attached with rows"]),
+            ("TRUNCATE p2", ["the partition p2 was truncated"]),
+            ("ALTER TABLE p ALTER n TYPE int USING n + 1", ["ALTER TABLE has filled in or converted the column n"]),
+            ("ALTER TABLE p ADD COLUMN m int DEFAULT 1", ["ALTER TABLE has filled in or converted the column m"]),
+            ("TRUNCATE p", []),
+        ]:
+            before = shape_of(asking, table)
+            run(db, statement)
+            assert list(unlogged_changes(asking, before, shape_of(asking, table), ["id", "n", "m"])) == expected
 
 
 @pytest.mark.filterwarnings("ignore:Did not recognize type")
