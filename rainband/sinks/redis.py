@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from itertools import chain
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain, islice
 from typing import Any
 
 from msgspec import UNSET
@@ -13,12 +14,14 @@ from rainband.connections.addresses import REDIS, Address, checked_count
 from rainband.connections.redis import RedisConnection
 from rainband.formats import Format, MessageEncoder, text_of
 from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
+from rainband.sinks.earlier_rows import EarlierRows
 from rainband.sinks.keys import field_names
 from rainband.sinks.refusals import encode_batch
 
 BATCHES = "rainband:batches"
 # Redis serves nobody else during a script, and takes no command above 1 GB, or before version 7 a million arguments.
 PART_ROWS = 1000
+SCANS_MAX = 1000  # of PART_ROWS keys each, in the search for hashes of an earlier run
 ALWAYS_FITS_BYTES = 1 << 20  # the lowest proto-max-bulk-len
 # Redis never rolls back, and MULTI would store the number even if every row failed. So a script checks the types and
 # its right to store the number first. ARGV has writer, number and type, and then each command behind its length.
@@ -51,13 +54,14 @@ redis.call('HSET', KEYS[1], ARGV[1], ARGV[2])
 Command = tuple[Any, ...]
 
 
-class RedisSink(Sink):
+class RedisSink(Sink, EarlierRows):
     """Adds each tuple once to the stream `name`. With `key`, it updates the hash `name:KEY` instead.
 
     `url` is like `redis://:password@host/0`, and `secret` names a secret with that URL. `rediss://` uses TLS, with the
     files in `tls`. Each field of the tuple becomes a field; with `format`, the whole tuple is a message in `field`.
     A stream is trimmed to about `maxlen` entries. A hash expires `ttl_s` after its last update, and is deleted by a
-    tuple whose fields have the values in `delete_if`.
+    tuple whose fields have the values in `delete_if`. With `owns_table=True`, a new topology first deletes all hashes
+    `name:*`, and with False it does not report them.
     """
 
     blocking = True
@@ -75,7 +79,11 @@ class RedisSink(Sink):
         ttl_s: int | None = None,
         delete_if: Mapping[str, object] | None = None,
         tls: Mapping[str, str] | None = None,
+        owns_table: bool | None = None,
     ) -> None:
+        self._set_owns_table(owns_table)
+        if owns_table and not key:
+            raise UsageError("RedisSink: owns_table is for hashes, which need key=", "Leave it out")
         if maxlen if key else (ttl_s or delete_if):
             raise UsageError("RedisSink: maxlen is for a stream, and ttl_s and delete_if for hashes, which need key=")
         self.name = name
@@ -93,6 +101,24 @@ class RedisSink(Sink):
         self.address.check(context)
         self.context = context
         self.encoder = MessageEncoder(self.format, self.name, (*self.key, *self.delete_if))
+        if self.key:
+            self._deal_with_earlier_rows(context, f"{self.name}:*", bool(self.delete_if), self._has_hashes, self._clear)
+
+    def _has_hashes(self) -> bool:
+        return any(islice(self._hashes(), SCANS_MAX))
+
+    def _clear(self) -> None:
+        for names in filter(None, self._hashes()):
+            self._connected().run(("DEL", *names))
+
+    def _hashes(self) -> Iterator[list[bytes]]:
+        """Their names, in parts that may be empty."""
+        pattern, cursor = re.sub(r"[][*?\\]", r"\\\g<0>", self.name) + ":*", None
+        while cursor != 0:
+            scan = ("SCAN", cursor or 0, "MATCH", pattern, "COUNT", PART_ROWS, "TYPE", "hash")
+            ((cursor, names),) = self._connected().run(scan)
+            cursor = int(cursor)
+            yield [name for name in names if name != BATCHES.encode()]
 
     def write(self, tups: Sequence[Tuple], batch: Batch) -> None:
         try:

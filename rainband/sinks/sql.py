@@ -3,25 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from rainband import Batch, FailTuple, RainbandError, Sink, TopologyContext, Tuple, UsageError
 from rainband.formats.fields import Fields
+from rainband.sinks.earlier_rows import EarlierRows
 from rainband.sinks.keys import field_names
 
 if TYPE_CHECKING:
     from rainband.sinks.tables.writer import TableWriter
 
-EARLIER_ROWS = (
-    "the table '{}' had rows before this topology began, perhaps from an earlier run. They stay, unless a new row has "
-    "the same key. To delete them, submit it as a new topology with the option owns_table set to true. If they belong "
-    "there, set it to false"
-)
 REFILL = "Start from a savepoint that is no newer than the backup, or fill the table anew with a new topology"
 
 
-class SqlSink(Sink):
+class SqlSink(Sink, EarlierRows):
     """Inserts each tuple once into `table`, with each field in the column of the same name.
 
     With `key`, a tuple updates the row with the same key. It deletes that row instead if its fields have the values in
@@ -37,14 +33,12 @@ class SqlSink(Sink):
     """
 
     blocking = True
-    _is_result = False  # of a streaming query, which the table should equal
 
     # Private, so that they cannot collide with attributes of subclasses. Stored pickles may lack them.
     __schema: str | None = None
     __of: type | None = None
     __delete_if: Mapping[str, object] = {}
     __truncate_if: Mapping[str, object] = {}
-    __owns_table: bool | None = None
     __writer: TableWriter | None = None
     __context: TopologyContext | None = None
 
@@ -61,9 +55,7 @@ class SqlSink(Sink):
         truncate_if: Mapping[str, object] | None = None,
         owns_table: bool | None = None,
     ) -> None:
-        if not isinstance(owns_table, bool | None):
-            raise UsageError(f"SqlSink: owns_table is {owns_table!r:.80}", "Write true or false, without quotes")
-        self.__owns_table = owns_table
+        self._set_owns_table(owns_table)
         if bool(url) == bool(secret):
             raise UsageError("SqlSink needs either url= or secret=", 'Write url="sqlite:////data/shop.db"')
         self.table = table
@@ -92,18 +84,8 @@ class SqlSink(Sink):
         self.sql: Any = sqlalchemy
         self.engine = engine_of("SqlSink", self.url or context.secret(self.secret))
         self.__context = context
-        if context.is_first_start and context.task_index == 0:
-            self.__deal_with_earlier_rows(context)
-
-    def __deal_with_earlier_rows(self, context: TopologyContext) -> None:
-        if self.__owns_table:
-            if (writer := self._new_writer()).has_rows():
-                writer.delete_all()
-        elif self.__owns_table is None and (self.__delete_if or self._is_result):
-            # Most sinks never read, so the start must not depend on that right, or on the database being up.
-            with suppress(self.sql.exc.SQLAlchemyError):
-                if self._new_writer().has_rows():
-                    context.report_notice(EARLIER_ROWS.format(self.table))
+        has_rows, clear = lambda: self._new_writer().has_rows(), lambda: self._new_writer().delete_all()
+        self._deal_with_earlier_rows(context, self.table, bool(self.__delete_if), has_rows, clear)
 
     def _new_writer(self) -> TableWriter:
         from rainband.sinks.tables.writer import TableWriter, find_table

@@ -157,6 +157,9 @@ class QueryReader(Reader):
 
     def run(self, connection: Any, statement: Any) -> Any:
         result = connection.execute(statement)
+        if not self.names and (rounded := self.dialect.rounded(result)):
+            problem = f"the server sends only six digits of the FLOAT column {rounded[0]}"
+            self.source.context.task.report_notice(f"{problem}. For all of them, cast it to DOUBLE in the query")
         self.names = self.dialect.names(result)
         self.source.context.decoder.fields.check_columns("the query", self.names)
         return result

@@ -22,6 +22,7 @@ from rainband.formats.plain import EPOCH
 from rainband.sources.messages import text_or_bytes
 
 TIMESTAMP = 7  # the number of that type in MariaDB's protocol
+FLOAT = 4
 SHIFT_MAX_S = 3 * 3600  # of a change of the clocks
 ALL_ROWS = 2**63 - 1
 MICROSECOND = timedelta(microseconds=1)
@@ -65,6 +66,10 @@ class Dialect:
 
     def names(self, result: Any) -> list[str]:
         return list(result.keys())
+
+    def rounded(self, result: Any) -> list[str]:
+        """The columns whose values the server sends with fewer digits than it has."""
+        return []
 
     def values(self, rows: list[Any]) -> list[Any]:
         """The rows to emit for those of the last result."""
@@ -212,6 +217,9 @@ class MariaDb(Dialect):
         early, exact, late = [func.from_unixtime(max(0, at + shift)) for shift in (-SHIFT_MAX_S, 0, SHIFT_MAX_S)]
         is_steady = func.timestampdiff(sql.text("SECOND"), early, late) == 2 * SHIFT_MAX_S
         return [column >= sql.case((is_steady, exact), else_=early)]
+
+    def rounded(self, result: Any) -> list[str]:
+        return [column[0] for column in result.cursor.description if column[1] == FLOAT]
 
     def names(self, result: Any) -> list[str]:
         if not self.columns:

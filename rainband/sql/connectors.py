@@ -11,7 +11,7 @@ from pkgutil import resolve_name
 from typing import Annotated, Any, Required
 
 from rainband import Sink, UsageError, formats
-from rainband.sinks import SqlSink
+from rainband.sinks.earlier_rows import EarlierRows
 from rainband.sql.database import connect, empty
 from rainband.sql.plan import Columns, JsonForm, Table
 from rainband.sql.types import python_type
@@ -126,7 +126,7 @@ def sink_of(table: Table, columns: Columns, *, is_endless: bool = False) -> Sink
     given = {connector.named: table.name, **table.options}
     options = {connector.for_sink.get(name, name): value for name, value in given.items()}
     sink: Sink = _made(kind, table, {**options, "key": table.key, "of": _written_model(columns)})
-    if isinstance(sink, SqlSink):
+    if isinstance(sink, EarlierRows):
         sink._is_result = is_endless
     return sink
 

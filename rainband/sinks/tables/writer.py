@@ -129,8 +129,9 @@ class TableWriter:
             )
 
     def delete_all(self) -> None:
-        with self.engine.begin() as connection:
-            self.apply(connection, [Change((), [], (), deletes=True)])
+        if self.has_rows():
+            with self.engine.begin() as connection:
+                self.apply(connection, [Change((), [], (), deletes=True)])
 
     def is_new(self, connection: Connection, batch: Batch) -> bool:
         """Store the number of the batch. Returns False if it was written before. Waits for a concurrent writer."""

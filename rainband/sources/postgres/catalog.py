@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache, partial
@@ -14,7 +14,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from rainband import UsageError
 from rainband.connections.addresses import LIBPQ_DEFAULTS
-from rainband.sources.postgres.loaders import loader_of
+from rainband.sources.postgres.loaders import JSON_TYPES, loader_of, watching_json
 from rainband.sources.postgres.pgoutput import Cells, Change, Relation, lsn_number
 
 DEFAULTS = {**LIBPQ_DEFAULTS, "application_name": "rainband", "tcp_user_timeout": 60_000}
@@ -94,6 +94,10 @@ class Table:
 
 
 class Catalog:
+    """`report_json(table, column)` hears of JSON that a copy would not store as it is."""
+
+    report_json: Callable[[str, str], None] | None = None
+
     def __init__(self, connection: Any, *, exact: bool) -> None:
         self.connection = connection
         self.loader_of = cache(partial(loader_of, connection, exact=exact))
@@ -148,7 +152,11 @@ class Catalog:
         return dict(self.rows(KEY, oid))
 
     def relation(self, table: Table, types: dict[str, int]) -> Relation:
-        return Relation(table.oid, table.name, {name: self.loader_of(oid) for name, oid in types.items()}, table.key)
+        loaders = {name: self.loader_of(oid) for name, oid in types.items()}
+        for name, oid in types.items():
+            if self.report_json and oid in JSON_TYPES:
+                loaders[name] = watching_json(loaders[name], partial(self.report_json, table.name, name))
+        return Relation(table.oid, table.name, loaders, table.key)
 
     def is_in_the_way(self, connection: Any) -> bool:
         """Whether somebody waits for a table that `connection` has locked."""

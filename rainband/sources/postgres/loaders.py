@@ -19,6 +19,8 @@ import psycopg
 Loader = Callable[[bytes], Any]
 
 TEXT_ARRAY = 1009
+JSON_TYPES = (114, 3802)
+LONG_NUMBER = re.compile(rb"[\d.]{16}|\d[eE][-+]?\d{3}")
 DAYS_AND_LESS = re.compile(rb"(\d+ days? ?)?(([01]\d|2[0-3]):.*)?|(-\d+ days? ?)?(-([01]\d|2[0-3]):.*)?")
 BY_PSYCOPG = {"bool", "numeric", "bytea", "uuid", "date", "time", "timetz", "timestamp", "timestamptz"}
 MAY_STAY_TEXT = ("date", "time", "timetz", "timestamp", "timestamptz", "interval", "json", "jsonb")
@@ -128,6 +130,18 @@ def _json(text: bytes) -> Any:
         return JSON.decode(text.decode())
     except (ValueError, ArithmeticError, RecursionError):  # thousands of digits or levels
         return text.decode()
+
+
+def watching_json(load: Loader, report: Callable[[], None]) -> Loader:
+    """For a column of JSON. It reports the values that a copy stores otherwise: null, and numbers beyond a float."""
+
+    def watched(text: bytes) -> Any:
+        value = load(text)
+        if value is None or (LONG_NUMBER.search(text) and "Decimal(" in repr(value)):
+            report()
+        return value
+
+    return watched
 
 
 JSON = json.JSONDecoder(parse_float=_fraction)

@@ -64,6 +64,7 @@ class ChangeReader(Reader):
         self.has_fetched = False
         self.unstored = deque([0] * UNSTORED_LOOKS)
         self.snapshot: Snapshot | None = None
+        self.reported_json: set[tuple[str, str]] = set()
         self.shapes: dict[int, Shape] = {}
         self.check_at = context.now() + CHECK_S
         why = f"{self.server.name} has not begun to send, as when a long transaction is open"
@@ -148,7 +149,17 @@ class ChangeReader(Reader):
         self._note_position()
 
     def _catalog(self) -> Catalog:
-        return Catalog(self._connect(), exact=bool(self.source.exact_values))
+        catalog = Catalog(self._connect(), exact=bool(self.source.exact_values))
+        catalog.report_json = self._report_json if is_copied(self.context) else None
+        return catalog
+
+    def _report_json(self, table: str, column: str) -> None:
+        if (table, column) not in self.reported_json:
+            self.reported_json.add((table, column))
+            self.context.task.report_notice(
+                f"the column {column} of {table} has JSON's null, which a copy stores as NULL, or a number that is too "
+                "long for a float, which it stores as a string"
+            )
 
     def _connect(self, **options: str) -> Any:
         return self.connections.enter_context(closing(connect(self.server.url, **options)))

@@ -145,8 +145,8 @@ class ChangeSource(MessageSource):
         """Unless the log has whole old rows, it names them only by the table's own key."""
         if self.reader_key and not table.is_full and not self.reader_columns(table.types) <= table.key.keys():
             task.report_notice(
-                f"the query tells the rows of {table.name} apart by ({', '.join(self.reader_key)}), but PostgreSQL "
-                f"logs only ({', '.join(table.key)}) of an old row. So deleted rows stay in the results, and so do "
+                f"the query tells the rows of {table.name} apart by ({', '.join(self.reader_key)}), but in "
+                f"PostgreSQL it has the key ({', '.join(table.key)}). So deleted rows stay in the results, and so do "
                 "those whose key is updated. Declare the same PRIMARY KEY, or set REPLICA IDENTITY FULL"
             )
 

@@ -16,6 +16,7 @@ from rainband import UsageError
 from rainband.sinks import SqlSink
 from rainband.sources import PostgresChanges, SqlSpout
 from rainband.sources.postgres import catalog
+from rainband.sources.postgres.rows import values_of
 from rainband.sources.postgres.unlogged import shape_of, unlogged_changes
 from rainband.sources.sql import _digest
 
@@ -270,3 +271,20 @@ def test_values_that_mariadb_would_change(mariadb):
     with writing(SqlSink("v", url=mariadb.url)) as write:
         assert list(write("id at size tags built paid", [good, *bad])) == [1, 2, 3, 4]
     assert run(mariadb, "SELECT size, tags, built, paid FROM v") == [("s", "a", 1999, b"\1")]
+
+
+def test_a_float_of_mariadb_is_reported(mariadb):
+    with reading(SqlSpout("SELECT CAST(1.2345678 AS FLOAT) AS x", url=mariadb.url, outputs=["x"])) as rows:
+        assert rows.take(1) == [(1.23457,)]
+    assert "six digits of the FLOAT column x" in str(rows.errors[0])
+
+
+def test_json_that_a_copy_would_change_is_reported(db):
+    run(db, "CREATE TABLE docs (id int PRIMARY KEY, a jsonb, b json, c jsonb)")
+    with catalog.connect(db.url) as connection:
+        asking, reported = catalog.Catalog(connection, exact=True), []
+        asking.report_json = lambda table, column: reported.append(column)
+        table = asking.table("docs", needs_key=True)
+        cells = [b"1", b"null", b'{"n": 0.12345678901234567890}', b'{"n": null, "m": 12345678901234567890}']
+        values_of(asking.relation(table, table.types), cells)
+    assert reported == ["a", "b"]

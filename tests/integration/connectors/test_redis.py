@@ -11,7 +11,7 @@ from servers.brokers import Redis
 from kit.connectors import check_failing, check_query, piped, read_bounded, reading, serving, survive
 from kit.notes import Note, notes
 from kit.sinks import prepared, tuples, writing
-from rainband import Batch, FailTuple
+from rainband import Batch, FailTuple, run_bolt
 from rainband.formats import Json
 from rainband.sinks import RedisSink
 from rainband.sinks.redis import PART_ROWS
@@ -239,3 +239,12 @@ def test_in_sql(server, client):
         CREATE TABLE sums (odd INT PRIMARY KEY, n BIGINT) WITH (connector = 'redis', url = '{server.url}');
         INSERT INTO sums SELECT id % 2, count(*) FROM a GROUP BY ALL"""
     check_query(script, lambda: client.hget("sums:0", "n") == "2")
+
+
+@pytest.mark.parametrize(("owns", "notices", "left"), [(None, 1, ["a*:1"]), (True, 0, [])])
+def test_hashes_of_an_earlier_run_are_reported_or_deleted(server, client, owns, notices, left):
+    for name in ("a*:1", "ab:1"):
+        client.hset(name, "n", 1)
+    sink = RedisSink("a*", url=server.url, key=["id"], delete_if={"op": "delete"}, owns_table=owns)
+    errors = run_bolt(sink, [], fields=["id", "op"], raise_errors=False).errors
+    assert (len(errors), sorted(client.keys("a*"))) == (notices, [*left, "ab:1"])
