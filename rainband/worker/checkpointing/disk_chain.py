@@ -27,11 +27,21 @@ from rainband.worker.checkpointing.disk_tables import CopyPosition, DiskTables, 
 COMPACT_ABOVE = 1.5  # times the size of the database
 COMPACTION_PACE = 4  # times the size of the changes
 SLICE_BYTES = 4 << 20  # at least
+HURRIED_SLICES = 12  # at most, in one checkpoint
 FILE_BYTES = 64 << 10  # what one more file counts as, since each heartbeat names them all
 COPY_BYTES = 60 << 20  # in each file of the copy with which a chain begins
 
 Adopt = Callable[[str, str], int]
 """Stores a file of the start checkpoint under a new name, and returns its size. Raises StoreError."""
+
+
+def slice_bytes(changed: int, excess: float) -> int:
+    """How much of the database a checkpoint copies, if the chain was too long by `excess` when the compaction began.
+
+    A deploy ends a compaction, and its slices stay in the chain. So the next one hurries, or the chain of a topology
+    that is deployed often would grow for ever.
+    """
+    return int(max(SLICE_BYTES, COMPACTION_PACE * changed, min(excess / 2, HURRIED_SLICES * SLICE_BYTES)))
 
 
 @dataclass
@@ -124,7 +134,7 @@ class DiskChain(FileChain):
         if rows.compaction is None and self.disk is not None and rows.size + FILE_BYTES * len(rows.pieces) > limit:
             rows.compaction, rows.before_compaction = CopyPosition(), (len(rows.pieces), rows.size, self.tables.number)
         if rows.compaction is not None:
-            size = max(SLICE_BYTES, int(COMPACTION_PACE * self.changed_bytes))
+            size = slice_bytes(self.changed_bytes, rows.before_compaction[1] - limit)
             rows.compaction = yield from self._slice(rows, f"{self.name}.slice", rows.compaction, size)
             if rows.compaction is None:
                 pieces, size, rows.base = rows.before_compaction
