@@ -317,6 +317,8 @@ class ChangeReader(Reader):
         if unchanged and (change.op == INSERT or source.fetch_unchanged):
             found = self.catalog.current_cells(self.tables[relation.oid], change, unchanged)
             self.has_fetched = True
+            if self.source.shows_only_commits:  # a row that is gone now will be deleted before anybody sees it
+                found = dict.fromkeys(unchanged) | found
             change.cells = list(map(found.get, relation.columns, change.cells))
             unchanged -= found.keys()
         change.is_whole = not unchanged

@@ -102,6 +102,7 @@ class ChangeSource(MessageSource):
         "timestamp": lambda change: change.transaction.time,
     }
     blocking = True
+    shows_only_commits = False
 
     def reads_from(self) -> dict[str, str | list[str]]:
         tables = [table.removeprefix("public.") for table in self.tables]
@@ -165,8 +166,11 @@ class ChangeSource(MessageSource):
 class SharedSlot(ChangeSource):
     """Reads the tables of several sources through one slot, so that their changes come in one order.
 
-    The `parts` must be started first. Each makes its own rows of the `records` of a block.
+    The `parts` must be started first. Each makes its own rows of the `records` of a block. Results are only shown
+    while the reader `is_at_commit`.
     """
+
+    shows_only_commits = True
 
     def __init__(self, parts: Sequence[ChangeSource]) -> None:
         self.parts = {name: part for part in parts for name in part.tables}
