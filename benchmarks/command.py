@@ -25,6 +25,7 @@ COMPARISONS = {
     "sql": "benchmarks.nexmark.sql_costs",
     "sql-changes": "benchmarks.nexmark.sql_changes",
     "sql-changes-flink": "benchmarks.nexmark.changes_beside_flink",
+    "sql-transactions": "benchmarks.sql_transactions",
     "sql-memory": "benchmarks.nexmark.sql_memory",
     "sql-trickle": "benchmarks.nexmark.sql_trickle",
     "streams": "benchmarks.streams.measure",

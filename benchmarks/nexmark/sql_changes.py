@@ -90,12 +90,12 @@ def batch_ms(stored: int) -> list[float]:
     return [1000 * seconds for seconds in times]
 
 
-def delay_s(commits: int = 1000) -> float:
+def delay_s(commits: int = 1000, consistency: str = "eventual") -> float:
     """The median from a commit until the total has it, at 100 commits a second and intervals of 50 ms."""
     server = LogicalPostgres()
     server.start()
     url = server.url
-    script = f"""SET topology.checkpoint.interval.secs = 0.05;
+    script = f"""SET topology.checkpoint.interval.secs = 0.05; SET consistency = '{consistency}';
         CREATE TABLE orders (id BIGINT PRIMARY KEY)
         WITH (connector = 'postgres-changes', url = '{url}', batch_s = 0.05);
         CREATE TABLE total (one INT PRIMARY KEY, n BIGINT) WITH (connector = 'postgres', url = '{url}');
