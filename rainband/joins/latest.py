@@ -78,8 +78,9 @@ class LatestOperator(Operator):
         """Whether the versions come only from files that feed no other input. Other sources may never catch up."""
         plan = self.scope.context.plan
         inputs = plan.components[self.scope.context.component].inputs
-        sides = plan.spouts_above([source.component for source in inputs if source.is_side])
-        others = plan.spouts_above([source.component for source in inputs if not source.is_side])
+        spouts = {name: {name, *plan.downstream(name)} for name, one in plan.components.items() if one.kind == "spout"}
+        sides = {name for name in spouts for one in inputs if one.is_side and one.component in spouts[name]}
+        others = {name for name in spouts for one in inputs if not one.is_side and one.component in spouts[name]}
         reads = [plan.components[name].reads for name in sides]
         are_files = all("files" in one.get("system", ()) and "-" not in one.get("path", ()) for one in reads)
         return are_files and sides.isdisjoint(others)

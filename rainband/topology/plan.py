@@ -136,15 +136,6 @@ class Plan(msgspec.Struct, frozen=True, dict=True):
     hash_version: int = 1
     format: int = PLAN_FORMAT
 
-    def spouts_above(self, components: list[str]) -> set[str]:
-        """The spouts whose rows reach these components, or that are among them."""
-        found, todo = set(components), list(components)
-        while todo:
-            above = {source.component for source in self.components[todo.pop()].inputs} - found
-            found |= above
-            todo += above
-        return {name for name in found if self.components[name].kind == "spout"}
-
     @cached_property
     def tasks(self) -> dict[str, range]:
         """The task ids of each component."""

@@ -9,8 +9,8 @@ from rainband import TopologyContext
 
 def feeds_shared_value(task: TopologyContext) -> bool:
     inputs = [source for component in task.plan.components.values() for source in component.inputs]
-    sides = [source.component for source in inputs if source.is_side and source.kind == "all"]
-    return task.component in task.plan.spouts_above(sides)
+    reached = {task.component, *task.plan.downstream(task.component)}
+    return any(source.is_side and source.kind == "all" and source.component in reached for source in inputs)
 
 
 def doubt_about(changed_at: Mapping[str, float], tasks: int) -> str:
