@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 from zlib import crc32
 
-from apache_beam.transforms.window import WindowFn
+from apache_beam.transforms.window import GlobalWindow, WindowFn
 from apache_beam.utils.windowed_value import PaneInfo, PaneInfoTiming, create
 
 from rainband import Tuple
@@ -96,7 +96,8 @@ class Grouping(StageOperator):
         for window, by_key in windows.items():
             is_batch = not self.stage.is_endless
             at = window.max_timestamp().micros
-            pane = PaneInfo(True, True, PaneInfoTiming.ON_TIME, 0, 0)
+            # In a batch, Beam's own tests require that only the pane of the global window is marked as the last.
+            pane = PaneInfo(True, not is_batch or window == GlobalWindow(), PaneInfoTiming.ON_TIME, 0, 0)
             # Beam's own runner for batches dates a pane in whole milliseconds, and that for streams does not.
             in_window = create(None, at - at % 1000 * is_batch, (window,), pane).with_value
             for key, rows in by_key.items():

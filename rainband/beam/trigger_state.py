@@ -46,7 +46,7 @@ class TriggerState(trigger.UnmergedState):  # type: ignore[misc]
         return list(self.driver.process_elements(self, elements, mark, mark))
 
     def advance(self, watermark: int, now: int) -> list[Any]:
-        """The panes of the timers that are due, and the last ones of the windows that expire."""
+        """The due panes of a stream. One after which its window can have no other is marked as the last."""
         panes = list(self.due_panes(watermark, now))
         for window, index in {pane.windows[0]: index for index, pane in enumerate(panes)}.items():
             # The driver marks a pane as the last one only if the trigger has finished, which most never do.
@@ -57,6 +57,7 @@ class TriggerState(trigger.UnmergedState):  # type: ignore[misc]
         return panes
 
     def due_panes(self, watermark: int, now: int) -> Iterator[Any]:
+        """The panes of the timers that are due, and the last ones of the windows that expire."""
         self.watermark, timers = watermark, self.cell.timers
         yield from self.fire(False, watermark)
         for window, numbers in list(self.numbers.items()):

@@ -60,7 +60,7 @@ class BatchTriggers(Grouping):
             for window, elements in self.by_cell(rows).items():
                 lists: dict[int, list[Any]] = defaultdict(list)
                 state = TriggerState(self.driver, self.window_coder, TriggerCell(), window, lists.__getitem__)
-                for pane in (*state.add(elements, MIN), *state.advance(MAX, MAX)):
+                for pane in (*state.add(elements, MIN), *state.due_panes(MAX, MAX)):
                     pane = pane.with_value((self.decode_key(key), pane.value))
                     pane.timestamp_micros -= pane.timestamp_micros % 1000
                     yield pane

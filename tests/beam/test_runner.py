@@ -154,16 +154,11 @@ def test_write_to_files_gives_each_pane_its_own_files(tmp_path):
     ],
 )
 def test_a_pane_after_which_none_can_come_is_the_last(windows, options, expected):
-    def last_of(pairs, name):
-        cut = beam.WindowInto(windows, accumulation_mode=trigger.AccumulationMode.ACCUMULATING, **options)
-        panes = pairs | f"Cut{name}" >> cut | name >> beam.GroupByKey()
-        return collect(panes | f"Last{name}" >> beam.Map(lambda _, pane=beam.DoFn.PaneInfoParam: pane.is_last))
-
+    cut = beam.WindowInto(windows, accumulation_mode=trigger.AccumulationMode.ACCUMULATING, **options)
     with pipeline() as p:
-        stream = last_of(p | Stream().add_elements([at(1, ("k", 1))]).advance_watermark_to(100), "Stream")
-        batch = last_of(p | beam.Impulse() | beam.Map(lambda _: at(1, ("k", 1))), "Batch")
-    assert stream == expected
-    assert batch[-1] is True
+        panes = p | Stream().add_elements([at(1, ("k", 1))]).advance_watermark_to(100) | cut | beam.GroupByKey()
+        found = collect(panes | beam.Map(lambda _, pane=beam.DoFn.PaneInfoParam: pane.is_last))
+    assert found == expected
 
 
 @pytest.mark.parametrize("label", ["late", "default", "dead_letters", "metrics"])
