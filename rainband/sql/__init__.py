@@ -22,6 +22,9 @@ pages, sorted by the hash of the key (`running/store.py`). Tables of DuckDB woul
 checkpoints and the memory budget. Plain running totals need no weights, and are tried first, because they fit every
 sink with a key.
 
+A correlated subquery is rewritten as an ordinary one with more keys, and joined by them (`planning/decorrelation.py`).
+A comparison with now() is solved for the time, so each row knows when it enters and leaves (`planning/aging.py`).
+
 A lookup join is a join with a static table that is made anew for each batch. A first statement computes only the keys,
 the table of `rainband.tables` answers, and then the ordinary statement runs (`running/lookups.py`). So it adds no
 component, and every join condition works.

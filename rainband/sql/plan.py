@@ -38,6 +38,7 @@ HASH = "__hash"  # of the row's key in that step
 WEIGHED = {HASH: "UBIGINT", WEIGHT: "BIGINT"}
 SEQUENCE = "__sequence"  # grows with the order of arrival
 EXPIRES = "__expires"  # when the watermark is here, the row is deleted
+ENTERS, LEAVES = "__enters", "__leaves"  # from the one until the other of these real times, the row counts
 PASSING = {name: f"{name}_passing" for name in (WATERMARK, TIME)}  # these companions, on their way through a step
 SUMMARY, CHANGED = "__summary", "__changed"  # what a step has kept for the keys of a batch, and the changes to that
 
@@ -137,6 +138,7 @@ class Static:
     check: str = ""
     may_fail: bool = False
     lookup: Lookup | None = None
+    has_now: bool = False
 
 
 @dataclass(frozen=True)
@@ -219,7 +221,9 @@ class Revision:
     `grows` says what the state grows with. With `answers_empty` there is a result even without rows.
     """
 
-    kind: Literal["latest", "aggregate", "top", "recompute", "join", "tail", "computed", "keys", "versions", "whole"]
+    kind: Literal[
+        "latest", "aggregate", "top", "recompute", "join", "tail", "computed", "keys", "versions", "whole", "aging"
+    ]
     meaning: str
     sides: tuple[Side, ...]
     grows: str

@@ -23,6 +23,7 @@ class Query:
 
     `columns` are the names and types of its SELECT, if it has one. `ends` says whether all its input is finite.
     If the result of the SELECT `changes`, its rows are a log, whose last column is "insert" or "delete".
+    If it `ages`, results also change without input, because rows are compared with `now()`.
     """
 
     def __init__(self, text: str, *, functions: Functions = ()) -> None:
@@ -31,6 +32,7 @@ class Query:
         self.columns = next((dict(output.rows.columns) for output in outputs if output.table is None), {})
         self.changes = any(output.is_log for output in outputs if output.table is None)
         self.sorted_by = next((output.order for output in outputs if output.table is None), ())
+        self.ages = any(output.rows.now.ages for output in outputs)
         self.ends = all(output.rows.ends for output in outputs)
 
     def topology(self, name: str = "sql", *, show: Bolt | None = None, parallelism: int | None = None) -> Topology:

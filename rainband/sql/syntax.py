@@ -46,6 +46,10 @@ class NeedsAllRows(QueryRefused):
     """This part of a query can be computed only at the end of its input, which an endless stream does not have."""
 
 
+class NeedsClock(QueryRefused):
+    """The current time is not only needed when a row passes. The query may still run if its rows age out."""
+
+
 class NeedsChanges(Exception):
     """A GROUP BY was planned as running totals, which only replace rows by their key, but the query needs more."""
 

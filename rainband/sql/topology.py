@@ -16,6 +16,7 @@ from rainband.sql.plan import TIME, Branch, Revising, Stage, Static, Table
 from rainband.sql.planning.aliases import unescaped
 from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.script import Output, Script
+from rainband.sql.running.aging import KeepAging
 from rainband.sql.running.hold import Hold, StageBolt
 from rainband.sql.running.keep import Distribute, Keep, KeepComputed, KeepJoined
 from rainband.sql.running.latest import KeepLatest, KeepVersions
@@ -35,12 +36,18 @@ KEEP_BOLTS: dict[str, type[Keep]] = {
     "whole": KeepVersions,
     "join": KeepJoined,
     "computed": KeepComputed,
+    "aging": KeepAging,
 }
 # Checkpoints save the batches under way, so there should be few. But small ones of several partitions share a call.
 PENDING_ENDLESS = 4
 # The batches of a source that is ahead wait in memory for the others, and are then released at once.
 BESIDE_OTHERS = {"batch_rows": 40_000}
 COLLECTING = {"topology.batch.timeout.ms": 200}
+NOT_AGING = (
+    "compares some rows with now() only when they pass, so these never age out. For that, compare the rows of an "
+    "endless table with a PRIMARY KEY"
+)
+NOW_AT_START = "has now() in a part that reads no stream, which is computed only when a task starts"
 ALL_PAIRS = "cost: it has no equal key, so one task compares each row that comes with all kept rows of the other side"
 ALL_PAIRS_AGAIN = f"{ALL_PAIRS}. When a row's partners may have changed, it compares all pairs again"
 
@@ -87,6 +94,8 @@ class Assembly:
             self.query = name if table is None else component_name(table.state_name)
             self.is_keyed = bool(table and table.key)
             self.digest = self._digest_of(output)
+            if output.rows.now.compared and (self.is_keyed or output.rows.changes) and not output.rows.ends:
+                self.builder.warn(f"'{self.query}' {NOT_AGING}")
             if sink is None:
                 self._add_results(name, output.rows)
                 continue
@@ -214,6 +223,8 @@ class Assembly:
         statics = [static for static in self.script.statics if any(static.name in sql for sql in statements)]
         for table in [table for static in statics for table in static.tables if not table.is_database]:
             self._stream(table)  # nobody subscribes to this spout, but it makes one dead letter of each bad row
+        if any(static.has_now for static in statics) and not all(one.rows.ends for one in self.script.outputs):
+            self.builder.warn(f"'{self.query}' {NOW_AT_START}")
         self.loaded |= {static.name: static for static in statics if static.tables}
         return statics
 

@@ -21,6 +21,7 @@ FIXES = {  # by what DuckDB says about the habits of other engines
     'column "window_(start|end)" not found|name (cumulate|(tumble|hop|session)_(start|end)) ': (
         f"Select window_start and window_end FROM {WINDOW_FORMS}"
     ),
+    "Correlated IN/ANY/ALL with multiple columns": "Write EXISTS (SELECT 1 FROM ... WHERE x = a AND y = b)",
     "name proctime ": "Add the column arrived AS now() to the table, with WATERMARK FOR arrived AS arrived",
     "Window functions are not supported here": "Add OVER (...), or use an aggregate such as first(value ORDER BY time)",
 }
@@ -69,12 +70,35 @@ class Binder:
         try:
             self.connection.execute(sql)
         except duckdb.Error as error:
-            rest = sql.encode()[int(details(error).get("position", 0)) :].decode(errors="ignore")
+            rest = _from_position(sql, error)
             mark = MARK.search(rest)
             found: Node = nodes[int(mark[1])] if mark else marked
             call = found.find_ancestor(exp.Anonymous)
             return call if call is not None and rest.startswith(f"{function_name(call)}(") else found
         return query
+
+    def binds(self, sql: str) -> bool:
+        try:
+            self.connection.sql(sql)
+        except duckdb.Error:
+            return False
+        return True
+
+    def unknown_column(self, before: str, query: Node, after: str) -> Node | None:
+        """None if `before (query) after` binds. Otherwise the column that DuckDB objects to, or else the query."""
+        marked = query.copy()
+        for number, node in enumerate(marked.find_all(exp.Column)):
+            node.comments = [f"@{number}"]
+        sql = f"DESCRIBE {before} ({text(marked, comments=True)}) {after}"
+        try:
+            self.connection.execute(sql)
+        except duckdb.Error as error:
+            rest = _from_position(sql, error)
+            if (mark := MARK.search(rest)) is None:
+                return query
+            found = list(query.find_all(exp.Column))[int(mark[1])]
+            return found if rest.startswith(text(found)) else query
+        return None
 
     def value(self, sql: str) -> Any:
         return self.connection.execute(f"SELECT {sql}").fetchall()[0][0]
@@ -97,6 +121,10 @@ class Binder:
         except duckdb.Error:
             return None
         return None if length is None else int(length)
+
+
+def _from_position(sql: str, error: duckdb.Error) -> str:
+    return sql.encode()[int(details(error).get("position", 0)) :].decode(errors="ignore")
 
 
 @cache

@@ -4,16 +4,19 @@ positions, USING and ALL are written out. DuckDB has checked the query before, s
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 
 import duckdb
 from sqlglot import exp
 
 from rainband.sql.planning.binder import Binder, aggregates_in, is_aggregate
+from rainband.sql.planning.outer import Correlated
 from rainband.sql.planning.variables import hide_variables
-from rainband.sql.syntax import NeedsAllRows, Node, at, column, conjuncts, spelling, text, unique, unwrapped
+from rainband.sql.syntax import NeedsAllRows, Node, at, column, columns_in, conjuncts, spelling, text, unique, unwrapped
 
+QUERIES = (exp.Select, exp.SetOperation)
 GROUPING_SETS = (exp.Rollup, exp.Cube, exp.GroupingSets, exp.Tuple)
 
 
@@ -21,8 +24,8 @@ GROUPING_SETS = (exp.Rollup, exp.Cube, exp.GroupingSets, exp.Tuple)
 class Item:
     """A table or subquery in FROM. `names` maps its columns to their names in the clauses.
 
-    `kind` is the join with the items before it, such as "LEFT". A lateral item uses their columns. If one side
-    `is_single`, it has one row at most, and the join needs no key.
+    `kind` is the join with the items before it, such as "LEFT". A lateral item uses their columns, and is
+    `correlated` if it also reads a table. If one side `is_single`, it has one row at most.
     """
 
     node: Node
@@ -31,6 +34,7 @@ class Item:
     kind: str = "INNER"
     on: list[Node] = field(default_factory=list)
     is_single: bool = False
+    correlated: Correlated | None = None
 
     @property
     def is_in_subquery(self) -> bool:
@@ -81,21 +85,37 @@ class Clauses:
         """The expressions that are computed after grouping."""
         return [*self.values, *self.having, *self.qualify, *self.order]
 
+    @property
+    def needed(self) -> set[str]:
+        """The columns that are still in use after FROM."""
+        return columns_in(*self.results, *self.where, *(self.groups or ()))
+
     def substitute(self, computed: dict[Node, str]) -> None:
         """From now on, these parts of the `results` are columns."""
         for nodes in (self.values, self.having, self.qualify, self.order):
             nodes[:] = [substituted(node, computed) for node in nodes]
 
+    def substitute_everywhere(self, computed: dict[Node, str]) -> None:
+        """The same in WHERE and GROUP BY too."""
+        self.substitute(computed)
+        for nodes in (self.where, self.groups or []):
+            nodes[:] = [substituted(node, computed) for node in nodes]
+
+    def _item(self, node: Node) -> tuple[Item, Iterable[str]]:
+        """With the names of its columns."""
+        with suppress(duckdb.Error):
+            return Item(node, {}), self.binder.columns(f"SELECT * FROM {text(node)}")
+        if not node.alias:
+            node.set("alias", exp.TableAlias(this=exp.to_identifier(f"__item{len(self.items)}")))
+        before = " ".join(map(text, [self.node.args["from_"], *self.node.args["joins"][: len(self.items)]]))
+        own = self.binder.columns(f"SELECT {text(node.args['alias'].this)}.* {before}")
+        if found := node.meta.get("correlated"):
+            outer = {name: self._resolved(value) for name, value in found.outer.items()}
+            return Item(node, {}, is_lateral=True, correlated=replace(found, outer=outer)), own
+        return Item(self._resolved(node), {}, is_lateral=True), own
+
     def _add(self, node: Node, join: exp.Join | None) -> None:
-        item = Item(node, {})
-        try:
-            own = self.binder.columns(f"SELECT * FROM {text(node)}")
-        except duckdb.Error:
-            if not node.alias:
-                node.set("alias", exp.TableAlias(this=exp.to_identifier(f"__item{len(self.items)}")))
-            before = " ".join(map(text, [self.node.args["from_"], *self.node.args["joins"][: len(self.items)]]))
-            own = self.binder.columns(f"SELECT {text(node.args['alias'].this)}.* {before}")
-            item = Item(self._resolved(node), {}, is_lateral=True)
+        item, own = self._item(node)
         self.items.append(item)
         for name in own:
             item.names[name] = unique(name, [taken for other in self.items for taken in other.names.values()])
@@ -232,6 +252,35 @@ class Clauses:
 
     def _is_grouped(self, value: Node) -> bool:
         return self.groups is None or value in keys_in(self.groups)
+
+
+def own_parts(select: exp.Select) -> Iterator[Node]:
+    """The nodes of its expressions, down to subqueries. The items of FROM are not among them."""
+
+    def is_item(node: Node) -> bool:
+        return node.arg_key == "this" and isinstance(node.parent, exp.From | exp.Join)
+
+    for clause in select.iter_expressions():
+        yield from clause.walk(prune=lambda node: is_item(node) or isinstance(node, QUERIES))
+
+
+def move_to_where(select: exp.Select, is_wanted: Callable[[Node], bool]) -> None:
+    """Move the wanted conditions of inner joins into WHERE, unless a later join could give them another meaning."""
+    joins = select.args.get("joins") or []
+    for place, join in enumerate(joins):
+        later, conditions = joins[place + 1 :], conjuncts(join.args.get("on"))
+        if join.side or join.method or join.kind not in ("", "INNER"):
+            continue
+        if any(other.side in ("RIGHT", "FULL") or other.method for other in later):
+            continue
+        moved = [one for one in conditions if is_wanted(one) and not (later and _has_bare_names(one))]
+        if moved:
+            join.set("on", exp.and_(*[one for one in conditions if one not in moved] or [exp.true()]))
+            select.where(*moved, copy=False)
+
+
+def _has_bare_names(condition: Node) -> bool:
+    return any(not name.table and not name.name.startswith("__") for name in condition.find_all(exp.Column))
 
 
 def keys_in(groups: list[Node]) -> list[Node]:

@@ -18,7 +18,7 @@ from rainband.sql.planning.clauses import GROUPING_SETS, keys_in, substituted
 from rainband.sql.planning.relations import Relation, Running, Schedule, compacting, released, staged
 from rainband.sql.planning.times import Time, after_waiting
 from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, ends_of_local, group_text
-from rainband.sql.syntax import Node, function_name, label, listed, quote, text, verbatim
+from rainband.sql.syntax import Node, column, function_name, label, listed, quote, text, verbatim
 from rainband.sql.types import is_number, is_plain, is_time
 
 MERGED_BY = {"count": "sum", "sum": "sum", "min": "min", "max": "max"}
@@ -187,6 +187,11 @@ class Grouping:
         keys = [name for key, name in self.computed.items() if name in self.keys and key.find(exp.Column)]
         running = Running(frozenset(keys), frozenset(self.calls))
         return replace(self._staged(holding, Schedule(), {}), running=running)
+
+
+def distinct(rows: Relation, as_totals: bool) -> Relation:
+    values = {name: column(name) for name in rows.columns}
+    return Grouping(rows, list(values.values()), []).result(as_totals).select(values)
 
 
 def _in_every_set(group: Node) -> list[Node]:

@@ -143,7 +143,7 @@ def _reads_order(call: Node) -> bool:
 def in_order(rows: Relation, order: list[Node], query: Node) -> Relation:
     """The rows sorted by `order`, within the LIMIT and OFFSET of `query`."""
     limit, offset = query.args.get("limit"), query.args.get("offset")
-    if order and not rows.ends and (counts := _counts(limit, offset)):
+    if order and not rows.ends and (counts := limit_counts(limit, offset)):
         rows.now.check_not_compared()
         ordered = exp.Order(expressions=[one.copy() for one in order])
         call = exp.Window(this=exp.Anonymous(this="row_number"), order=ordered, over="OVER")
@@ -161,7 +161,7 @@ def in_order(rows: Relation, order: list[Node], query: Node) -> Relation:
     return staged(holding, [rows.scheduled(Schedule(), rows.columns)], [rows], {})
 
 
-def _counts(limit: Node | None, offset: Node | None) -> tuple[int, int] | None:
+def limit_counts(limit: Node | None, offset: Node | None) -> tuple[int, int] | None:
     """The numbers in LIMIT or FETCH and in OFFSET, if they are plain."""
     options = limit and limit.args.get("limit_options")
     if limit is None or (options and options.args.get("percent")):

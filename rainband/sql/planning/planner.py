@@ -6,7 +6,7 @@ it was written.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -15,24 +15,37 @@ from sqlglot import exp
 
 from rainband.sql.database import reason
 from rainband.sql.plan import TIME, Columns, Holding, Side, Static, Table
+from rainband.sql.planning.aging import aged, comparisons_in, joined_as_they_age
 from rainband.sql.planning.arguments import Arguments
 from rainband.sql.planning.binder import Binder, aggregates_in
-from rainband.sql.planning.clauses import Clauses, Item, keys_in, name_positions_in_sets
+from rainband.sql.planning.catalog import Catalog, as_item, as_query
+from rainband.sql.planning.clauses import (
+    QUERIES,
+    Clauses,
+    Item,
+    keys_in,
+    own_parts,
+)
+from rainband.sql.planning.correlated import Correlations
+from rainband.sql.planning.decorrelation import repeats_or_ranks
 from rainband.sql.planning.expansion import window_of
-from rainband.sql.planning.grouping import Grouping
+from rainband.sql.planning.flattening import Flattening
+from rainband.sql.planning.grouping import Grouping, distinct
 from rainband.sql.planning.joins import joined, key_check
 from rainband.sql.planning.keyed import current_rows, versions, versions_where
-from rainband.sql.planning.lookups import looked_up, read_whole
+from rainband.sql.planning.lookups import RANDOM_CALL, looked_up
 from rainband.sql.planning.ordering import check_unordered, drop_sorting, in_order, only_sorts, with_window_functions
-from rainband.sql.planning.ranking import limit_ranks
+from rainband.sql.planning.outer import Correlated
 from rainband.sql.planning.relations import Relation, Schedule, released, staged, union
 from rainband.sql.planning.subqueries import USE_JOIN, Subqueries, has_one_row_at_most, in_order_of_keys, where_in
 from rainband.sql.planning.times import Time
+from rainband.sql.planning.volatility import has_now
 from rainband.sql.planning.waiting import joined_as_of, joins_beside_key
 from rainband.sql.planning.windows import BOUNDS, STOP, Window, bounds_behind, in_a_window, with_sessions, with_windows
 from rainband.sql.syntax import (
     NeedsAllRows,
     NeedsChanges,
+    NeedsClock,
     Node,
     QueryRefused,
     all_of,
@@ -40,17 +53,13 @@ from rainband.sql.syntax import (
     cast,
     column,
     columns_in,
-    conjuncts,
     function_name,
     listed,
-    quote,
     spelling,
     text,
-    unwrapped,
     verbatim,
 )
 
-QUERIES = (exp.Select, exp.SetOperation)
 ROW_BY_ROW = {"expressions", "from_", "where"}
 BY_BATCH = ("INNER", "LEFT", "SEMI", "ANTI", "ASOF", "ASOF LEFT")  # joins that need all rows of their right side only
 
@@ -65,30 +74,39 @@ class Planner:
         self.as_totals = as_totals
         self.current: dict[Table, Relation] = {}  # so that a table that changes is kept once
         self.binder = binder
-        self.tables = tables
+        self.catalog = Catalog(binder, tables, statics)
+        self.tables = self.catalog.tables
         self.statics = statics
         self.known: dict[str, Relation] = {}  # so that a query that occurs twice has its state once
         self.has_groups = False  # if so, a SESSION in a subquery may be meant per group
+        self.ages = False  # if not, now() is the time at which a row passes
+        self.flattening = Flattening(self.catalog)
+        self.correlations = Correlations(self.catalog, self._join, self._domain)
 
     def plan_statement(self, query: Node) -> Relation:
-        """The rows of a whole query. Raises QueryRefused."""
-        self._check_uncorrelated(query)
+        """The rows of a whole query. Raises QueryRefused.
+
+        Rows age out only in a query that has no meaning otherwise, so that all others still append.
+        """
         query = query.copy()
         for part in list(query.find_all(*QUERIES, exp.Subquery)):
-            if only_sorts(part) and not self._ends(part):
+            if only_sorts(part) and not self.catalog.ends(part):
                 drop_sorting(part)
         self.has_groups = bool(query.find(exp.Group, exp.Window, exp.Distinct, exp.Join))
+        with suppress(NeedsClock):
+            return self.plan(query)
+        self.ages, self.known = True, {}
         return self.plan(query)
 
     def plan(self, node: Node) -> Relation:
         """The rows of a query, or of an item of FROM. Raises QueryRefused."""
-        sql = _as_query(node)
+        sql = as_query(node)
         if sql not in self.known:
             columns = self.binder.columns(sql)
             try:
                 rows = self._in_steps(node.copy(), columns)
             except NeedsAllRows:
-                if not self._ends(node):
+                if not self.catalog.ends(node):
                     raise
                 rows = self._at_the_end(node.copy())
             self.known[sql] = rows.renamed(columns)
@@ -101,8 +119,10 @@ class Planner:
         return rows
 
     def _in_steps(self, node: Node, columns: Columns) -> Relation:
-        if self._is_static(node) and all(table.is_database for table in self._tables_in(node)):
-            return Relation.of(self.binder, None, {}, ends=True).wrapped("SELECT * FROM", f", {self._static(node)}")
+        if self.catalog.is_static(node) and all(table.is_database for table in self.catalog.tables_in(node)):
+            return Relation.of(self.binder, None, {}, ends=True).wrapped(
+                "SELECT * FROM", f", {self.catalog.static(node)}"
+            )
         if isinstance(node, exp.Pivot) or node.args.get("pivots") or node.args.get("sample"):
             fix = "Use aggregates with FILTER, UNNEST, or WHERE random() < 0.1"
             raise NeedsAllRows(at(node, "PIVOT, UNPIVOT and SAMPLE need finite input"), fix)
@@ -114,7 +134,7 @@ class Planner:
                 raise NeedsAllRows(at(node, problem), "Compute its expressions in a subquery first") from None
         if any(node.args.get(clause) for clause in ("order", "limit", "offset")):
             clauses = {clause: node.args.pop(clause, None) for clause in ("order", "limit", "offset")}
-            if clauses["order"] and clauses["limit"] and not self._ends(node):
+            if clauses["order"] and clauses["limit"] and not self.catalog.ends(node):
                 return self.plan(exp.Select(expressions=[exp.Star()], **clauses).from_(exp.Subquery(this=node)))
             check_unordered(exp.Select(**clauses), self._final(node))
             raise NeedsAllRows(at(node, "this query sorts all rows"))
@@ -148,7 +168,7 @@ class Planner:
             rows = _by_counts(
                 left, right, "__left - __right" if isinstance(node, exp.Except) else "least(__left, __right)"
             )
-        return _distinct(rows, self.as_totals) if node.args.get("distinct") else rows
+        return distinct(rows, self.as_totals) if node.args.get("distinct") else rows
 
     def _select(self, select: exp.Select, columns: Columns) -> Relation:
         if windowed := window_of(select):
@@ -160,56 +180,91 @@ class Planner:
                 fix = "Put SESSION first in the FROM of a query with GROUP BY or PARTITION BY key, window_end"
                 raise QueryRefused(at(window.time, "sessions are per group, but there is none here"), fix)
             return with_sessions(rows, window, {}, set(rows.columns))
-        if select.args.get("from_"):
-            if not self._ends(select):
-                limit_ranks(select, self.binder)
-                name_positions_in_sets(select)
-                self._open_brackets(select)
-            self._join_subqueries(select)
-        subqueries = self._replace_subqueries(select)
-        if subqueries.values and not select.args.get("from_"):
-            select.from_("(SELECT 1) AS __one", copy=False)
-        if not select.args.get("from_") or any(_matches_columns(part) for part in _own_parts(select)):
+        subqueries = Subqueries(self._final, self.binder, self.correlations)
+        self.flattening.flatten(select, subqueries)
+        if not select.args.get("from_") or any(_matches_columns(part) for part in own_parts(select)):
             raise NeedsAllRows(at(select, "patterns of columns need finite input"), "Name the columns")
-        if collated := next(filter(_collates_rows, _own_parts(select)), None):
+        if collated := next(filter(_collates_rows, own_parts(select)), None):
             raise NeedsAllRows(at(collated, "COLLATE needs finite input here"), "Use lower() or strip_accents()")
         clauses = Clauses(select, self.binder)
         rows = self._grouped(clauses, subqueries)
-        rows = subqueries.joined_to(rows, clauses, clauses.results)
-        if select.args.get("distinct") and not (clauses.is_distinct or rows.ends or select.args.get("limit")):
-            clauses.order = []  # it has chosen the row for DISTINCT ON, and an endless result has no order
-            select.set("order", None)
-        if select.args.get("distinct") and not clauses.is_distinct and _unnests_list(rows, clauses.values):
-            raise NeedsAllRows(at(select, "DISTINCT ON cannot be combined with UNNEST"), "Move one into a subquery")
-        is_plain = not any(_repeats_or_ranks(value) for value in clauses.values)
+        rows = subqueries.joined_to(rows, clauses, lambda: clauses.results)
+        _check_distinct_on(rows, clauses)
+        is_plain = not any(repeats_or_ranks(value) for value in clauses.values)
         if rows.running and (clauses.having or clauses.qualify or clauses.is_distinct or not is_plain):
             raise NeedsChanges
-        rows = with_window_functions(rows.where(clauses.having), clauses)
-        return _projected(rows.where(clauses.qualify), clauses, columns, self.as_totals)
+        rows = self._where(rows, clauses.having)
+        calls = [call for node in clauses.results for call in node.find_all(exp.Window)]
+        rows = with_window_functions(self._with_ages(rows, clauses, calls), clauses)
+        rows = self._with_ages(self._where(rows, clauses.qualify), clauses, [*clauses.values, *clauses.order])
+        return _projected(rows, clauses, columns, self.as_totals)
 
     def _grouped(self, clauses: Clauses, subqueries: Subqueries) -> Relation:
         """FROM, WHERE and GROUP BY."""
         if clauses.groups is None:
-            return _filtered(self._ungrouped(clauses), clauses, subqueries)
+            return self._filtered(self._ungrouped(clauses), clauses, subqueries)
         if (group := clauses.node.args.get("group")) and group.args.get("all"):
             if columns_in(*clauses.groups) <= subqueries.values.keys():
                 # These are constants, so there is one group, even without rows.
                 clauses.groups = []
-        groups, calls, window = clauses.groups, aggregates_in(*clauses.results), _deferred_window(clauses)
-        if window and window.kind == "hop" and (subqueries.values or self._has_changing_windows(clauses)):
-            window = None  # rows that can be deleted share no panes
-        rows = self._from(clauses, window)
-        if window and window.kind == "session":
-            rows = _in_sessions(rows, window, clauses, keys_in(groups))
-            # Sessions of one group are a gap apart, so either bound tells them apart. But only the end is ever due.
-            apart = dict.fromkeys(BOUNDS, Time(grain=window.size, window=str(window)))
-            groups = [*groups, column(STOP)] if any(bounds_behind(group, apart) for group in groups) else groups
-        rows = subqueries.joined_to(_filtered(rows, clauses, subqueries), clauses, [*groups, *calls])
-        if self._has_changing_windows(clauses) and (bounds := sorted(columns_in(*groups) & set(BOUNDS))):
+        rows, panes = self._to_group(clauses, subqueries)
+
+        def arguments() -> list[Node]:
+            return [*(clauses.groups or ()), *aggregates_in(*clauses.results)]
+
+        rows = subqueries.joined_to(self._filtered(rows, clauses, subqueries), clauses, arguments)
+        rows = self._with_ages(rows, clauses, arguments())
+        if self._has_changing_windows(clauses) and (bounds := sorted(columns_in(*clauses.groups) & set(BOUNDS))):
             rows = in_a_window(rows, bounds[0]) if all(item.kind in BY_BATCH for item in clauses.items) else rows
-        grouping = Grouping(rows, groups, calls, window if window and window.kind == "hop" else None)
+        grouping = Grouping(rows, clauses.groups, aggregates_in(*clauses.results), panes)
         rows = grouping.result(self.as_totals)
         clauses.substitute(grouping.computed)
+        return rows
+
+    def _to_group(self, clauses: Clauses, subqueries: Subqueries) -> tuple[Relation, Window | None]:
+        """FROM with its sessions, or without the hopping windows that GROUP BY makes of panes."""
+        window, groups = _deferred_window(clauses), clauses.groups or []
+        if window is None:
+            return self._from(clauses), None
+        if window.kind == "hop":  # rows that can be deleted share no panes
+            panes = None if subqueries.names or self.ages or self._has_changing_windows(clauses) else window
+            return self._from(clauses, panes), panes
+        rows = self._in_sessions(self._from(clauses, window), window, clauses, keys_in(groups))
+        # Sessions of one group are a gap apart, so either bound tells them apart. But only the end is ever due.
+        apart = dict.fromkeys(BOUNDS, Time(grain=window.size, window=str(window)))
+        if any(bounds_behind(group, apart) for group in groups):
+            groups.append(column(STOP))
+        return rows, None
+
+    def _in_sessions(self, rows: Relation, window: Window, clauses: Clauses, groups: list[Node]) -> Relation:
+        """Rows that WHERE drops do not extend a session, unless it asks for the session's bounds."""
+        early = [condition for condition in clauses.where if columns_in(condition).isdisjoint(BOUNDS)]
+        clauses.where = [condition for condition in clauses.where if condition not in early]
+        keys = Arguments(rows.columns)
+        names = sorted([keys.add(key) for key in groups if columns_in(key).isdisjoint(BOUNDS)])
+        needed = columns_in(*groups, *clauses.where, *clauses.results)
+        return with_sessions(self._where(rows, early), window, {name: keys.values[name] for name in names}, needed)
+
+    def _filtered(self, rows: Relation, clauses: Clauses, subqueries: Subqueries) -> Relation:
+        """WHERE. The conditions without a subquery come first, so that its join keeps fewer rows."""
+        later = [part for part in clauses.where if not subqueries.names.isdisjoint(columns_in(part))]
+        rows, clauses.where = self._where(rows, [part for part in clauses.where if part not in later]), later
+        rows = subqueries.joined_to(subqueries.filtered(rows, clauses), clauses, lambda: clauses.where)
+        rows, clauses.where = self._where(rows, clauses.where), []
+        return rows
+
+    def _where(self, rows: Relation, conditions: list[Node]) -> Relation:
+        timed = list(filter(has_now, conditions)) if self.ages and not rows.ends else []
+        rows = rows.where([condition for condition in conditions if condition not in timed])
+        return aged(rows, timed)[0] if timed else rows
+
+    def _with_ages(self, rows: Relation, clauses: Clauses, values: Sequence[Node]) -> Relation:
+        """Comparisons with the current time in these values become columns, which change when time passes."""
+        tests = [test for test in comparisons_in(values) if not test.find(exp.Window)]
+        if not tests or not self.ages or rows.ends:
+            return rows
+        rows, names = aged(rows, [], tests)
+        clauses.substitute_everywhere(names)
         return rows
 
     def _has_changing_windows(self, clauses: Clauses) -> bool:
@@ -225,39 +280,50 @@ class Planner:
             partitions = {frozenset(clauses.values)}
         if window is None or len(partitions) != 1:
             return self._from(clauses)
-        return _in_sessions(self._from(clauses, window), window, clauses, sorted(partitions.pop(), key=text))
+        return self._in_sessions(self._from(clauses, window), window, clauses, sorted(partitions.pop(), key=text))
 
     def _from(self, clauses: Clauses, deferred: Window | None = None) -> Relation:
         """The joined items, the first one without its `deferred` window. Conditions of WHERE move into inner joins."""
         first, *others = items = self._stream_first(clauses.items)
-        if not all(self._ends(item.node) for item in items):
-            first, *others = in_order_of_keys(clauses, items, self._is_static)
+        if not all(self.catalog.ends(item.node) for item in items):
+            first, *others = in_order_of_keys(clauses, items, self.catalog.is_static)
         if deferred and (windowed := window_of(first.node)):
             rows = self._final(windowed[1])
         else:
             only_projects = not others and not clauses.where and clauses.groups is None
             rows = (self.plan if only_projects else self._final)(first.node).renamed(first.names.values())
         for place, item in enumerate(others):
-            later, names = others[place + 1 :], list(item.names.values())
-            if item.is_lateral:
-                rows = _beside(rows, item, f"LATERAL ({_as_query(item.node)})")
-            elif item.kind in BY_BATCH and self._is_static(item.node) and self._is_joined_in_place(rows, item):
+            later = others[place + 1 :]
+            if item.is_lateral and not item.correlated:
+                rows = self._beside(rows, item, f"LATERAL ({as_query(item.node)})")
+            elif item.correlated and self.catalog.is_in_memory(item.node):
+                query, names = self.catalog.with_statics(item.correlated.query), [*rows.columns, *item.names.values()]
+                rows = rows.keep(rows.columns, item.correlated.outer)
+                rows = self._beside(rows, item, f"LATERAL ({text(query)})").keep(names)
+            elif not item.correlated and self._is_joined_in_place(rows, item):
                 rows = self._with_static(rows, item, [*item.on, *(clauses.where if item.kind == "INNER" else ())])
             else:
-                if item.kind == "INNER" and all(other.kind in BY_BATCH for other in later):
-                    item.on += [part for part in clauses.where if columns_in(part) <= {*rows.columns, *names}]
-                    clauses.where = [part for part in clauses.where if part not in item.on]
-                uses = [
-                    *clauses.results,
-                    *clauses.where,
-                    *(clauses.groups or ()),
-                    *([deferred.time] if deferred else ()),
-                ]
-                uses += [part for other in later for part in [*other.on, *[other.node] * other.is_lateral]]
+                _take_conditions(item, clauses, rows, later)
+                needed = clauses.needed | columns_in(*_used_by(later), *([deferred.time] if deferred else ()))
                 before = [one.node for one in (first, *others[:place])]
                 item.is_single = has_one_row_at_most(item.node) or all(map(has_one_row_at_most, before))
-                rows = self._joined(rows, item, columns_in(*uses))
+                if item.correlated:
+                    rows = self.correlations.joined(rows, item.correlated, item, needed)
+                else:
+                    rows = self._joined(rows, item, needed)
         return rows
+
+    def _join(self, rows: Relation, item: Item, needed: set[str]) -> Relation:
+        """For an item that stands for a correlated subquery."""
+        if self._is_joined_in_place(rows, item):
+            return self._with_static(rows, item, item.on)
+        return self._joined(rows, item, needed)
+
+    def _beside(self, rows: Relation, item: Item, source: str) -> Relation:
+        """A join that needs no state."""
+        timed = list(filter(has_now, item.on)) if self.ages and item.kind == "INNER" else []
+        on = [condition for condition in item.on if condition not in timed]
+        return self._where(_beside(rows, replace(item, on=on), source), timed)
 
     def _joined(self, left: Relation, item: Item, needed: set[str]) -> Relation:
         if item.kind.startswith("ASOF") and (right := self._versions(item.node.copy())):
@@ -268,7 +334,8 @@ class Planner:
         if item.is_in_subquery:
             return where_in(left, right, item, needed)
         is_temporal = item.kind.startswith("ASOF") and not (left.ends and right.ends)
-        return (joined_as_of if is_temporal else joined)(left, right, item, needed)
+        join = joined_as_of if is_temporal else joined_as_they_age if self.ages else joined
+        return join(left, right, item, needed)
 
     def _versions(self, node: Node, whole_deletions: bool = False) -> Relation | None:
         """Those of a table with a key, also through views that only filter and compute. None for anything else."""
@@ -278,145 +345,67 @@ class Planner:
             table = self.tables.get(node.name)
             is_versioned = table and table.replaces and (table.times or not table.ends)
             return versions(self.binder, table, whole_deletions) if table and is_versioned else None
-        select = node.this if isinstance(node, exp.Subquery) and not self._ends(node) else None
+        select = node.this if isinstance(node, exp.Subquery) and not self.catalog.ends(node) else None
         if not isinstance(select, exp.Select) or any(select.args[key] for key in select.args.keys() - ROW_BY_ROW):
             return None
-        if any(isinstance(part, QUERIES) or _matches_columns(part) for part in _own_parts(select)):
+        if any(isinstance(part, QUERIES) or _matches_columns(part) for part in own_parts(select)):
             return None
         clauses = Clauses(select, self.binder)
-        if clauses.groups is not None or any(map(_repeats_or_ranks, clauses.values)):
+        if clauses.groups is not None or any(map(repeats_or_ranks, clauses.values)):
             return None
         (source,), values = clauses.items, {f"__{place}": value for place, value in enumerate(clauses.values)}
         rows = self._versions(source.node, whole_deletions)
         return rows and versions_where(rows.renamed(source.names.values()), clauses.where).select(values)
 
     def _with_static(self, rows: Relation, item: Item, conditions: list[Node]) -> Relation:
-        if table := self._looked_up(item.node):
+        if table := self.catalog.looked_up(item.node):
             static, source = looked_up(rows, item, conditions, table, f"__static{len(self.statics)}_")
             self.statics.append(static)
-            return _beside(rows, item, source)
-        name, names = self._static(item.node), list(item.names.values())
-        pairs = _beside(rows, replace(item, kind="INNER"), name)
+            return self._beside(rows, item, source)
+        name, names = self.catalog.static(item.node), list(item.names.values())
+        pairs = _beside(rows, replace(item, kind="INNER", on=[one for one in item.on if not has_now(one)]), name)
         if check := key_check(pairs, name, names, conditions):
             self.statics[-1] = replace(self.statics[-1], check=check, may_fail=True)
-        return _beside(rows, item, name)
+        return self._beside(rows, item, name)
 
     def _is_joined_in_place(self, rows: Relation, item: Item) -> bool:
-        """For a static item. If all waits for the end anyway, a subquery runs in steps instead."""
-        is_table = not isinstance(item.node, exp.Subquery) or self._looked_up(item.node) is not None
+        """Whether the item is static. But if all waits for the end anyway, a subquery runs in steps instead."""
+        if item.kind not in BY_BATCH or not self.catalog.is_static(item.node):
+            return False
+        is_table = not isinstance(item.node, exp.Subquery) or self.catalog.looked_up(item.node) is not None
         return not rows.ends or bool(rows.times) or is_table
 
     def _stream_first(self, items: list[Item]) -> list[Item]:
         """`table JOIN stream` as `stream JOIN table`."""
-        ranks = [bool(self._looked_up(item.node)) + 1 if self._is_static(item.node) else 0 for item in items]
+        ranks = [
+            bool(self.catalog.looked_up(item.node)) + 1 if self.catalog.is_static(item.node) else 0 for item in items
+        ]
         place = ranks.index(min(ranks))
         kinds = [item.kind for item in items[1 : place + 1]]
-        if (set(kinds) != {"INNER"} and kinds != ["RIGHT"]) or items[place - 1].is_lateral:
+        if (set(kinds) != {"INNER"} and kinds != ["RIGHT"]) or items[place - 1].is_lateral or items[place].correlated:
             return items
         *before, last, stream = items[: place + 1]
         last = replace(last, kind=stream.kind.replace("RIGHT", "LEFT"), on=[*last.on, *stream.on])
         return [stream, *before, last, *items[place + 1 :]]
 
-    def _open_brackets(self, select: exp.Select) -> None:
-        """A join in brackets becomes a subquery, which also has the columns of each table that `select` names."""
-        aliases = sorted({part.table.lower() for part in _own_parts(select) if isinstance(part, exp.Column)} - {""})
-        for node in [clause.this for clause in (select.args["from_"], *(select.args.get("joins") or ()))]:
-            first = node
-            while isinstance(first, exp.Subquery) and not any(map(first.args.get, ("joins", "pivots", "sample"))):
-                first = first.this
-            if isinstance(first, exp.Select) or not first.args.get("joins") or self._ends(node):
-                continue
-            name, first = None if first is node else node.args.get("alias"), first.copy()
-            inner, qualified = exp.Select(joins=first.args.pop("joins")).from_(first), dict[str, tuple[str, str]]()
-            for alias in () if name else aliases:
-                with suppress(duckdb.Error):  # a table outside of the brackets
-                    own = self.binder.columns(text(inner.select(verbatim(f"{quote(alias)}.*"))))
-                    qualified |= {f"__{alias}.{one}": (alias, one) for one in own}
-            more = [exp.column(one, alias, quoted=True).as_(flat, True) for flat, (alias, one) in qualified.items()]
-            node.replace(exp.Subquery(this=inner.select("*", *more), alias=name)).meta["qualified"] = qualified
-
-    def _join_subqueries(self, select: exp.Select) -> None:
-        """`WHERE value IN (a query over a stream, or over a table with cache_s)` is a semi join.
-
-        NOT IN for several values is an anti join. `Subqueries` has the other forms.
-        """
-        where = select.args.get("where")
-        for number, whole in enumerate(conjuncts(where and where.this)):
-            test = unwrapped(whole.this) if isinstance(whole, exp.Not) else whole
-            query = test.args.get("query") if isinstance(test, exp.In) else None
-            if not query or not self._is_static(test.this):
-                continue
-            if (self._is_static(query) or self._ends(select)) and not (test is whole and self._looked_up(query)):
-                continue
-            count = len(self.binder.columns(text(query)))
-            values = unwrapped(test.this).expressions if count > 1 else [test.this]
-            if len(values) == count and (test is whole or count > 1):
-                names = [exp.to_identifier(f"__in{number}_{place}") for place in range(len(values))]
-                on = exp.and_(
-                    *[exp.paren(value).eq(column(name.name)) for value, name in zip(values, names, strict=True)]
-                )
-                query.set("alias", exp.TableAlias(this=exp.to_identifier(f"__in{number}"), columns=names))
-                query.meta["is_in_subquery"] = True
-                whole.replace(exp.true())
-                select.append("joins", exp.Join(this=query, kind="SEMI" if test is whole else "ANTI", on=on))
-
-    def _replace_subqueries(self, select: exp.Select) -> Subqueries:
-        """Subqueries in expressions become static tables, or over an endless stream columns that are joined later."""
-        subqueries = Subqueries(self._final, self.binder)
-        found = [part for part in _own_parts(select) if isinstance(part, QUERIES) and self._tables_in(part)]
-        ends = self._ends(select)
-        for query in sorted(found, key=lambda part: -part.depth):  # the left side of an IN before that IN
-            if self._is_static(query):
-                query.replace(exp.select(verbatim("*")).from_(self._static(query)))
-            elif ends or query.find_ancestor(exp.Join, exp.Select) is not select:
-                raise NeedsAllRows(at(query, "a subquery in ON cannot read an endless stream"), USE_JOIN)
-            else:
-                subqueries.replace(query)
-        return subqueries
-
-    def _check_uncorrelated(self, query: Node) -> None:
-        """Raises QueryRefused if a subquery that reads a table uses columns of the query around it."""
-        for part in query.find_all(*QUERIES):
-            try:
-                if self._tables_in(part):
-                    self.binder.columns(text(part))
-            except duckdb.Error:
-                top = ". For the top n of each key, write QUALIFY row_number() OVER (PARTITION BY k ORDER BY ...) <= n"
-                fix = USE_JOIN + top * bool(part.args.get("limit"))
-                raise QueryRefused(at(part, "correlated subqueries are not supported"), fix) from None
-
-    def _tables_in(self, node: Node) -> list[Table]:
-        names = dict.fromkeys([table.name for table in node.find_all(exp.Table)])
-        return [self.tables[name] for name in names if name in self.tables]
-
-    def _ends(self, node: Node) -> bool:
-        return all(table.ends for table in self._tables_in(node))
-
-    def _is_static(self, node: Node) -> bool:
-        has_windows = any(window_of(query) for query in node.find_all(exp.Select))
-        tables = self._tables_in(node)
-        if has_windows or (len(tables) > 1 and any(table.is_looked_up for table in tables)):
-            return False
-        return all(table.is_database or (table.ends and not table.times and not table.changes) for table in tables)
-
-    def _looked_up(self, node: Node) -> Table | None:
-        """The table with cache_s, if that is all that the node reads."""
-        tables = self._tables_in(node)
-        return tables[0] if len(tables) == 1 and tables[0].is_looked_up else None
-
-    def _static(self, node: Node) -> str:
-        if table := self._looked_up(node):
-            raise read_whole(node.find(exp.Table) or node, table)
-        tables = tuple(self._tables_in(node))
-        may_fail = any(table.is_database or not isinstance(node, exp.Table) for table in tables)
-        static = Static(f"__static{len(self.statics)}_", _as_query(node), tables, may_fail=may_fail)
-        self.statics.append(static)
-        self.binder.declare(static.name, self.binder.columns(static.sql))
-        return static.name
+    def _domain(self, values: Relation, found: Correlated) -> Node:
+        """A table with the distinct ones of these outer values. Raises QueryRefused."""
+        sql = " ".join([branch.sql for branch in values.branches])
+        is_asked = any(static.lookup and static.name in sql for static in self.statics)
+        if is_asked or RANDOM_CALL.search(sql) or values.now.columns or values.now.compared:
+            problem = (
+                "the outer rows of this subquery are computed twice, so they cannot use now(), random() or a lookup"
+            )
+            raise QueryRefused(at(found.query, problem), "Use these only on the result of the query that has it")
+        rows, name = distinct(replace(values, times={}), as_totals=False), f"__domain{found.number}"
+        self.tables[name] = Table(name, dict(rows.columns), ends=rows.ends, replaces=True)  # so it is not static
+        self.current[self.tables[name]] = rows
+        self.binder.declare(name, rows.columns)
+        return exp.to_table(name)
 
     def _at_the_end(self, node: Node) -> Relation:
         """Keep all rows that the query reads, and run it over them as it is."""
-        query = node if isinstance(node, QUERIES) else exp.select("*").from_(_as_item(node), copy=False)
+        query = node if isinstance(node, QUERIES) else exp.select("*").from_(as_item(node), copy=False)
         sides: list[Relation] = []
         while part := next(self._sources(query), None):
             rows = self._final(exp.Table(this=part.this.copy()) if isinstance(part, exp.Table) else part)
@@ -435,12 +424,13 @@ class Planner:
         return staged(holding, inputs, sides, {})
 
     def _sources(self, query: Node) -> Iterator[Node]:
-        """The tables of `query`, and its subqueries that read one, the outermost first."""
+        """The tables of `query`, and its uncorrelated subqueries that read one, the outermost first."""
         for part in query.walk():
             if isinstance(part, exp.Table) and part.name in self.tables:
                 yield part
-            elif isinstance(part, QUERIES) and part is not query and self._tables_in(part):
-                yield part
+            elif isinstance(part, QUERIES) and part is not query and self.catalog.tables_in(part):
+                if self.binder.binds(text(part)):
+                    yield part
 
 
 def fitted(rows: Relation, columns: Columns, by_name: bool = False) -> Relation:
@@ -453,22 +443,30 @@ def fitted(rows: Relation, columns: Columns, by_name: bool = False) -> Relation:
     return rows.select(values)
 
 
-def _as_item(node: Node) -> Node:
-    return exp.Subquery(this=node) if isinstance(node, exp.Pivot) else node
+def _check_distinct_on(rows: Relation, clauses: Clauses) -> None:
+    """Raises NeedsAllRows."""
+    select = clauses.node
+    if not select.args.get("distinct") or clauses.is_distinct:
+        return
+    if _unnests_list(rows, clauses.values):
+        raise NeedsAllRows(at(select, "DISTINCT ON cannot be combined with UNNEST"), "Move one into a subquery")
+    if not rows.ends and not select.args.get("limit"):
+        clauses.order = []  # it has chosen the row, and an endless result has no order
+        select.set("order", None)
 
 
-def _as_query(node: Node) -> str:
-    return text(node) if isinstance(node, QUERIES) else f"SELECT * FROM {text(_as_item(node.copy()))}"
+def _take_conditions(item: Item, clauses: Clauses, rows: Relation, later: list[Item]) -> None:
+    """Those of WHERE that an inner join of the rows and the item can check."""
+    if item.kind == "INNER" and all(other.kind in BY_BATCH for other in later):
+        known = {*rows.columns, *item.names.values()}
+        item.on += [part for part in clauses.where if columns_in(part) <= known]
+        clauses.where = [part for part in clauses.where if part not in item.on]
 
 
-def _own_parts(select: exp.Select) -> Iterator[Node]:
-    """The nodes of its expressions, down to subqueries. The items of FROM are not among them."""
-
-    def is_item(node: Node) -> bool:
-        return node.arg_key == "this" and isinstance(node.parent, exp.From | exp.Join)
-
-    for clause in select.iter_expressions():
-        yield from clause.walk(prune=lambda node: is_item(node) or isinstance(node, QUERIES))
+def _used_by(items: list[Item]) -> Iterator[Node]:
+    for item in items:
+        yield from item.on
+        yield from item.correlated.outer.values() if item.correlated else [item.node] * item.is_lateral
 
 
 def _collates_rows(node: Node) -> bool:
@@ -484,21 +482,9 @@ def _matches_columns(node: Node) -> bool:
     return is_pattern or isinstance(node, exp.Columns | exp.PositionalColumn) or function_name(node) == "columns"
 
 
-def _repeats_or_ranks(value: Node) -> bool:
-    return any(isinstance(part, exp.Window) or function_name(part) == "unnest" for part in value.walk())
-
-
 def _unnests_list(rows: Relation, values: list[Node]) -> bool:
     calls = [part for value in values for part in value.walk() if function_name(part) == "unnest"]
     return any(rows.type_of(call.expressions[0]).endswith("]") for call in calls)
-
-
-def _filtered(rows: Relation, clauses: Clauses, subqueries: Subqueries) -> Relation:
-    """WHERE. The conditions without a subquery come first, so that its join keeps fewer rows."""
-    later = [part for part in clauses.where if not subqueries.values.keys().isdisjoint(columns_in(part))]
-    rows, clauses.where = rows.where([part for part in clauses.where if part not in later]), later
-    rows, clauses.where = subqueries.joined_to(rows, clauses, later).where(later), []
-    return rows
 
 
 def _beside(rows: Relation, item: Item, source: str) -> Relation:
@@ -517,21 +503,6 @@ def _deferred_window(clauses: Clauses) -> Window | None:
     used = columns_in(*others, *clauses.where, *aggregates_in(*clauses.results))
     shares_panes = len(clauses.items) == 1 and len(others) < len(groups) and used.isdisjoint(BOUNDS)
     return window if shares_panes or window.kind == "session" else None
-
-
-def _in_sessions(rows: Relation, window: Window, clauses: Clauses, groups: list[Node]) -> Relation:
-    """Rows that WHERE drops do not extend a session, unless it asks for the session's bounds."""
-    early = [condition for condition in clauses.where if columns_in(condition).isdisjoint(BOUNDS)]
-    clauses.where = [condition for condition in clauses.where if condition not in early]
-    keys = Arguments(rows.columns)
-    names = sorted([keys.add(key) for key in groups if columns_in(key).isdisjoint(BOUNDS)])
-    needed = columns_in(*groups, *clauses.where, *clauses.results)
-    return with_sessions(rows.where(early), window, {name: keys.values[name] for name in names}, needed)
-
-
-def _distinct(rows: Relation, as_totals: bool) -> Relation:
-    values = {name: column(name) for name in rows.columns}
-    return Grouping(rows, list(values.values()), []).result(as_totals).select(values)
 
 
 def _by_counts(left: Relation, right: Relation, copies: str) -> Relation:
@@ -561,5 +532,5 @@ def _projected(rows: Relation, clauses: Clauses, columns: Columns, as_totals: bo
     if clauses.is_distinct:
         if helpers:
             raise NeedsAllRows(at(clauses.node.args["order"], "ORDER BY needs finite input"), "Leave it out")
-        rows = _distinct(rows, as_totals)
+        rows = distinct(rows, as_totals)
     return in_order(rows, clauses.order, clauses.node).keep(rows.columns.keys() - set(helpers))

@@ -4,53 +4,110 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from sqlglot import exp
 
 from rainband.sql.planning.binder import Binder, aggregates_in
 from rainband.sql.planning.clauses import Clauses, Item
+from rainband.sql.planning.correlated import Correlations
+from rainband.sql.planning.decorrelation import summarised
 from rainband.sql.planning.joins import joined
+from rainband.sql.planning.ordering import limit_counts
+from rainband.sql.planning.outer import Correlated
 from rainband.sql.planning.relations import Relation, union
-from rainband.sql.syntax import NeedsAllRows, Node, at, column, columns_in, function_name, parse, text
+from rainband.sql.planning.volatility import has_now
+from rainband.sql.syntax import NeedsAllRows, Node, at, column, columns_in, function_name, parse, text, unwrapped
 
 USE_JOIN = "Write it as a JOIN, SEMI JOIN or ANTI JOIN"
 OPPOSITES: dict[type, type] = {exp.EQ: exp.NEQ, exp.LT: exp.GTE, exp.GT: exp.LTE}
 OPPOSITES |= {other: one for one, other in OPPOSITES.items()}
+CORRELATED = "__correlated"
+FOR_ANY = "CASE WHEN bool_or($x) THEN true WHEN count(*) = count($x) THEN false END"
+ONLY_ONE = "CASE WHEN count(*) > 1 THEN error('a subquery that stands for one value has several rows') ELSE min($x) END"
 
 
-class Subqueries:
-    """Those of one SELECT. A column takes the place of each, and is joined to the rows when it is first needed."""
+class Use(NamedTuple):
+    """How an expression, `node`, uses a subquery: by EXISTS, as one value, or to `compare` a value with any row.
 
-    def __init__(self, plan: Callable[[Node], Relation], binder: Binder) -> None:
-        self.plan = plan
-        self.binder = binder
-        self.values: dict[str, Node] = {}  # queries with one row at most, by their column
-        self.sets: dict[str, Node] = {}  # queries whose distinct values are compared with something
+    ALL holds unless the opposite holds for any row. So it `is_negated`.
+    """
 
-    def replace(self, query: Node) -> None:
+    node: Node
+    compare: type | None = None
+    is_negated: bool = False
+
+    @classmethod
+    def of(cls, query: Node) -> Use:
         """Raises NeedsAllRows for a form that no join stands for."""
         outer = query
         while isinstance(outer.parent, exp.Subquery | exp.Paren):
             outer = outer.parent
-        test, rows = outer.parent, _named(query)
-        is_set = outer.arg_key == "query" or isinstance(test, exp.Any | exp.All | exp.Array)
+        test = outer.parent
         if isinstance(test, exp.Exists):
-            test.replace(self._value(_select("count(*) > 0").from_(rows)))
-        elif is_set and len(self.binder.columns(text(query))) > 1:
+            return cls(test)
+        if isinstance(test, exp.In) and outer.arg_key == "query":
+            return cls(test, exp.EQ)
+        if isinstance(test, exp.Any | exp.All) and (whole := test.parent) and type(whole) in OPPOSITES:
+            is_all = isinstance(test, exp.All)
+            return cls(whole, OPPOSITES[type(whole)] if is_all else type(whole), is_all)
+        if isinstance(test, exp.Any | exp.All) or (isinstance(test, exp.Array) and outer is query):
+            fix = "Write EXISTS (SELECT ... WHERE ...), or for a list (SELECT list(x ORDER BY y) FROM ...)"
+            raise NeedsAllRows(at(query, "this form of subquery needs finite input"), fix)
+        return cls(outer)
+
+    @property
+    def is_test(self) -> bool:
+        return self.compare is not None or isinstance(self.node, exp.Exists)
+
+    def compared(self, value: Node, other: Node) -> Node:
+        assert self.compare
+        test: Node = self.compare(this=exp.paren(value), expression=other)
+        return test
+
+    def replace(self, value: Node) -> None:
+        self.node.replace(exp.paren(exp.not_(value)) if self.is_negated else value)
+
+
+class Subqueries:
+    """Those of one SELECT. A column takes the place of each, and is joined to the rows when it is first needed.
+
+    A correlated one is first a call of CORRELATED, with that column, its outer values, and what it is compared with.
+    So these are resolved and grouped like any other expression.
+    """
+
+    def __init__(self, plan: Callable[[Node], Relation], binder: Binder, correlations: Correlations) -> None:
+        self.plan = plan
+        self.binder = binder
+        self.correlations = correlations
+        self.values: dict[str, Node] = {}  # queries with one row at most, by their column
+        self.sets: dict[str, Node] = {}  # queries whose distinct values are compared with something
+        self.correlated: dict[str, tuple[Correlated, Use]] = {}
+
+    @property
+    def names(self) -> set[str]:
+        return {*self.values, *self.correlated}
+
+    def replace(self, query: Node) -> None:
+        """Raises NeedsAllRows for a form that no join stands for."""
+        use, rows = Use.of(query), _named(query)
+        if use.compare and len(self.binder.columns(text(query))) > 1:
             problem = "several columns of an endless stream cannot be compared here"
             raise NeedsAllRows(at(query, problem), "Write WHERE (a, b) [NOT] IN (SELECT ...), with no OR around it")
-        elif isinstance(test, exp.In) and is_set:
-            test.replace(self._any(test.this, exp.EQ, rows))
-        elif isinstance(test, exp.Any | exp.All) and (whole := test.parent) and type(whole) in OPPOSITES:
-            is_all = isinstance(test, exp.All)  # which holds unless the opposite holds for any row
-            found = self._any(whole.this, OPPOSITES[type(whole)] if is_all else type(whole), rows)
-            whole.replace(exp.paren(exp.not_(found)) if is_all else found)
-        elif has_one_row_at_most(query) and not is_set:
-            outer.replace(self._value(query.copy()))
+        if use.compare:
+            use.replace(self._any(use.node.this, use.compare, rows))
+        elif use.is_test:
+            use.replace(self._value(_select("count(*) > 0").from_(rows)))
         else:
-            problem = "this subquery over an endless stream may have several rows"
-            raise NeedsAllRows(at(query, problem), "Give it an aggregate or ORDER BY ... LIMIT 1, or write a JOIN")
+            use.replace(self._value(query.copy() if has_one_row_at_most(query) else _as_one_value(query)))
+
+    def replace_correlated(self, query: Node, found: Correlated) -> None:
+        """Raises NeedsAllRows for a form that no join stands for."""
+        use, name = Use.of(query), f"{CORRELATED}{found.number}"
+        compared = [use.node.this] if use.compare else []
+        self.correlated[name] = found, use
+        values = [value.copy() for value in found.outer.values()]
+        use.replace(exp.Anonymous(this=CORRELATED, expressions=[column(name), *values, *compared]))
 
     def _value(self, query: Node) -> Node:
         self.values[name := f"__subquery{len(self.values)}"] = query
@@ -70,9 +127,37 @@ class Subqueries:
         found = exp.case().when(holds, exp.true())
         return found.when(has_null.is_(exp.null()), exp.false()).when(is_unknown, exp.null()).else_(exp.false())
 
-    def joined_to(self, rows: Relation, clauses: Clauses, nodes: Sequence[Node]) -> Relation:
-        """The rows with the columns that `nodes` use. An equality in WHERE becomes the key of a join."""
-        needed = columns_in(*clauses.results, *clauses.where, *(clauses.groups or ()))
+    def filtered(self, rows: Relation, clauses: Clauses) -> Relation:
+        """Take those conditions out of WHERE that are just a correlated test. They are semi and anti joins."""
+        for condition in list(clauses.where):
+            call, is_negated = unwrapped(condition), False
+            while isinstance(call, exp.Not):
+                call, is_negated = unwrapped(call.this), not is_negated
+            if function_name(call) != CORRELATED or not self.names.isdisjoint(columns_in(*call.expressions[1:])):
+                continue
+            found, use, compared = self._parts(call)
+            if use.is_test and not self.correlations.catalog.is_in_memory(found.query):
+                clauses.where.remove(condition)
+                names = [f"__value{place}_{found.number}" for place in range(found.width)]
+                on = [use.compared(value, column(names[0])) for value in compared]
+                on = [exp.paren(one).is_(exp.false()).not_() for one in on] if is_negated else on
+                item = Item(call, {name: name for name in names}, kind="ANTI" if is_negated else "SEMI", on=on)
+                rows = self.correlations.joined(rows, found, item, clauses.needed)
+        return rows
+
+    def joined_to(self, rows: Relation, clauses: Clauses, nodes: Callable[[], Sequence[Node]]) -> Relation:
+        """The rows with the columns that the `nodes` use. These change when a call becomes its column."""
+        while calls := [part for node in nodes() for part in node.walk() if function_name(part) == CORRELATED]:
+            call = max(calls, key=lambda part: part.depth)  # the left side of an IN before that IN
+            rows = self._with_uncorrelated(rows, clauses, call.expressions)
+            name = call.expressions[0].name
+            if name not in rows.columns:
+                rows = self._with_correlated(rows, name, call, clauses.needed | {name})
+            clauses.substitute_everywhere({call: name})
+        return self._with_uncorrelated(rows, clauses, nodes())
+
+    def _with_uncorrelated(self, rows: Relation, clauses: Clauses, nodes: Sequence[Node]) -> Relation:
+        """An equality in WHERE becomes the key of a join."""
         for name, query in {**self.values, **self.sets}.items():
             if name in rows.columns or name not in columns_in(*nodes):
                 continue
@@ -81,9 +166,54 @@ class Subqueries:
                 tests = [test for node in nodes for test in node.find_all(exp.EQ) if test.expression == column(name)]
                 item.on = [tests[0].copy()]
             elif item.kind == "INNER":
-                item.on = [one for one in clauses.where if {name} <= columns_in(one) <= {name, *rows.columns}]
-            rows = joined(rows, self.plan(query).renamed([name]), item, needed)
+                own = [one for one in clauses.where if {name} <= columns_in(one) <= {name, *rows.columns}]
+                item.on = [one for one in own if not has_now(one)]  # WHERE is applied afterwards anyway
+            rows = joined(rows, self.plan(query).renamed([name]), item, clauses.needed)
         return rows
+
+    def _parts(self, call: Node) -> tuple[Correlated, Use, list[Node]]:
+        """Its subquery with the outer values as they are now, its use, and any value that it is compared with."""
+        name, *values = call.expressions
+        found, use = self.correlated[name.name]
+        found = replace(found, outer=dict(zip(found.outer, values, strict=False)))
+        if use.is_test and not use.compare and _has_harmless_limit(found.query):
+            found = replace(found, query=exp.Select(**{**found.query.copy().args, "limit": None, "order": None}))
+        return found, use, values[len(found.outer) :]
+
+    def _with_correlated(self, rows: Relation, name: str, call: Node, needed: set[str]) -> Relation:
+        found, use, values = self._parts(call)
+        compared = column(f"__compared{found.number}")
+        found = replace(found, outer={**found.outer, **dict(zip([compared.name], values, strict=False))})
+        if self.correlations.catalog.is_in_memory(found.query):
+            query = self.correlations.catalog.with_statics(found.query)
+            value = exp.Exists(this=query) if use.is_test and not values else exp.Subquery(this=query)
+            test = use.compared(compared, exp.Any(this=value)) if values else value
+            return rows.keep(rows.columns, found.outer).keep(rows.columns, {name: test})
+        if use.compare:
+            query = summarised(found.query, 1, lambda own: _expression(FOR_ANY, use.compared(compared, own[0])))
+        elif use.is_test:
+            query = summarised(found.query, 0, lambda _: _expression("count(*) > 0"))
+        else:
+            query = found.query if has_one_row_at_most(found.query) else _as_one_value(found.query)
+        item = Item(call, {name: name}, kind="LEFT")
+        return self.correlations.joined(rows, replace(found, query=query, width=1), item, needed)
+
+
+def _has_harmless_limit(query: Node) -> bool:
+    """Whether it has a LIMIT that cannot make it empty."""
+    counts = limit_counts(query.args.get("limit"), query.args.get("offset"))
+    return isinstance(query, exp.Select) and counts is not None and counts[0] > 0 and not counts[1]
+
+
+def _as_one_value(query: Node) -> Node:
+    """A query with one row, which fails if this one has several."""
+    return summarised(query, 1, lambda values: _expression(ONLY_ONE, values[0]))
+
+
+def _expression(sql: str, value: Node | None = None) -> Node:
+    """With the value in place of `$x`."""
+    found: Node = _select(sql).expressions[0]
+    return found.transform(lambda part: value.copy() if value and isinstance(part, exp.Placeholder) else part)
 
 
 def where_in(left: Relation, right: Relation, item: Item, needed: set[str]) -> Relation:

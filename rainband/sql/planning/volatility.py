@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from sqlglot import exp
 
-from rainband.sql.syntax import Node, QueryRefused, at, columns_in, function_name, label
+from rainband.sql.syntax import NeedsClock, Node, QueryRefused, at, columns_in, function_name, label
 
 NOW_KEYWORDS = (exp.CurrentTimestamp, exp.CurrentDate, exp.CurrentTime, exp.Localtimestamp, exp.Localtime)
 NOW_FUNCTIONS = (
@@ -15,7 +15,7 @@ NOW_FUNCTIONS = (
     *("current_date", "current_localtime", "current_localtimestamp"),
 )
 RANDOM_FUNCTIONS = ("random", "uuid", "uuidv4", "uuidv7", "gen_random_uuid")
-USE_TTL = "For recent rows, give the table a watermark and ttl_s, or GROUP BY the window_end of a HOP"
+COMPARE_NOW = "Compare the current time directly with a column, as in WHERE placed > now() - INTERVAL 7 DAY"
 
 
 def check_repeatable(values: Iterable[Node]) -> None:
@@ -23,8 +23,14 @@ def check_repeatable(values: Iterable[Node]) -> None:
     for part in [part for value in values for part in value.walk()]:
         if is_now(part) or function_name(part) in RANDOM_FUNCTIONS:
             problem = f"{label(part)} would differ between a row and its deletion, and rows can be deleted here"
-            fix = f"Compute it in a column of the table, such as arrived AS now(). {USE_TTL}"
-            raise QueryRefused(at(part, problem), fix)
+            fix = f"Compute it in a column of the table, such as given AS {label(part)}"
+            if is_now(part):
+                fix = f"{COMPARE_NOW}. For the time at which a row was read, give its table the column arrived AS now()"
+            raise (NeedsClock if is_now(part) else QueryRefused)(at(part, problem), fix)
+
+
+def has_now(value: Node) -> bool:
+    return any(map(is_now, value.walk()))
 
 
 def is_now(node: Node) -> bool:
@@ -34,31 +40,35 @@ def is_now(node: Node) -> bool:
 
 @dataclass(frozen=True)
 class Now:
-    """The `columns` that were computed from the current time, and the first place where it was `compared`."""
+    """The `columns` that were computed from the current time, and the first place where it was `compared`.
+
+    With `ages`, a step above inserts and deletes rows as real time passes.
+    """
 
     columns: frozenset[str] = frozenset()
     compared: Node | None = None
+    ages: bool = False
 
     def is_in(self, value: Node) -> bool:
-        return any(map(is_now, value.walk())) or not self.columns.isdisjoint(columns_in(value))
+        return has_now(value) or not self.columns.isdisjoint(columns_in(value))
 
     def noting(self, values: Iterable[Node]) -> Now:
         tests = [test for value in values for test in value.find_all(exp.Predicate) if self.is_in(test)]
-        return Now(self.columns, self.compared or next(iter(tests), None))
+        return replace(self, compared=self.compared or next(iter(tests), None))
 
     def through(self, values: Mapping[str, Node]) -> Now:
         columns = frozenset([name for name, value in values.items() if self.is_in(value)])
-        return Now(columns, self.noting(values.values()).compared)
+        return replace(self.noting(values.values()), columns=columns)
 
     def check_not_compared(self) -> None:
         """Raises QueryRefused. For rows that are about to be kept for good."""
         if self.compared is not None:
             problem = "a row is compared with the current time only when it arrives, so it would count for ever"
-            raise QueryRefused(at(self.compared, problem), USE_TTL)
+            raise NeedsClock(at(self.compared, problem), COMPARE_NOW)
 
     @classmethod
     def of_all(cls, parts: Iterable[Now]) -> Now:
         found = cls()
         for part in parts:
-            found = cls(found.columns | part.columns, found.compared or part.compared)
+            found = cls(found.columns | part.columns, found.compared or part.compared, found.ages or part.ages)
         return found

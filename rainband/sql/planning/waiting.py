@@ -38,6 +38,7 @@ from rainband.sql.weights import repeated, replacing, scan, summary, together
 
 LOOKS_AHEAD = ("lead", "ntile", "percent_rank", "cume_dist", "fill")
 OWNER = "__owner"  # stands for the PRIMARY KEY of a version, if that is known
+LATEST = "JOIN LATERAL (FROM r WHERE r.k = a.k AND r.time <= a.time ORDER BY r.time DESC LIMIT 1) ON true"
 ASOF_FORM = "Write ASOF JOIN r ON a.k = r.k AND a.time >= r.time, and put other conditions into WHERE"
 
 
@@ -181,7 +182,7 @@ def joins_beside_key(right: Relation, item: Item) -> bool:
 def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) -> Relation:
     """Each left row with the version of its key at its time. A right row with a negative weight ends a version."""
     if left.changes or right.changes:
-        which, fix = "left", "Declare its table without PRIMARY KEY, so that each row counts, or use a plain JOIN"
+        which, fix = "left", f"Declare its table without PRIMARY KEY, so that each row counts, or write {LATEST}"
         if not left.changes:
             which, fix = "right", "Join the table itself, whose rows are the versions, and filter after the join"
         problem = f"the {which} side of this ASOF JOIN changes, so its rows have no order in time"

@@ -42,3 +42,5 @@ SELECT list[1], s.array[2], map['k'], interval - 1, force, drop FROM (
 SELECT tags AS list, {'array': tags} AS s, MAP {'k': k} AS map, v AS interval, id AS force, k AS drop FROM a);
 SELECT (v / 3)::FLOAT(24), (v / 3)::FLOAT(53), (v / 3)::FLOAT FROM a;
 SELECT a.id, b.id FROM a LEFT JOIN b ON b.t BETWEEN a.t AND a.t + INTERVAL 2 SECOND;
+SELECT id, v IN (SELECT v FROM d WHERE d.k = a.k), x.n FROM a, LATERAL (SELECT count(*) AS n FROM d WHERE d.v < a.v) x
+WHERE NOT EXISTS (FROM b WHERE b.k = a.k AND b.t BETWEEN a.t AND a.t + INTERVAL 3 SECOND);

@@ -68,6 +68,28 @@ def random_step(dice, names):
     ])  # fmt: skip
 
 
+def rewritten_step(dice, names, number):
+    """The same, of the kinds that are rewritten into other steps. Successive numbers give each of them."""
+    one, other = names[-1], dice.choice(names)
+    tie = dice.choice(["y.k = x.k", "y.v = x.v", "y.k = x.k AND y.v < x.v", "y.k IS NOT DISTINCT FROM x.k"])
+    inner, maybe = f"FROM {other} y WHERE {tie}", dice.choice(["", "NOT"])
+    test = dice.choice([f"{maybe} EXISTS ({inner})", f"v {maybe} IN (SELECT v {inner})", f"v < ALL (SELECT v {inner})"])
+    aggregate = dice.choice(["count(*)", "count(v) + 1", "max(v)", "sum(DISTINCT v)"])
+    kind = dice.choice(["INNER", "LEFT"])
+    window = dice.choice(["TUMBLE(w, t, INTERVAL 2 SECOND)", "HOP(w, t, INTERVAL 2 SECOND, INTERVAL 4 SECOND)"])
+    steps = [
+        f"SELECT k, v FROM {one} x WHERE {test}",
+        f"SELECT k, ({test})::INT AS v FROM {one} x",
+        f"SELECT k, (SELECT {aggregate} {inner})::BIGINT AS v FROM {one} x",
+        f"SELECT k, z.v FROM {one} x {kind} JOIN LATERAL (SELECT v {inner} ORDER BY v LIMIT 2) z ON true",
+        f"SELECT x.k, y.v FROM {one} x {kind} JOIN {other} y ON x.v BETWEEN y.v AND y.v + 1 OR x.k < y.k ORDER BY 1",
+        f"""WITH w AS (
+            SELECT k, to_timestamp(coalesce(v, 0)) AS t FROM {one} UNION ALL SELECT k, to_timestamp(id) FROM b)
+        SELECT max(k) AS k, epoch(window_end)::BIGINT + count(*) AS v FROM {window} GROUP BY window_end""",
+    ]
+    return steps[number % len(steps)]
+
+
 def with_any_aliases(dice, query):
     """The same query, in which k and v have names that the planner may use too."""
     k, v = dice.sample(OWN_NAMES, 2)
@@ -79,11 +101,12 @@ def with_any_aliases(dice, query):
 
 
 @pytest.mark.parametrize("seed", range(60 if os.environ.get("RAINBAND_LONG") else 6))
-@pytest.mark.parametrize("at_the_edges", [False, True])
-def test_generated_queries_with_any_batches_and_tasks_a_kill_and_a_deploy(tmp_path, seed, at_the_edges):
-    dice, names, steps = Random(seed), ["s", "b", "a"], []
-    for number in range(dice.randint(1, 3)):
-        steps.append(f"s{number} AS ({random_step(dice, names)})")
+@pytest.mark.parametrize("variant", ["plain", "at the edges", "rewritten"])
+def test_generated_queries_with_any_batches_and_tasks_a_kill_and_a_deploy(tmp_path, seed, variant):
+    dice, names, steps, at_the_edges = Random(seed), ["s", "b", "a"], [], variant == "at the edges"
+    for number in range(dice.randint(1, 2 if variant == "rewritten" else 3)):
+        step = rewritten_step(dice, names, seed + number) if variant == "rewritten" else random_step(dice, names)
+        steps.append(f"s{number} AS ({step})")
         names.append(f"s{number}")
     query = f"WITH {', '.join(steps)} SELECT concat(k, '/', v), count(*) FROM {names[-1]} GROUP BY ALL"
     tables = (Edges if at_the_edges else Tables)(tmp_path, dice, batch_rows=dice.choice([3, 100]))
@@ -121,6 +144,18 @@ def test_a_correction_revises_its_sessions_and_a_row_without_a_time_has_no_windo
     cluster.advance(3)
     assert logged() == bag([[8, 2]])
     assert ["belongs to no window" in letter.error for letter in outcome(running).dead] == [True, True]
+
+
+def test_a_subquery_for_one_value_that_has_several_rows_fails_only_for_its_outer_row(tmp_path, cluster):
+    rows = [{"id": 1, "v": 2}, {"id": 2, "v": 3}, {"id": 3, "v": 3}, {"id": 4, "v": 9}, {"id": 5, "v": 9}]
+    query = "SELECT id, (SELECT id FROM a y WHERE y.v = x.id) FROM a x WHERE id < 4"
+    running = cluster.submit(topology_of(keyed(tmp_path, rows) + query))
+    cluster.advance(3)
+    assert logged() == bag([[1, None], [2, 1]])
+    append(tmp_path / "a.jsonl", [{"id": 3, "v": 1}])
+    cluster.advance(3)
+    assert logged() == bag([[1, 3], [2, 1], [3, 2]])
+    assert ["several rows" in letter.error for letter in outcome(running).dead] == [True]
 
 
 def test_the_top_is_read_again_when_its_reserve_is_used_up(tmp_path, cluster):

@@ -169,3 +169,16 @@ def test_a_database_that_is_missing_is_not_created(folder):
         step = preview(f"CREATE TABLE t {columns} WITH (connector = 'sqlite', url = 'sqlite:///new/t.db')")["t"]
         assert "there is no file" in step.error.message
     assert list(folder.iterdir()) == []
+
+
+def test_subqueries_windows_and_rows_that_age_out_over_a_table_with_a_key():
+    views = {
+        "latest": "SELECT n FROM t WHERE NOT EXISTS (FROM t u WHERE u.k = t.k AND u.ts > t.ts) ORDER BY n",
+        "before": "SELECT x.* FROM t, LATERAL (SELECT count(*) FROM t u WHERE u.k = t.k AND u.n < t.n) x",
+        "minutes": "SELECT sum(n) FROM TUMBLE(t, ts, INTERVAL 1 MINUTE) GROUP BY window_end",
+        "old": "SELECT count(*) FROM t JOIN latest ON t.n < latest.n WHERE ts < now() - INTERVAL 7 DAY",
+    }
+    text = QUEUE.format(", PRIMARY KEY (n)") + "".join([f"CREATE VIEW {v} AS {sql};\n" for v, sql in views.items()])
+    steps = preview(text + "FROM old, before, minutes;", samples={"t": ROWS})
+    assert [step.error for step in steps.values() if step.error] == []
+    assert [sorted([n for (n,) in steps[name].rows]) for name in views] == [[2, 4], [0, 0, 1], [1, 6], [3]]

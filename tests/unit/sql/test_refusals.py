@@ -30,14 +30,20 @@ REFUSED = {
     "SELECT * FROM a ORDER BY ^t": "QUALIFY",
     "INSERT INTO ^totals SELECT k FROM a": "takes 2 columns",
     "WITH RECURSIVE ^r AS (SELECT 1) FROM r": "recursive",
-    "SELECT (SELECT ^max(v) FROM totals WHERE totals.k = a.k) FROM a": "correlated",
+    "SELECT k FROM a GROUP BY k HAVING EXISTS (FROM plain WHERE t > max(^a.t))": "in a view",
+    "FROM a x LEFT JOIN a y ON x.k = y.k AND EXISTS (SELECT ^1 FROM plain WHERE k = x.k)": "into WHERE",
+    "FROM a, LATERAL (SELECT count(*) FROM plain WHERE k = a.k GROUP BY ROLLUP (^t))": "UNION ALL",
+    "FROM a WHERE EXISTS (FROM plain WHERE ^k = a.k COLLATE NOCASE)": "lower()",
+    "SELECT count(*) FROM a x LEFT JOIN a y ON x.k = y.k AND ^x.t + to_days(y.v) > now()": "an inner join",
+    "SELECT ARRAY(SELECT ^t FROM plain WHERE k = a.k) FROM a": "list(x ORDER BY y)",
+    "SELECT (SELECT ^count(*) FROM a x WHERE x.v < a.v) FROM a WHERE random() < 0.5": "computed twice",
     "CREATE TABLE x (k TEXT) WITH (connector = 'kafka', server = ^'x')": "Did you mean servers?",
     "CREATE TABLE x WITH (connector = 'kafka', format = 'debezium'); INSERT INTO ^x FROM a": "cannot be written",
     "FROM TUMBLE(a, ^t AT TIME ZONE 'Asia/Tokyo', INTERVAL 1 DAY)": "TUMBLE(table, t, INTERVAL 1 DAY, 'Asia/Tokyo')",
     "FROM TUMBLE(a, t, INTERVAL 1 DAY, ^'Europe/Berln')": "no time zone",
     "FROM TUMBLE(a, t, INTERVAL 5 MINUTE, ^'Europe/Berlin')": "whole hours",
-    "INSERT INTO totals SELECT k, count(*) FROM a WHERE ^t > now() - INTERVAL 1 HOUR GROUP BY k": "current time",
-    "INSERT INTO totals SELECT k, count(*) FILTER (^t::DATE = current_date) FROM a GROUP BY k": "current time",
+    "INSERT INTO totals SELECT k, count(*) FROM a WHERE ^hour(t) = hour(now()) GROUP BY k": "cannot be worked out",
+    "SELECT k, ^now() FROM a GROUP BY k": "arrived AS now()",
     "INSERT INTO totals SELECT k, sum(v) FROM (SELECT *, age(t) x FROM a) WHERE ^x < '1 h' GROUP BY k": "current time",
     "CREATE FUNCTION f AS ^'nowhere.f' LANGUAGE PYTHON": "cannot be imported",
     "PIVOT ^totals ON k USING sum(v)": "ON column IN",
@@ -62,7 +68,6 @@ REFUSED = {
     "SELECT 1 FROM a ASOF JOIN (SELECT ^max(t) AS t FROM a) y USING (t)": "Join the table itself",
     "FROM TUMBLE((SELECT x.t FROM a x JOIN a USING (k)), ^t, INTERVAL 1 HOUR)": "time bound",
     "FROM TUMBLE((SELECT now() AS p FROM plain), ^p, INTERVAL 1 HOUR)": "arrived AS now()",
-    "FROM plain, LATERAL (SELECT ^v FROM a WHERE a.k = plain.k ORDER BY v LIMIT 2)": "QUALIFY",
     "FROM (VALUES (1), (1)) ORDER BY 1 FETCH FIRST ^1 ROW WITH TIES": "QUALIFY rank()",
     "CREATE TABLE x (k TEXT) WITH (connector = 'webhook', port = 1, delete_if = {'k': 1}); FROM ^x": "no PRIMARY KEY",
     "CREATE TABLE x (k TEXT) WITH (connector = 'webhook', port = 1, ttl_s = 5); FROM ^x": "no watermark",
@@ -127,6 +132,24 @@ def test_an_order_that_cannot_matter_leaves_the_plan_as_it_is(script):
 def test_explain_names_the_cost_of_a_join_without_a_key(join, cost):
     lines = Query(f"{TABLES} SELECT a.v FROM a {join}").explain()["result-join"]
     assert [line.endswith(cost) for line in lines if line.startswith("cost:")] == [True] * bool(cost)
+
+
+def test_rows_age_out_only_where_the_result_changes_anyway():
+    recent = "FROM a WHERE t > now() - INTERVAL 1 HOUR"
+    passing = Query(TABLES + recent)
+    counted = Query(f"{TABLES} INSERT INTO totals SELECT k, count(*) {recent} GROUP BY k")
+    assert (passing.ages, passing.changes, counted.ages) == (False, False, True)
+
+
+@pytest.mark.parametrize(
+    ("script", "warning"),
+    [
+        ("INSERT INTO totals SELECT k, v FROM a WHERE t > now()", "never age out"),
+        ("SELECT k FROM a, (SELECT now() AS moment) WHERE t > moment", "only when a task starts"),
+    ],
+)
+def test_a_time_that_does_not_move_on_gets_a_warning(script, warning):
+    assert any(warning in text for text in Query(TABLES + script).topology().warnings)
 
 
 def test_explain_says_what_grows_and_a_rank_in_a_subquery_is_a_top_n():
