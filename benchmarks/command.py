@@ -27,6 +27,7 @@ COMPARISONS = {
     "sql-changes-flink": "benchmarks.nexmark.changes_beside_flink",
     "sql-transactions": "benchmarks.sql_transactions",
     "sql-memory": "benchmarks.nexmark.sql_memory",
+    "sql-subqueries": "benchmarks.sql_subqueries",
     "sql-trickle": "benchmarks.nexmark.sql_trickle",
     "streams": "benchmarks.streams.measure",
     "drpc": "benchmarks.drpc",
