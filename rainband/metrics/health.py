@@ -199,12 +199,15 @@ def failures_of(now: Statistics, component: ComponentStatistics) -> Finding | No
 
 
 def given_up(topology: str, component: ComponentStatistics, trend: Trend) -> Iterator[Finding]:
-    """The dead letters and late rows of the last minute."""
+    """The dead letters, gaps and late rows of the last minute."""
     name, see = component.component, f"See: rainband dead-letters {topology}"
     most = max(MANY_ROWS, FAILS * (trend.emitted if component.kind == "spout" else trend.executed))
     if trend.dead_letters:
         text = f"`{name}` has given up {rows(trend.dead_letters)} in the last minute."
         yield (failing if trend.dead_letters >= most else degraded)("dead_letters", text, see, name)
+    if trend.gaps and component.kind == "spout":
+        text = f"`{name}` has found in the last minute that it has missed rows of its source."
+        yield degraded("lost_rows", text, f"See: rainband errors {topology} {name}", name)
     if trend.late:
         text = f"{rows(trend.late)} came too late for `{name}` in the last minute."
         cure = f"{lateness_advice(component)} {see} --late".strip()

@@ -30,6 +30,7 @@ class Counts:
     pending: int = 0
     dead_letters: int = 0
     late: int = 0
+    gaps: int = 0
     backlog: float = 0.0
     tasks: int = 0
     blocked_s: float = 0.0
@@ -46,6 +47,7 @@ class Trend:
     timed_out: int = 0
     dead_letters: int = 0
     late: int = 0
+    gaps: int = 0
     backlog_grows: bool = False
     awaits_acks: bool = False  # for all of the minute
     is_held_back: bool = False  # likewise
@@ -104,6 +106,7 @@ def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
         counts.pending += task.pending
         counts.dead_letters += task.dead_letters
         counts.late += task.late
+        counts.gaps += int(task.counters.get("gaps", 0))  # see `SourceContext.report_gap`
         counts.backlog += task.queued + task.gauges.get(LAG, 0.0)
         counts.tasks += 1
         counts.blocked_s += task.blocked_s
@@ -124,6 +127,7 @@ def trends_of(workers: Iterable[WorkerTrends]) -> dict[str, Trend]:
             trend.timed_out += max(0, now.timed_out - first.timed_out)
             trend.dead_letters += max(0, now.dead_letters - first.dead_letters)
             trend.late += max(0, now.late - first.late)
+            trend.gaps += max(0, now.gaps - first.gaps)
             trend.backlog_grows |= grows([step.backlog for step in steps])
             trend.awaits_acks |= len(steps) > STEPS and first.pending > 0 and first.acked == now.acked
             blocked_s = now.blocked_s - first.blocked_s

@@ -9,6 +9,7 @@ import pytest
 from rainband import Bolt, LocalCluster, ReliableSpout, Sink, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.cli import options
 from rainband.cli.main import run
+from rainband.sources import SourceContext
 from rainband.ui.cluster_view import ClusterView
 
 
@@ -195,6 +196,16 @@ def test_a_deploy_does_not_hide_the_dead_letters_of_the_last_minute(cluster):
         cluster.submit(job(Rows(range(10)), Picky()), replace=True)
         assert found(after(5, cluster)) == ["degraded", "dead_letters"]
     assert found(after(55, cluster)) == ["healthy"]
+
+
+def test_a_gap_in_a_source_degrades_for_a_minute(cluster):
+    class Missing(Rows):
+        def open(self, context):
+            SourceContext(context, None).report_gap("the log was cut")
+
+    cluster.submit(job(Missing([]), Picky()))
+    assert found(after(4, cluster)) == ["degraded", "lost_rows"]
+    assert found(after(70, cluster)) == ["healthy"]
 
 
 class Refused(Sink):
