@@ -244,7 +244,7 @@ class ChangeReader(Reader):
         shape = shape_of(self.catalog, table)
         old, self.shapes[table.oid] = self.shapes.get(table.oid, shape), shape
         relation = self.catalog.relation(table, table.types)
-        wanted = [relation.columns[at] for at in self.source.rows.wanted(relation)]
+        wanted = [relation.columns[at] for at in self.source.of_table(table.name).rows.wanted(relation)]
         for what in unlogged_changes(self.catalog, old, shape, wanted):
             problem = f"in the table {table.name}, {what}, for which PostgreSQL sends no changes"
             self.context.report_gap(f"{problem}. If that has changed rows: {self.start_over}")

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from rainband import Batch, Bolt, FailTuple, Sink, TopologyContext, Tuple, UsageError
+from rainband import Batch, Bolt, FailTuple, Feed, Sink, TopologyContext, Tuple, UsageError
 from rainband.groupings.bucket_keys import bucket_key
 from rainband.sinks import SqlSink
 from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
@@ -42,11 +42,14 @@ class TransactionReader(Reader):
     `owes_commit`: rows were sent after the last COMMIT, or may have been before a restart.
     """
 
+    has_started: bool
+    is_paused: bool
+
     def __init__(self, source: TransactionSource, position: Any) -> None:
         inner, unsure_until, self.has_started = position or (None, 0, False)
-        self.source = source
+        self.source: TransactionSource = source
         assert source.context.feed is not None
-        self.feed = source.context.feed
+        self.feed: Feed = source.context.feed
         self.inner: Any = source.slot.open("0", inner)
         self.inner.unsure_until = unsure_until
         if len(self.inner.copied) < len(source.slot.tables):
