@@ -12,12 +12,7 @@ from abc import ABC, abstractmethod
 from decimal import Decimal
 from typing import Any
 
-from rainband.errors import InvalidTopology, ValueRefused
-from rainband.topology.combining import Combiner
-from rainband.topology.components import StatefulBolt
-from rainband.topology.state import State
-from rainband.topology.streams import KEY_FIELDS, is_field
-from rainband.topology.tuples import Tuple
+from rainband import Combiner, InvalidTopology, State, StatefulBolt, Tuple, ValueRefused, declarations_of
 
 __all__ = ["Aggregate", "Count", "Max", "Mean", "Min", "Sum"]
 
@@ -29,12 +24,13 @@ class Aggregate(StatefulBolt, ABC):
     arguments and on what `__init__` has set, and the order of the rows must not matter.
     """
 
-    outputs = (KEY_FIELDS, "value")
+    outputs = (Combiner.KEY_FIELDS, "value")
     value: State[Any] = State(None)
     """The total of the key, or None before its first row."""
 
     def __init__(self, *, output: str = "value") -> None:
-        self.outputs = (KEY_FIELDS, output)
+        if output != "value":  # otherwise a subclass may have declared its own outputs
+            self.outputs = (Combiner.KEY_FIELDS, output)
 
     @abstractmethod
     def start(self) -> Any:
@@ -64,7 +60,9 @@ class Aggregate(StatefulBolt, ABC):
         self.emit([*self.key, self.result(total)])
 
     def __combiner__(self) -> Combiner | None:
-        if type(self).execute is not Aggregate.execute:
+        # A partial result has only one time, but order and expiry depend on that of each row.
+        expires = any(state.ttl_s is not None for state in declarations_of(self).values())
+        if type(self).execute is not Aggregate.execute or self.in_order or expires:
             return None
         return Combiner("custom", self._receive, start=self.start, add=self.add)
 
@@ -77,9 +75,9 @@ class _BuiltIn(Aggregate):
 
     def __combiner__(self) -> Combiner | None:
         original = next(base for base in type(self).__mro__ if base.__module__ == __name__ and "kind" in vars(base))
-        if all(getattr(type(self), name) is getattr(original, name) for name in ("start", "add", "merge", "execute")):
-            return Combiner(self.kind, self._receive, self.field)
-        return super().__combiner__()
+        is_same = all(getattr(type(self), name) is getattr(original, name) for name in ("start", "add", "merge"))
+        custom = super().__combiner__()
+        return Combiner(vars(original)["kind"], self._receive, self.field) if custom and is_same else custom
 
 
 class Count(_BuiltIn):
@@ -103,7 +101,7 @@ class Count(_BuiltIn):
 class _OfField(_BuiltIn):
     def __init__(self, field: str, *, output: str = "value") -> None:
         super().__init__(output=output)
-        if not is_field(field):
+        if type(field) is not str or not field:
             name = type(self).__name__
             raise InvalidTopology(
                 f"{name}({field!r:.80}) does not name a field", f'Write, for example, {name}("cents")'

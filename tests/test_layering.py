@@ -46,6 +46,7 @@ LAYERS = (
 RANK = {room: rank for rank, line in enumerate(LAYERS) for room in line}
 # Written as a user would: they know the names users import and the formats, and no other room.
 LIBRARIES = {
+    "aggregates",
     "beam",
     "connections", "formats", "sql", "streams", "windows", "joins", "patterns", "sinks", "sources",
     "tables",

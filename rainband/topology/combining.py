@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any, ClassVar, Literal
 
 from rainband.topology.components import StatefulBolt
+from rainband.topology.streams import KEY_FIELDS
 from rainband.topology.tuples import Tuple
 
 
@@ -23,6 +24,9 @@ class Combiner:
     Inputs that lack `field` are not combined. With `span(time)`, which returns the start and the end of the period
     that a time is in, only rows of the same period are.
     """
+
+    KEY_FIELDS: ClassVar[str] = KEY_FIELDS
+    """As the first of the bolt's `outputs`, it stands for the fields by which the bolt is grouped."""
 
     kind: Literal["count", "sum", "min", "max", "mean", "custom"]
     receive: Callable[[Any], object]

@@ -32,7 +32,11 @@ from rainband.worker.flow.targets import Target
 FEW_ROWS: Final = 64  # are sent in the pass in which they were emitted
 ROW_S: Final = 25e-6  # each further row lets all wait so much longer, so nothing waits below 40,000 rows a second
 HOLD_S: Final = 0.25
-QUIET_S: Final = 0.005  # an idle worker waits no longer for more rows, because the spouts may be waiting for acks
+# An idle worker does not wait long for more rows, because the spouts may be waiting for these. But it does not take a
+# short pause in a large flow for its end, as when another process has the core.
+QUIET_S: Final = 0.005
+QUIET_ROW_S: Final = 2e-6
+QUIET_MAX_S: Final = 0.05
 HELD_MAX: Final = 1 << 16  # keys, and rows that are kept
 
 COUNT: Final = 0
@@ -73,7 +77,9 @@ class HeldPartials:
         if self.rows != self.seen_rows or is_busy:
             self.seen_rows, self.seen_at = self.rows, now
         self.since = min(self.since, now)
-        due_at = min(self.since + min(HOLD_S, ROW_S * int(self.rows)), self.seen_at + QUIET_S)
+        rows = int(self.rows)
+        quiet_s = min(max(QUIET_S, QUIET_ROW_S * rows), QUIET_MAX_S)
+        due_at = min(self.since + min(HOLD_S, ROW_S * rows), self.seen_at + quiet_s)
         if now < due_at and self.rows > FEW_ROWS and self.size < HELD_MAX:
             return due_at
         self.flush()

@@ -21,7 +21,7 @@ from rainband import (
     run_bolt,
 )
 from rainband.aggregates import Aggregate, Count, Max, Mean, Min, Sum
-from rainband.worker.flow.combining import FEW_ROWS, HELD_MAX, HOLD_S, QUIET_S, HeldPartials
+from rainband.worker.flow.combining import FEW_ROWS, HELD_MAX, HOLD_S, QUIET_MAX_S, QUIET_S, HeldPartials
 
 FIELDS = ("user", "page", "n")
 
@@ -151,6 +151,12 @@ def test_what_a_subclass_changes_is_not_bypassed():
             if tup["n"] % 2:
                 super().execute(tup)
 
+    class Recent(Count):
+        outputs = ("who", "n")
+        value = State(None, ttl_s=10)
+
+    assert emitted(Recent(), [0, 1, 100], event_time="n") == [("ann", 1), ("ann", 2), ("ann", 1)]
+    assert building(Recent(), []).create_topology().plan.components["total"].streams["default"].fields == ("who", "n")
     assert emitted(Double("n"), range(5))[-1] == ("ann", 20)
     assert emitted(Odd(), range(5)) == [("ann", 1), ("ann", 2)]
 
@@ -281,7 +287,8 @@ def test_partial_results_wait_only_while_rows_come_fast():
 
     assert waited(FEW_ROWS) == waited(1000, size=HELD_MAX) == 0
     assert waited(1000) == HOLD_S
-    burst = HeldPartials()
-    burst.rows = 100_000
-    assert burst.step(0.0, False) == QUIET_S
-    assert burst.step(QUIET_S, False) == inf
+    for rows, quiet_s in ((1000, QUIET_S), (100_000, QUIET_MAX_S)):
+        burst = HeldPartials()
+        burst.rows = rows
+        assert burst.step(0.0, False) == quiet_s
+        assert burst.step(quiet_s, False) == inf
