@@ -25,6 +25,8 @@ class Benchmark:
 BENCHMARKS: dict[str, Benchmark] = {
     "word-count": Benchmark(throughput.word_count),
     "word-count-batch": Benchmark(partial(throughput.word_count, door="batch", name="word-count-batch")),
+    "word-count-combined": Benchmark(state.combined),
+    "hot-key": Benchmark(state.hot_key, workers=2, seconds=4.0),
     "state": Benchmark(state.state, seconds=5.0),
     "checkpoints": Benchmark(state.checkpoints, seconds=10.0),
     "windows": Benchmark(state.windows),

@@ -29,7 +29,8 @@ COMPARISONS = {
     "sql-memory": "benchmarks.nexmark.sql_memory",
     "sql-subqueries": "benchmarks.sql_subqueries",
     "sql-trickle": "benchmarks.nexmark.sql_trickle",
-    "streams": "benchmarks.streams.measure",
+    "everyday": "benchmarks.everyday.measure",
+    "demo": "benchmarks.demo",
     "drpc": "benchmarks.drpc",
     "patterns": "benchmarks.patterns",
     "state-query": "benchmarks.state_query",
@@ -57,6 +58,8 @@ def main(argv: Sequence[str]) -> int:
     try:
         if given.name in COMPARISONS:
             sizes = {name: size for name in ("keys", "budget_mb") if (size := getattr(given, name)) is not None}
+            if given.name == "peers":
+                sizes["acking"] = given.acking
             found = import_module(COMPARISONS[given.name]).compare(given.rounds, **sizes) | {"versions": versions()}
         elif given.uncompiled:
             found = measure_uncompiled(without_flag(argv))
@@ -93,7 +96,7 @@ def flags() -> argparse.ArgumentParser:
     parser.add_argument("--warm-up", type=float, dest="warm_up_s", metavar="SECONDS")
     parser.add_argument("--uncompiled", action="store_true", help="measure the plain Python files")
     parser.add_argument("--json", action="store_true", help="one line; else indented")
-    parser.add_argument("--only", default="", metavar="TEXT", help="all: those whose name contains it")
+    parser.add_argument("--only", default="", metavar="NAMES", help="all: these results, with commas; the others stay")
     parser.add_argument("--rounds", type=int, default=3, help="all, and comparisons: how often each runs")
     parser.add_argument("--keys", type=int, help="large-state, moving-state, many-keys: how many keys")
     parser.add_argument("--budget-mb", type=int, help="the same: topology.state.memory.mb")

@@ -2,6 +2,7 @@
 
 In page.md, `{scaling.cpu_2}` stands for that figure of that benchmark, and `{a.b / c.d}` for the ratio of two. The
 lines between `<!-- if a -->` and `<!-- end -->` appear only once that benchmark has been measured.
+`{runs}` stands for the table of when and how they were measured.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from benchmarks.charts import Bar, bar_chart, short
 from benchmarks.scaling import WORKERS
 
 TEMPLATE = Path(__file__).with_name("page.md")
-OPTIONAL = re.compile(r"<!-- if (\w+) -->\n(.*?)<!-- end -->\n", re.DOTALL)
+OPTIONAL = re.compile(r"<!-- if (\S+) -->\n(.*?)<!-- end -->\n", re.DOTALL)
 PLACEHOLDER = re.compile(r"\{([^{}]+)\}")
 
 
@@ -24,10 +25,27 @@ def page(template: str, results: Mapping[str, Any]) -> str:
     """Raises KeyError for a figure that was not measured."""
 
     def figure(found: re.Match[str]) -> str:
+        if found[1] == "runs":
+            return table_of_runs(results["runs"])
         value, *divisors = (look_up(results, path.split(".")) for path in found[1].split(" / "))
         return value if isinstance(value, str) else number(value / divisors[0] if divisors else value)
 
-    return PLACEHOLDER.sub(figure, OPTIONAL.sub(lambda found: found[2] if found[1] in results else "", template))
+    def if_measured(found: re.Match[str]) -> str:
+        name, _, part = found[1].partition(".")
+        return found[2] if name in results and (not part or part in results[name]) else ""
+
+    return PLACEHOLDER.sub(figure, OPTIONAL.sub(if_measured, template))
+
+
+def table_of_runs(runs: Mapping[str, Any]) -> str:
+    """One row for the benchmarks that were measured in the same way."""
+    commands: dict[str, list[str]] = {}
+    for run in runs.values():
+        machine = f"{run['cpu']}, {run['memory']}, {'otherwise idle' if run['was_idle'] else 'busy with other work'}"
+        how = f"{run['date']} | {run['rainband']}, {run['build']} | {run['python']} | {machine} | {run['rounds']}"
+        commands.setdefault(how, []).append(f"`{run['command']}`")
+    rows = [f"| {', '.join(names)} | {how} |" for how, names in commands.items()]
+    return "\n".join(["| benchmarks | date | rainband | Python | machine | rounds |", "|---" * 6 + "|", *rows])
 
 
 def look_up(found: Any, path: list[str]) -> Any:

@@ -1,4 +1,4 @@
-"""`make bench`: one run of all benchmarks that docs/benchmarks.md shows, kept in one file, and the page made of it."""
+"""`make bench`: runs the benchmarks that docs/benchmarks.md shows, stores their results, and writes the page."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from typing import Any
 
 from benchmarks import pages
 from benchmarks.catalogue import BENCHMARKS
+from benchmarks.peers.processes import machine_busy_seconds
 from benchmarks.results import versions
 
 DOCS = Path(__file__).resolve().parent.parent / "docs"
@@ -20,8 +21,11 @@ RESULTS = DOCS / "benchmarks" / "results.json"
 
 # The name of each result in page.md, and the arguments that measure it.
 RUN = {
-    "scaling": "scaling",
+    "everyday": "everyday",
+    "hot-key": "hot-key",
     "peers": "peers",
+    "unacked": "peers --no-acking",
+    "scaling": "scaling",
     "nimbus": "nimbus",
     "flink": "sql-changes-flink",
     "changes": "sql-changes",
@@ -39,28 +43,38 @@ APART = {"many-keys": "many"}
 
 
 def measure_all(rounds: int, only: str) -> int:
-    """Run what `only` is part of the name of, keep the results, and write the page. Returns 1 if one failed.
+    """Measure the results that `only` names, or all, and write the page. Returns 1 if one failed.
 
-    Earlier results are kept only if they are of the same day, machine and rounds, so that a run can be continued.
+    The other results stay. `runs` says for each result when, where and with which build it was measured.
     """
-    results = json.loads(RESULTS.read_text()) if RESULTS.exists() else {}
-    here = {**machine(), "rounds": rounds}
-    if results.get("machine") != here:
-        results = {"machine": here} | {name: results[name] for name in APART.values() if name in results}
-    for name, command in RUN.items():
-        if only in name:
-            began = time.monotonic()
-            try:
-                results[name] = measure(command.split(), rounds)
-            except subprocess.CalledProcessError:
-                results.pop(name, None)
-            print(f"{name}: {time.monotonic() - began:.0f} s", file=sys.stderr)
-            RESULTS.write_text(json.dumps(results, indent=1) + "\n")
-    if missing := [name for name in RUN if name not in results]:
-        print(f"error: the page lacks {', '.join(missing)}. Measure each with: all --only NAME", file=sys.stderr)
+    names = only.split(",") if only else list(RUN)
+    if unknown := [name for name in names if name not in RUN]:
+        print(f"error: the page has no result {unknown[0]!r}, only {', '.join(RUN)}", file=sys.stderr)
         return 1
-    write_page(results)
-    return 0
+    results = json.loads(RESULTS.read_text()) if RESULTS.exists() else {"runs": {}}
+    failed = []
+    for name in names:
+        run = {"command": RUN[name], **machine(), "rounds": rounds, "was_idle": is_idle()}
+        began = time.monotonic()
+        try:
+            results[name], results["runs"][name] = measure(RUN[name].split(), rounds), run
+        except subprocess.CalledProcessError:
+            failed.append(name)
+        print(f"{name}: {'failed after ' * (name in failed)}{time.monotonic() - began:.0f} s", file=sys.stderr)
+        RESULTS.write_text(json.dumps(results, indent=1) + "\n")
+    try:
+        write_page(results)
+    except KeyError as missing:
+        print(f"error: the page lacks {missing}. Measure it with: all --only NAME", file=sys.stderr)
+        return 1
+    return int(bool(failed))
+
+
+def is_idle() -> bool:
+    """Whether other processes use less than a quarter of a core."""
+    before = machine_busy_seconds()
+    time.sleep(1.0)
+    return machine_busy_seconds() - before < 0.25
 
 
 def keep_apart(benchmark: str, found: dict[str, Any]) -> None:

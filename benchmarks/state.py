@@ -30,6 +30,24 @@ def with_state(cluster: Cluster, wish: Wish) -> Result:
     return counted("state", outcome, wish, words_of(outcome.sum("lines", "emitted")))
 
 
+def combined(cluster: Cluster, wish: Wish) -> Result:
+    """The word count with `Count`. Lines are acked when a checkpoint has them, so the rate is that of words counted."""
+    outcome = cluster.run("words.py", [wish.flag, str(lines_file()), "combined"], wish)
+    found = counted("word-count-combined", outcome, wish, words_of(outcome.sum("lines", "emitted")))
+    if outcome.sum("lines", "acked") != outcome.sum("lines", "emitted"):
+        raise WrongCount("word-count-combined: not all lines were acked")
+    return found | {"acked_per_s": None}
+
+
+def hot_key(cluster: Cluster, wish: Wish) -> Result:
+    """A running sum with half of all rows on one key. `times` compares it with even keys, as in `state`."""
+    pair = []
+    for share in ("0", "0.5"):
+        outcome = cluster.run("everyday.py", [share], wish, function="hot_key")
+        pair.append(counted("hot-key", outcome, wish, outcome.sum("orders", "emitted")))
+    return pair[1] | {"acked_per_s": None, "times": ratios([(pair[0], pair[1])])}
+
+
 def checkpoints(cluster: Cluster, wish: Wish) -> Result:
     """Keys that all change within each checkpoint's second, in turns with a run that takes no checkpoints.
 

@@ -22,7 +22,7 @@ from benchmarks.peers.rows import Window, WrongCount, row
 from benchmarks.peers.storm_daemons import VERSION, NimbusRefused, StormDaemons
 from benchmarks.peers.venvs import python_with
 
-BENCHES = ("word-count", "chain", "word-count-shell", "word-count-streamparse")
+BENCHES = ("word-count", "word-count-combined", "chain", "word-count-shell", "word-count-streamparse")
 PYSTORM = "3.1.4"
 PENDING = (500, 1000, 2000, 4000, 8000, 16000)
 WARM_UP_S = 20.0

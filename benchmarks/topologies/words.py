@@ -21,6 +21,7 @@ from rainband import (
     Tuple,
     Window,
     WindowedBolt,
+    aggregates,
 )
 
 
@@ -148,12 +149,15 @@ def by_second(directory: str, path: str) -> Topology:
 
 
 def topology(directory: str, acking: str, path: str, door: str, spouts: str = "1", bolts: str = "2") -> Topology:
-    """`door`: "each" for emit and execute, "batch" for emit_many and execute_batch, "state" to count with state."""
+    """`door`: "each" for emit and execute, "batch" for emit_many and execute_batch, "state" to count with state,
+    "combined" to count with `aggregates.Count`.
+    """
     builder = TopologyBuilder("word-count")
     lines = LinesBatch if door == "batch" else Lines
     builder.set_spout("lines", lines(directory, acking == "yes", path), parallelism=int(spouts))
     split = SplitBatch() if door == "batch" else Split()
-    count = {"batch": CountBatch(directory), "state": CountState()}.get(door, Count(directory))
+    counts = {"batch": CountBatch(directory), "state": CountState(), "combined": aggregates.Count()}
+    count = counts.get(door, Count(directory))
     builder.set_bolt("split", split, parallelism=int(bolts)).shuffle_grouping("lines")
     builder.set_bolt("count", count, parallelism=int(bolts)).fields_grouping("split", ["word"])
     return builder.create_topology()

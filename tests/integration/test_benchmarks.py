@@ -47,6 +47,10 @@ def test_throughput(bench: str, workers: str) -> None:
     assert found["cpu_s_per_million"] > 0
 
 
+def test_combined_word_count() -> None:
+    assert run("word-count-combined", "--workers", "2")["tuples_per_s"] > 0
+
+
 def test_without_acking() -> None:
     found = run("chain", "--no-acking")
     assert found["acking"] is False

@@ -7,6 +7,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from benchmarks import report
 from benchmarks.charts import Bar, bar_chart, short
 from benchmarks.pages import TEMPLATE, page
 from benchmarks.report import DOCS, RESULTS
@@ -32,6 +33,22 @@ def test_a_figure_that_was_not_measured_is_refused() -> None:
 def test_a_section_appears_once_its_benchmark_was_measured() -> None:
     template = "<!-- if ours -->\n{ours.per_s}\n<!-- end -->\n<!-- if long -->\n{long.gap_s}\n<!-- end -->\nrest"
     assert page(template, MEASURED) == "1.5 M\nrest"
+    assert page("<!-- if ours.gap_s -->\n{ours.gap_s}\n<!-- end -->\nrest", MEASURED) == "rest"
+
+
+def test_some_results_are_measured_anew_and_the_others_stay(tmp_path, monkeypatch) -> None:
+    before = json.loads(RESULTS.read_text())
+    (tmp_path / "results.json").write_text(json.dumps(before))
+    monkeypatch.setattr(report, "DOCS", tmp_path)
+    monkeypatch.setattr(report, "RESULTS", tmp_path / "results.json")
+    monkeypatch.setattr(report, "is_idle", lambda: False)
+    monkeypatch.setattr(report, "measure", lambda arguments, rounds: [{"times": {"rate": 0.97}}] * rounds)
+    assert report.measure_all(5, "hot-key") == 0
+    after, text = json.loads(report.RESULTS.read_text()), (tmp_path / "benchmarks.md").read_text()
+    assert {name for name in after if after[name] != before.get(name)} == {"hot-key", "runs"}
+    assert "has 0.97 times the rate" in text
+    assert "busy with other work | 5 |" in text
+    assert report.measure_all(5, "hot") == 1
 
 
 def test_the_page_shows_the_stored_results() -> None:

@@ -25,16 +25,23 @@ final class CountBolt extends BaseRichBolt {
 
   @Override
   public void execute(Tuple tuple) {
-    String word = tuple.getString(0);
+    if (tuple.getValue(0) instanceof String word) {
+      add(word, 1);
+    } else {
+      ((Map<?, ?>) tuple.getValue(0)).forEach((key, count) -> add((String) key, ((long[]) count)[0]));
+    }
+    collector.ack(tuple);
+  }
+
+  private void add(String word, long times) {
     long[] count = counts.get(word);
     if (count == null) {
       count = new long[1];
       counts.put(word, count);
       distinct.add(1);
     }
-    count[0]++;
-    reached.add(1);
-    collector.ack(tuple);
+    count[0] += times;
+    reached.add(times);
   }
 
   @Override

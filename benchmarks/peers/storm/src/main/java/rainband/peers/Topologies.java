@@ -12,6 +12,8 @@ final class Topologies {
     switch (bench) {
       case "word-count":
         return wordCount(acking);
+      case "word-count-combined":
+        return combinedWordCount(acking);
       case "word-count-shell":
         return shellWordCount(acking, python, "bolts.py");
       case "word-count-streamparse":
@@ -28,6 +30,14 @@ final class Topologies {
     builder.setSpout("lines", new LineSpout(acking), 1);
     builder.setBolt("split", new SplitBolt(), 2).shuffleGrouping("lines");
     builder.setBolt("count", new CountBolt(), 2).fieldsGrouping("split", new Fields("word"));
+    return builder.createTopology();
+  }
+
+  private static StormTopology combinedWordCount(boolean acking) {
+    TopologyBuilder builder = new TopologyBuilder();
+    builder.setSpout("lines", new LineSpout(acking), 1);
+    builder.setBolt("split", new CombiningSplitBolt(), 2).shuffleGrouping("lines");
+    builder.setBolt("count", new CountBolt(), 2).directGrouping("split");
     return builder.createTopology();
   }
 

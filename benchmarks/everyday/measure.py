@@ -1,0 +1,104 @@
+"""CPU per row of each job in each engine. The cost of a short input is subtracted, which leaves out the start.
+
+RAINBAND_BENCH_FILES makes the input shorter, for a check that measures nothing.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from statistics import median
+
+from benchmarks.everyday.inputs import Input, written
+from benchmarks.harness import READY_S, TOPOLOGIES, Cluster
+from benchmarks.peers import bytewax_peer
+from benchmarks.peers.processes import Group, cpu_seconds
+from benchmarks.peers.venvs import python_with
+from benchmarks.results import Result, WrongCount
+from rainband.packaging.bundle import load_topology
+
+JOBS = ("words", "sum", "window")
+FORMS = ("classes", "streams", "sql")
+FILES = 10
+PATHWAY = "0.33.0"
+END_S = 600.0
+LOOK_S = 0.25
+RESTING_S = 0.011  # of CPU time between two looks
+
+Engine = Callable[[str, Input, Path], float]
+
+
+def in_rainband(cluster: Cluster, form: str, job: str, given: Input, home: Path) -> float:
+    """The CPU seconds of the worker."""
+    topology = load_topology(TOPOLOGIES / "everyday.py", form, [job, str(given.folder), f"sqlite:///{home}/totals.db"])
+    running = cluster.client.submit(topology, name=home.name, active=False)
+    try:
+        pids = [worker.pid for worker in running.wait_running(READY_S).workers]
+        before = cpu_seconds(pids)
+        running.activate()
+        running.wait_drained(END_S)
+        return cpu_seconds(pids) - before
+    finally:
+        running.kill(wait_s=0)
+
+
+def in_script(python: Path, engine: str, job: str, given: Input, home: Path) -> float:
+    """The CPU seconds of a script, which prints its CPU time before the job, and after it if it ends."""
+    script = Path(__file__).resolve().with_name(f"on_{engine}.py")
+    clean = ["env", "-i", f"HOME={home}"]  # no setting of the caller may turn telemetry on
+    group = Group([*clean, str(python), str(script), job, str(given.folder)], home / "log", cwd=home, talk=True)
+    try:
+        printed = group.pipes()[1]
+        before, used, until = float(printed.readline() or 0), 0.0, time.monotonic() + END_S
+        while group.running and time.monotonic() < until:
+            time.sleep(LOOK_S)
+            last, used = used, cpu_seconds([group.pid])
+            if engine == "pathway" and used - last < RESTING_S and given.is_in(home / "totals.db"):
+                return used - before
+        if group.running or group.process.returncode:
+            raise WrongCount(f"{engine} has not finished {job}: {group.log.read_text()[-1000:]}")
+        return float(printed.readline()) - before
+    finally:
+        group.stop(grace_s=0.0)
+
+
+def engines(cluster: Cluster) -> dict[str, Engine]:
+    pythons = {
+        # Pathway cannot be imported with later versions of OpenTelemetry.
+        "pathway": python_with("pathway", PATHWAY, "opentelemetry-sdk<1.39"),
+        "bytewax": python_with("bytewax", bytewax_peer.VERSION, "msgspec"),
+        "loop": Path(sys.executable),
+    }
+    ours: dict[str, Engine] = {form: partial(in_rainband, cluster, form) for form in FORMS}
+    return ours | {name: partial(in_script, python, name) for name, python in pythons.items()}
+
+
+def compare(rounds: int) -> Result:
+    """For each job and engine, the median of interleaved rounds in nanoseconds. Raises WrongCount."""
+    files = min(FILES, max(2, int(os.environ.get("RAINBAND_BENCH_FILES", FILES))))
+    found: dict[str, dict[str, list[int]]] = {job: defaultdict(list) for job in JOBS}
+    with Cluster() as cluster:
+        by_name = engines(cluster)
+
+        def run(engine: str, job: str, given: Input) -> float:
+            home = cluster.fresh_directory()
+            cpu_s = by_name[engine](job, given, home)
+            if not given.is_in(home / "totals.db"):
+                raise WrongCount(f"the totals of {job} in {engine} are not the right ones")
+            return cpu_s
+
+        for job in JOBS:
+            short, long = (written(job, cluster.directory / f"{job}-{count}", count) for count in (1, files))
+            short_s = {engine: run(engine, job, short) for engine in by_name}
+            for number in range(rounds):
+                for engine in list(by_name)[:: -1 if number % 2 else 1]:
+                    ns = round(1e9 * (run(engine, job, long) - short_s[engine]) / (long.rows - short.rows))
+                    found[job][engine].append(ns)
+                    print(f"round {number + 1}: {job}, {engine}: {ns:,} ns", file=sys.stderr)
+    medians = {job: {engine: median(each) for engine, each in by_engine.items()} for job, by_engine in found.items()}
+    return {**medians, "files": files, "rounds": found}

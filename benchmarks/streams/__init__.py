@@ -1,1 +1,0 @@
-"""Windows, joins and streams: CPU per row of whole jobs."""
