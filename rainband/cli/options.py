@@ -22,12 +22,12 @@ EXECUTORS_MAX = 100_000
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-class Duration(click.ParamType):
+class Duration(click.ParamType):  # type: ignore[type-arg]  # it is generic only in newer releases of click
     """Seconds, also written as 10s, 2m or 1h. `bare` checks their range."""
 
     name = "duration"
 
-    def __init__(self, bare: click.ParamType = click.FLOAT) -> None:
+    def __init__(self, bare: Any = click.FLOAT) -> None:
         self.bare = bare
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:

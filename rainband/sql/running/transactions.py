@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from rainband import Batch, Bolt, FailTuple, Feed, Sink, TopologyContext, Tuple, UsageError
 from rainband.groupings.bucket_keys import bucket_key
@@ -50,7 +50,7 @@ class TransactionReader(Reader):
         self.source: TransactionSource = source
         assert source.context.feed is not None
         self.feed: Feed = source.context.feed
-        self.inner: Any = source.slot.open("0", inner)
+        self.inner = cast(Any, source.slot.open("0", inner))
         self.inner.unsure_until = unsure_until
         if len(self.inner.copied) < len(source.slot.tables):
             self.inner.close()

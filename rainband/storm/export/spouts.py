@@ -116,6 +116,7 @@ class RowFeed:
     def __init__(self, host: SpoutHost, tend: Callable[[], None]) -> None:
         self.host, self.context, self.deploy = host, host.context, host.context.topology
         self.safe = self.last = 0
+        self.is_drained = False  # only topologies with state ask, which are not exported
         self.notes: dict[str, Any] = {}
         self.stored_notes: dict[str, Any] = {}
         self.tend_source, host.tend = tend, self.tend
@@ -150,4 +151,4 @@ class RowFeed:
     def moved(self, *_: Any, **__: Any) -> None:
         """Storm has neither positions nor event time."""
 
-    expect = forget = hurry = moved
+    expect = forget = hurry = drain = moved
