@@ -20,7 +20,7 @@ PACKAGE = Path(__file__).resolve().parent.parent / "rainband"
 LAYERS = (
     ("errors", "build", "extras", "buckets", "models"),
     ("clock", "config", "records"),
-    ("metrics",),
+    ("metrics", "logs"),
     ("groupings",),
     ("topology",),
     ("packaging",),

@@ -18,7 +18,7 @@ from rainband.config.resources import (
     OFFERED,
     are_amounts,
 )
-from rainband.errors import UsageError, without_passwords
+from rainband.errors import UsageError
 from rainband.host.signals import handle_signals
 
 if TYPE_CHECKING:
@@ -57,17 +57,20 @@ def with_resources(config: Config, texts: tuple[str, ...]) -> Config:
     return config
 
 
-def log_to_stderr(verbose: bool) -> None:
-    """Send the log to stderr, with time stamps."""
+def log_to_stderr(verbose: bool, config: Config | None = None) -> None:
+    """Send the log to stderr, with time stamps. A daemon gives its `config`, and then never waits for the reader."""
     import logging
 
-    class Masking(logging.Formatter):
-        def format(self, record: logging.LogRecord) -> str:
-            return without_passwords(super().format(record))
+    from rainband.logs import lines, output
 
-    handler = logging.StreamHandler()
-    handler.setFormatter(Masking("%(asctime)s %(levelname)s %(name)s: %(message)s"))
-    logging.basicConfig(level=logging.DEBUG if verbose else logging.INFO, handlers=[handler])
+    if config is None:
+        handler = logging.StreamHandler()
+        handler.setFormatter(lines.TextFormat())
+        logging.basicConfig(level=logging.DEBUG if verbose else logging.INFO, handlers=[handler])
+    else:
+        output.start_logging(config, verbose)
+        # The error that ends a daemon must come after its log.
+        click.get_current_context().call_on_close(output.own_output().wait)
     logging.getLogger("kazoo").setLevel(logging.WARNING)
 
 
@@ -106,7 +109,7 @@ def nimbus_command(
     shared = state if state is not None and "://" in state else None
     directory = state if shared is None else None
     config = daemon_config(config_file, settings, nimbus_port=port, nimbus_state=shared, state_dir=directory)
-    log_to_stderr(verbose)
+    log_to_stderr(verbose, config)
     stop_with(parent)
     from rainband.nimbus import service
 
@@ -145,7 +148,7 @@ def supervisor_command(
         supervisor_worker_env=passed or None,
     )  # fmt: skip
     config = with_resources(config, resources)
-    log_to_stderr(verbose)
+    log_to_stderr(verbose, config)
     stop_with(parent)
     from rainband.supervisor import daemon
 
@@ -191,6 +194,8 @@ def up_command(
         supervisor_worker_env=passed or None,
     )  # fmt: skip
     config = with_resources(config, resources)
+    if config["log.to.output"]:
+        log_to_stderr(verbose, config)
     cluster = embedded_cluster(config, supervisors, slots, verbose)
     try:
         with (

@@ -32,9 +32,9 @@ def drpc_command(
     from rainband.cli.daemons import daemon_config, log_to_stderr, stopped_by_signals
     from rainband.drpc.server import DRPCServer
 
-    tokens = daemon_config(config_file, settings)["ui.tokens.file"]
-    log_to_stderr(verbose)
-    with stopped_by_signals(), DRPCServer(host, port, tokens, max_waiting) as server:
+    config = daemon_config(config_file, settings)
+    log_to_stderr(verbose, config)
+    with stopped_by_signals(), DRPCServer(host, port, config["ui.tokens.file"], max_waiting) as server:
         if as_json:
             print_json({"address": server.address})
         else:

@@ -44,7 +44,7 @@ def ui_command(
     from rainband.ui.server import PageServer
 
     config = Config.layer(options.load_settings(config_file, settings, ui_host=host, ui_port=port))
-    log_to_stderr(verbose)
+    log_to_stderr(verbose, config)
     control = options.control_of(config, seeds)
     try:
         with (

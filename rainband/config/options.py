@@ -162,6 +162,9 @@ def _daemon_options() -> Iterator[Option]:
     yield _seconds("supervisor.worker.start.timeout.secs", 120.0, "how long a new worker may take to report", DAEMON)
     stop = "time that a worker has to stop before it is killed"
     yield _seconds("supervisor.worker.shutdown.sleep.secs", 3.0, stop, DAEMON)
+    formats = "format of the logs of daemons and workers; json is one object per line"
+    yield Option("log.format", "str", "text", formats, DAEMON, choices=("text", "json"))
+    yield Option("log.to.output", "bool", False, "workers' logs and audit logs also go to the daemon's output", DAEMON)
     logs = "logs of a topology are deleted when it has been gone from the host for this time"
     yield Option("logviewer.cleanup.age.mins", "float", 10080.0, logs, DAEMON, "minutes", 0, LONGEST_S / 60)
     heartbeats = "time between two heartbeats of an idle worker; a busy one sends five times as many"

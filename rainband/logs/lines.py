@@ -1,0 +1,128 @@
+"""The two formats of log lines, text and JSON. Both hide the passwords in URLs."""
+
+from __future__ import annotations
+
+import io
+import logging
+import re
+import threading
+from collections.abc import Callable
+from datetime import UTC, datetime
+from typing import Any
+
+import msgspec
+
+from rainband.clock import SystemClock
+from rainband.config.masking import masked
+from rainband.errors import without_passwords, without_surrogates
+
+TEXT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
+AUDIT = "rainband.audit"
+ABOUT = re.compile(r"component '?([^,\s']+)'?, task (\d+)")  # how rainband's own lines about a task begin
+PRINTED_BYTES_MAX = 1 << 16
+
+
+class Origin(msgspec.Struct, frozen=True):
+    """Where a line comes from. `worker` is host:port."""
+
+    topology: str | None = None
+    worker: str | None = None
+    component: str | None = None
+    task: int | None = None
+
+
+class LogLine(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One line of a log in JSON. The `logger` of a printed line is the name of its stream."""
+
+    time: str
+    level: str
+    logger: str
+    topology: str | None
+    worker: str | None
+    component: str | None
+    task: int | None
+    message: str
+    audit: Any = None
+
+
+def json_line(at: float, level: str, logger: str, origin: Origin, message: str, audit: object = None) -> str:
+    """A line without its line break. `at` is wall time."""
+    time = datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds")
+    # Mask first: in encoded text, a password could seem to go on beyond the end of the message.
+    message = without_passwords(without_surrogates(message))
+    line = LogLine(time, level, logger, origin.topology, origin.worker, origin.component, origin.task, message, audit)
+    return msgspec.json.encode(line).decode()
+
+
+def parsed(line: str) -> LogLine | None:
+    """What `json_line` has written, or None for any other line."""
+    try:
+        return msgspec.json.decode(line, type=LogLine) if line.startswith('{"time":') else None
+    except msgspec.DecodeError:
+        return None
+
+
+class TextFormat(logging.Formatter):
+    """A time stamp, the level, the logger and the message."""
+
+    def __init__(self) -> None:
+        super().__init__(TEXT)
+
+    def format(self, record: logging.LogRecord) -> str:
+        return without_passwords(super().format(record))
+
+
+class JsonFormat(logging.Formatter):
+    """One object for each record, with its traceback. A daemon names a topology with `extra={"topology": name}`."""
+
+    def __init__(self, origin: Callable[[], Origin] = Origin) -> None:
+        super().__init__()
+        self._origin = origin
+
+    def format(self, record: logging.LogRecord) -> str:
+        message, origin = super().format(record), self._origin()
+        if record.name == AUDIT:
+            entry = masked(msgspec.json.decode(message))
+            return json_line(record.created, record.levelname, AUDIT, origin, "audit", entry)
+        if record.name.startswith("rainband."):
+            origin = msgspec.structs.replace(origin, topology=getattr(record, "topology", origin.topology))
+            if about := ABOUT.match(message):
+                origin = msgspec.structs.replace(origin, component=about[1], task=int(about[2]))
+        return json_line(record.created, record.levelname, record.name, origin, message)
+
+
+class PrintedLines(io.RawIOBase):
+    """Stands behind sys.stdout or sys.stderr, and gives each printed line to `put`, as JSON."""
+
+    def __init__(self, name: str, put: Callable[[str], None], origin: Callable[[], Origin] = Origin) -> None:
+        self.name = name
+        self._put = put
+        self._origin = origin
+        self._clock = SystemClock()
+        self._begun: dict[int, bytes] = {}  # by thread, because `print` writes a line in several pieces
+
+    def as_text(self) -> io.TextIOWrapper:
+        return io.TextIOWrapper(self, "utf-8", "backslashreplace", write_through=True)
+
+    def writable(self) -> bool:
+        return True
+
+    def fileno(self) -> int:
+        return 1 if self.name == "stdout" else 2
+
+    def close(self) -> None:
+        """Stay open, even if user code closes its wrapper."""
+
+    def write(self, data: Any) -> int:
+        given, thread = bytes(data), threading.get_ident()
+        *lines, rest = (self._begun.pop(thread, b"") + given).split(b"\n")
+        if len(rest) > PRINTED_BYTES_MAX:
+            lines.append(rest)
+        elif rest:
+            self._begun[thread] = rest
+        for line in filter(None, lines):
+            self._put(json_line(self._clock.wall(), "INFO", self.name, self._origin(), line.decode(errors="replace")))
+        return len(given)
+
+    def flush(self) -> None:
+        self.write(b"\n")

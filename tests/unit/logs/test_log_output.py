@@ -1,0 +1,72 @@
+import json
+import logging
+import os
+import subprocess
+import sys
+
+import pytest
+
+from rainband.logs.lines import JsonFormat, Origin, PrintedLines, parsed
+from rainband.logs.output import Output
+
+DAEMON = """
+import logging, sys
+from rainband.config.settings import Config
+from rainband.logs.output import copy_audit_entry, start_logging
+
+start_logging(Config({"log.format": sys.argv[1], "log.to.output": sys.argv[2] == "on"}), False)
+logging.getLogger("rainband.nimbus").info("started", extra={"topology": "shop"})
+copy_audit_entry('{"caller": "ada", "order": {"url": "redis://ada:hunter2@db"}}')
+"""
+
+
+def output_of(*words):
+    return subprocess.run([sys.executable, "-c", DAEMON, *words], capture_output=True, text=True, check=True).stderr
+
+
+def test_an_audit_entry_is_an_object_on_the_output_without_its_password():
+    started, audit = map(json.loads, output_of("json", "on").splitlines())
+    assert (started["topology"], started["component"], started["message"]) == ("shop", None, "started")
+    assert audit["audit"] == {"caller": "ada", "order": {"url": "redis://ada:***@db"}}
+
+
+def test_by_default_the_output_has_no_audit_entries():
+    (line,) = output_of("text", "off").splitlines()
+    assert line.endswith(" INFO rainband.nimbus: started")
+
+
+def test_a_reader_that_does_not_read_stalls_nobody_and_the_loss_is_counted(caplog):
+    reader, writer = os.pipe()
+    output = Output(writer, bytes_max=100_000)
+    for number in range(1000):
+        output.put(f"{number:999}")
+    read = b""
+    os.set_blocking(reader, False)
+    with open(reader, "rb", buffering=0) as pipe:
+        while not (output.wait(0.001) and caplog.messages):
+            read += pipe.read() or b""
+        read += pipe.read() or b""
+    os.close(writer)
+    numbers = [int(line) for line in read.splitlines()]
+    assert numbers == sorted(numbers)
+    assert caplog.messages == [f"{1000 - len(numbers)} lines of this log are lost, because its reader was too slow"]
+
+
+@pytest.mark.parametrize("text", ['say "hi"\r', "redis://db?password=", "\udc80 é", "{}"])
+def test_whatever_is_printed_becomes_one_object(text):
+    lines = []
+    stream = PrintedLines("stdout", lines.append, lambda: Origin("shop", "a:1", "bill", 3)).as_text()
+    print("row", text, file=stream)
+    print("redis://ada:", "hunter2@db", sep="", end="", file=stream, flush=True)
+    first, second = map(parsed, lines)
+    assert (first.topology, first.component, first.task, first.message[:4]) == ("shop", "bill", 3, "row ")
+    assert second.message == "redis://ada:***@db"
+
+
+def test_a_traceback_stays_in_the_line_of_its_task():
+    failed = (ValueError, ValueError("no number"), None)
+    record = logging.LogRecord("rainband.worker", logging.ERROR, "", 0, "component bill, task 3, tuple -", (), failed)
+    line = JsonFormat().format(record)
+    assert "\n" not in line
+    assert (parsed(line).component, parsed(line).task) == ("bill", 3)
+    assert parsed(line).message.endswith("\nValueError: no number")
