@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
+from itertools import repeat
 from math import isfinite
-from operator import attrgetter, itemgetter
+from operator import attrgetter, itemgetter, truediv
 from typing import Any
 
 from rainband import EventTime, ValueRefused
@@ -70,7 +71,7 @@ class Dating:
         if kinds <= {int, float} and not self.how.format and isfinite(sum(values)):
             if self.how.unit:
                 per_second = round(1 / self.how.seconds(1))
-                return [value / per_second for value in values]
+                return list(map(truediv, values, repeat(per_second)))
             if max(map(abs, values)) < PLAINLY_SECONDS:
                 return list(map(float, values))
         if kinds == {datetime} and all(map(attrgetter("tzinfo"), values)):

@@ -7,7 +7,8 @@ The engine hands a bolt all that has arrived, and runs a compiled loop over that
 before the next one begins. So side effects keep their order, a bad element fails alone without a second call for the
 others, and a turn can end after any element. Fields are read by `getters`, and no element is made if only fields are
 read. For an aggregate, the bolt before it emits each element's part (`combining`), and the engine adds up the parts of
-a key before the shuffle, as it does for `rainband.aggregates`.
+a key before the shuffle, as it does for `rainband.aggregates`. If that bolt has no user's code to run, its `Adder`
+takes the source's lists of rows in the source's turn, without a tuple.
 
 The bolt that combines elements before a window has a watermark although it keeps nothing. With it, it knows which
 elements may be late, and sends those alone, so that each is kept as itself. Which kind a `lookup` is, and how its table

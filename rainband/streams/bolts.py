@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable, Sequence
+from math import inf
 from typing import Any
 
 from rainband import Bolt, TopologyContext, Tuple
@@ -43,6 +44,7 @@ class PlainSteps(Steps):
     def prepare(self, context: TopologyContext) -> None:
         super().prepare(context)
         self.take = self.chain.take
+        self.chain.use_adders(context, lambda: -inf)
 
     def execute(self, tup: Tuple) -> None:
         self.take(tup)

@@ -140,6 +140,8 @@ class EmitPartial(Emit):
         super().__init__(chain, outlet)
         self.parts = Parts(outlet.aggregate)
         self.partials = partials_of(outlet.stream)
+        self.add: Any = None  # of an Adder
+        chain.partial_links.append(self)
 
     def push_keyed(self, key: Any, element: Any) -> None:
         if self.chain.may_combine and self.parts.is_on:
@@ -154,9 +156,13 @@ class EmitPartial(Emit):
         parts = self.parts
         value = parts.value_of(element)
         if parts.is_plain(key, value):
-            self.chain.send((key, value), self.partials)
+            self.send_number(key, value)
         else:
             self.chain.send((key, parts.single(key, value, self.sendable(element))), self.partials)
+
+    def send_number(self, key: Any, number: Any) -> None:
+        if self.add is None or not self.add(key, number):
+            self.chain.send((key, number), self.partials)
 
 
 class ByFields:
@@ -176,10 +182,24 @@ class ByFields:
             key, value = tup[self.key], 1 if link.parts.counts else tup[self.value]
             if not link.parts.is_plain(key, value):
                 return False
-            link.chain.send((key, value), link.partials)
+            link.send_number(key, value)
         except Exception:
             return False
         return True
+
+    def plain_until(self, rows: list[Any], start: int, key_at: int, value_at: int) -> int:
+        """The index of the first item from `start` on that is not a row which `take` would take."""
+        parts = self.link.parts
+        if parts.counts:
+            return len(rows)
+        for index in range(start, len(rows)):
+            try:
+                row: tuple[object, ...] = rows[index]
+                if not parts.is_plain(row[key_at], row[value_at]):
+                    return index
+            except Exception:
+                return index
+        return len(rows)
 
 
 class Reader:
@@ -222,6 +242,7 @@ class Chain:
         self.bolt = bolt
         self.time: float | None = None
         self.may_combine = True
+        self.partial_links: list[EmitPartial] = []
         self.calls: list[tuple[Apply, Any]] = []
         self.readers = {address: Reader(inlet) for address, inlet in program.inlets.items()}
         inlets = list(program.inlets.values())
@@ -229,6 +250,15 @@ class Chain:
         self.only_reader = Reader(inlets[0]) if inlets.count(inlets[0]) == len(inlets) else None
         self.first = self.link(program.first)
         self.by_fields = self.shortcut()
+
+    def use_adders(self, context: Any, since: Callable[[], float]) -> None:
+        """For a bolt with only plain steps. Elements before the time `since()` may be late."""
+        for link in self.partial_links:
+            adder = context.adder(link.partials)
+            if adder is not None:
+                link.add = adder.add
+                if (fields := self.by_fields) is not None:
+                    adder.take_rows(fields.key, "" if link.parts.counts else fields.value, fields.plain_until, since)
 
     def shortcut(self) -> ByFields | None:
         first, reader = self.first, self.only_reader

@@ -21,6 +21,8 @@ from rainband.streams.elements import Windowed
 from rainband.streams.links import Chain
 from rainband.windows import Aligned, before, describe
 
+TIME_MAX: Final = 1e11  # a calendar may fail beyond it, which must be a letter of the element
+new_tuple: Final[Any] = tuple.__new__  # twice as fast as the constructor of a named tuple
 CLOSE: Final = "close"  # the one timer of a key, for its next window
 
 
@@ -30,13 +32,14 @@ class Panes:
     def __init__(self, kind: Aligned) -> None:
         self.kind = kind
         self.start = self.end = 0.0
-        self.window_start = self.window_end = 0.0
+        self.window_start = self.window_end = self.closes_at = 0.0
 
     def move_to(self, time: float) -> bool:
         """Returns whether this is another pane."""
         if self.start <= time < self.end:
             return False
         self.window_start, self.window_end = self.kind.first_ending_after(time)
+        self.closes_at = before(self.window_end)
         self.start, self.end = self.kind.pane(time)
         return True
 
@@ -53,18 +56,22 @@ class CombineOperator(Operator):
         self.holds_for_emits = True
         self.panes = Panes(bolt.window)
 
+    def open(self, scope: Scope) -> None:
+        super().open(scope)
+        self.bolt.open_since = self.open_since
+
     def receive(self, tup: Tuple) -> None:
         chain: Chain = self.bolt.chain
-        chain.may_combine = self.has_open_window(tup.time)
+        chain.may_combine = self.open_since() <= tup.time < TIME_MAX
         chain.take(tup)
 
-    def has_open_window(self, time: float) -> bool:
-        panes = self.panes
-        try:
-            panes.move_to(time)
-        except Exception:
-            return False  # it is the window that fails for this time
-        return panes.window_start <= panes.start and panes.window_end > self.scope.clock
+    def open_since(self) -> float:
+        """A time from which on no window has closed."""
+        clock = self.scope.clock
+        if not -TIME_MAX < clock < TIME_MAX:
+            return max(clock, -TIME_MAX)
+        self.panes.move_to(clock)
+        return self.panes.start
 
 
 class PaneOperator(Operator):
@@ -75,6 +82,7 @@ class PaneOperator(Operator):
     def __init__(self, bolt: Any) -> None:
         super().__init__(bolt)
         self.aggregate = bolt.aggregate
+        self.is_mean: bool = bolt.aggregate.name == "mean"
         self.arriving = Panes(bolt.window)
         self.closing = Panes(bolt.window)
         self.following = Panes(bolt.window)
@@ -133,7 +141,7 @@ class PaneOperator(Operator):
             self.kept.replace(position - 1, position, [(start, self.aggregate.merge(kept[position - 1][1], partial))])
         else:
             self.kept.replace(position, position, [(start, partial)])
-            self.scope.set_timer_before(before(panes.window_end), CLOSE)
+            self.scope.set_timer_before(panes.closes_at, CLOSE)
 
     def on_timer(self, at: float, name: Any) -> None:
         self.push(at, self.end_window(at))
@@ -158,11 +166,13 @@ class PaneOperator(Operator):
         self.kept.replace(0, done, [])
         if done < len(kept):
             following.move_to(max(end, kept[done][0]))
-            self.scope.set_timer(before(following.window_end), CLOSE)
+            self.scope.set_timer(following.closes_at, CLOSE)
         return [pane[1] for pane in kept[:used]]
 
     def push(self, at: float, partials: list[Any]) -> None:
         self.closing.move_to(at)
-        value = self.aggregate.result(reduce(self.aggregate.merge, partials))
+        value = partials[0] if len(partials) == 1 else reduce(self.aggregate.merge, partials)
+        if self.is_mean:
+            value = self.aggregate.result(value)
         chain: Chain = self.bolt.chain
-        chain.push(Windowed(self.bolt.key[0], value, self.closing.window_start, self.closing.window_end))
+        chain.push(new_tuple(Windowed, (self.bolt.key[0], value, self.closing.window_start, self.closing.window_end)))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+from collections.abc import Callable
 from dataclasses import replace
 from functools import reduce
 from math import inf
@@ -187,6 +188,12 @@ class PaneWindow(Merging, StatefulBolt, operator=PaneOperator):
 class CombiningSteps(Steps, StatefulBolt, operator=CombineOperator):
     """The steps before a window that takes partial results. It keeps nothing, but needs a clock."""
 
+    open_since: Callable[[], float]  # set by the operator
+
     def __init__(self, window: Any, lateness_s: float | None) -> None:
         self.window = window
         self.lateness_s = lateness_s
+
+    def prepare(self, context: TopologyContext) -> None:
+        super().prepare(context)
+        self.chain.use_adders(context, self.open_since)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from rainband.config.settings import Config
 from rainband.errors import Notice, UsageError, describe_error, did_you_mean
 from rainband.metrics.user import Counter, Gauge, Observations, UserMetrics
+from rainband.topology.adding import Adder
 from rainband.topology.feed import Feed
 from rainband.topology.mailbox import Mailbox
 from rainband.topology.plan import Plan
@@ -48,6 +49,7 @@ class TopologyContext:
         self.metrics = UserMetrics()
         self._plan = plan
         self._make_feed: Callable[[Callable[[], None]], Feed] | None = None
+        self._make_adder: Callable[[str], Adder | None] = lambda stream: None
         self._make_mailbox: Callable[[int], Mailbox] | None = None
         self._report_error = report_error
         self._give_up: Callable[..., None] = lambda **letter: None  # the worker replaces it
@@ -155,6 +157,10 @@ class TopologyContext:
         if self._make_feed is None:
             raise UsageError(f"'{self.component}' is not a ReliableSpout in a running topology")
         return self._make_feed(tend)
+
+    def adder(self, stream: str) -> Adder | None:
+        """For libraries: a faster way to emit rows (key, number) to a bolt with a `Combiner`, if there is one here."""
+        return self._make_adder(stream)
 
     def mailbox(self, size: int = 1024) -> Mailbox:
         """The queue through which other threads emit, ack and fail for a spout or a MailboxBolt.

@@ -55,6 +55,7 @@ from rainband.worker.reporting.taps import Taps
 from rainband.worker.reporting.tuple_log import TupleLog
 from rainband.worker.reporting.user_errors import UserErrors
 from rainband.worker.surroundings import Surroundings
+from rainband.worker.tasks.adding import make_adder
 from rainband.worker.tasks.binding import bind_emits, bind_methods, make_bolt_task, make_spout_task, with_batches
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.feeding import SpoutFeed
@@ -363,6 +364,7 @@ class Wiring:
         local_task.runner = self.runners[local_task.task] = bolt
         context = local_task.context
         context._give_up = lambda message_id=None, **given: bolt.add_letter(Letter(**given))
+        context._make_adder = partial(make_adder, bolt, instance)
         context._make_mailbox = partial(self.offloop.mailboxes.open, local_task, partial(BoltDelivery, local_task))
         ticks = callable(getattr(instance, "tick", None))  # the interval may be that of the whole topology
         tick = context.config["topology.tick.tuple.freq.secs"] if ticks else None

@@ -8,16 +8,19 @@ import operator
 from collections import Counter
 from dataclasses import dataclass, replace
 from decimal import Decimal
+from itertools import chain
 from random import Random
 
 import pytest
 
 from kit.placed import LONG
-from rainband import LocalCluster, ReliableSpout, Sink, Sliding, Tumbling
+from rainband import LocalCluster, Sink, Sliding, Tumbling
+from rainband.sources import Reader, Source, SourceSpout
 from rainband.streams import StreamBuilder
 
 KEYS = ["ann", "", 7, None, (1, "a"), b"x", 10, 11]
-BURSTS, BURST_S = 3, 10
+BURSTS, BURST_S, LATENESS_S = 3, 10, 2
+FIELDS = ("number", "key", "at", "n")
 
 
 @dataclass
@@ -28,33 +31,32 @@ class Row:
     n: object
 
 
-class Rows(ReliableSpout):
+class Bursts(Source):
     """The test releases a burst when the one before is done, so that the same rows are late in each run."""
 
+    ends = True
     released = 0
-    outputs = ("number", "key", "at", "n")
-    event_time = "at"
+
+    def __init__(self, rows):
+        self.rows = rows
+
+    def open(self, partition, position):
+        return BurstReader(self.rows, position or 0)
+
+
+class BurstReader(Reader):
+    def __init__(self, rows, position):
+        self.rows, self.position = rows, position
+
+    def read(self, limit):
+        self.ended = self.position == len(self.rows)
+        rows = self.rows[self.position : Bursts.released][:limit]
+        self.position += len(rows)
+        return rows
+
+
+class Rows(SourceSpout):
     idle_s = 1000
-
-    def __init__(self, bursts):
-        self.bursts = bursts
-
-    def open(self, context):
-        self.next = 0
-
-    def next_tuple(self):
-        if self.next == len(self.bursts):
-            self.finish()
-        elif self.next < Rows.released:
-            self.next += 1
-            for row in self.bursts[self.next - 1]:
-                self.emit(row, message_id=row[0])
-
-    def position(self):
-        return self.next
-
-    def seek(self, position):
-        self.next = position
 
 
 def bursts_of(seed, values):
@@ -65,7 +67,8 @@ def bursts_of(seed, values):
         key = random.choice(KEYS) if random.random() < 0.99 else ["a list is no key"]
         return next(numbers), key, at, random.choice(values)
 
-    return [[row(burst) for _ in range(random.choice([3, 70, 100]))] for burst in range(BURSTS)]
+    bursts = [[row(burst) for _ in range(random.choice([3, 70, 100]))] for burst in range(BURSTS)]
+    return [sorted(rows, key=lambda row: row[2] + LATENESS_S * random.random()) for rows in bursts]
 
 
 class Store(Sink):
@@ -134,9 +137,9 @@ def wait_until_quiet(cluster, running):
 
     def is_quiet(engine):
         workers = [worker for _, worker in engine.workers(name)]
-        spouts = [spout.instance for worker in workers for spout in worker.wiring.local_spouts.values()]
+        spouts = [spout for worker in workers for spout in worker.wiring.local_spouts.values() if spout.opened]
         is_idle = all(bolt.idle for worker in workers for bolt in worker.wiring.bolts())
-        return is_idle and engine.is_saved() and [getattr(spout, "next", 0) for spout in spouts] == [Rows.released]
+        return is_idle and engine.is_saved() and [one.instance.position() for one in spouts] == [{"0": Bursts.released}]
 
     for _ in range(2):
         assert cluster.run(60, is_quiet)
@@ -149,8 +152,8 @@ class Job:
         self.aggregate, values = AGGREGATES[seed % len(AGGREGATES)]
         self.needs_order = seed % len(AGGREGATES) >= len(AGGREGATES) - 2
         self.bursts = bursts_of(seed, values)
-        self.steps = random.sample(STEPS, random.choice([0, 0, 1, 3]))
-        self.key = random.choice(["key", lambda row: row.key])
+        self.steps = random.sample(STEPS, random.choice([0, 0, 0, 1, 3]))
+        self.key = random.choice(["key", "key", lambda row: row.key])
         self.reader = random.choice(READERS[: -1 if self.needs_order else None])
         self.tasks = 1 if self.needs_order else random.choice([1, 3])
         self.config = {"topology.workers": random.choice([1, 2]), "topology.checkpoint.interval.secs": 0.3}
@@ -159,12 +162,12 @@ class Job:
 
     def topology(self, **options):
         builder = StreamBuilder("generated", self.config, parallelism=self.tasks)
-        rows = builder.source(Rows(self.bursts), of=Row)
+        rows = builder.source(Rows(Bursts([*chain(*self.bursts)]), outputs=FIELDS, event_time="at"), of=Row)
         for step in self.steps:
             rows = step(rows)
         keyed = rows.key_by(self.key, name="steps")
         if self.reader in ("window", "sliding"):
-            keyed = keyed.window(Tumbling(4) if self.reader == "window" else Sliding(6, 4), lateness_s=2)
+            keyed = keyed.window(Tumbling(4) if self.reader == "window" else Sliding(6, 4), lateness_s=LATENESS_S)
         results = self.aggregate(keyed, name="total", **options)
         if self.reader == "filter":
             results = results.filter(lambda pair: True)
@@ -178,11 +181,11 @@ class Job:
     def outcome(self, seed, troubles=(None,) * BURSTS, **options):
         Store.written.clear()
         calls.clear()
-        random, Rows.released = Random(f"trouble {seed}"), 0
+        random, Bursts.released = Random(f"trouble {seed}"), 0
         with LocalCluster(virtual_clock=True, seed=seed, check_values=False) as cluster:
             running = cluster.submit(self.topology(**options))
-            for trouble in troubles:
-                Rows.released += 1
+            for trouble, burst in zip(troubles, self.bursts, strict=True):
+                Bursts.released += len(burst)
                 cluster.advance(random.choice([0.002, 0.02, 0.04, 0.1]))
                 if trouble == "kill":
                     cluster.kill_worker()
@@ -197,10 +200,12 @@ class Job:
 
 
 @pytest.mark.parametrize("seed", range(1000 if LONG else 16))
-def test_combining_changes_nothing_that_a_user_can_see(seed):
+def test_combining_changes_nothing_that_a_user_can_see(seed, monkeypatch):
     job, random = Job(seed), Random(seed)
     plain, plain_letters, plain_acked = job.outcome(seed, updates="all")
     succeeded_once = {call for call, count in calls.items() if count == 1}
+    if seed % 5:  # a test kit sees each emit, so only without one do rows take the shortest way
+        monkeypatch.setattr("rainband.local.engine.RecordingInstruments", lambda *_: None)
     is_calm = job.needs_order or seed % 3 == 0
     troubles = [None] * BURSTS if is_calm else random.sample(["kill", "kill", {}, {"updates": "all"}], BURSTS)
     results, letters, acked = job.outcome(seed, troubles)

@@ -169,6 +169,20 @@ class CombiningTarget(Target):
             partial.kept.append(make_tuple(row, self.rows, None))
             self.held.size += 1
 
+    def add_number(self, key: object, number: Any, time: float, anchor: Tree | None) -> None:
+        """The same for the row (key, number), whose sender knows that the number can be added to the earlier ones."""
+        is_usual = anchor is self.last_tree and self.watch is None and self.record is None
+        partial = self.by_key.get(key) if is_usual and self.span_start <= time < self.span_end else None
+        if partial is None or (self.kind != SUM and self.kind != MEAN):
+            self.deliver((key, number, time) if self.rows.timed else (key, number), self.rows, anchor, True)
+            return
+        partial.value = partial.value + number
+        partial.rows += 1
+        if time > partial.time:
+            partial.time = time
+        self.last_key = key
+        self.held.rows += 1
+
     def turn_to(self, time: float) -> bool:
         """Go on with the partial results of the period that has this time. Returns False if there is none."""
         try:

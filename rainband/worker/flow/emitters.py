@@ -17,6 +17,7 @@ from rainband.acker.pending import PendingTrees
 from rainband.acker.tree import Tree, TreeGroup, anchor_of_all
 from rainband.clock import to_seconds
 from rainband.errors import ArgumentForgotten, EmitRefused, ValueRefused
+from rainband.groupings.choosers import Shuffle
 from rainband.messaging.columns import surely_sendable
 from rainband.messaging.packing import pack_row
 from rainband.messaging.values import PLAIN_TYPES, check_value
@@ -27,6 +28,7 @@ from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.flow.run_queue import Cause
 from rainband.worker.flow.spout_turns import Turn, position_of_time, time_of
 from rainband.worker.flow.targets import Target
+from rainband.worker.flow.task_runner import RowTaker
 from rainband.worker.flow.task_setup import TaskSetup
 
 OUTSIDE: Final = "emit was called outside a callback"
@@ -59,6 +61,15 @@ def endless(component: str) -> EmitRefused:
 def not_a_tuple(component: str, given: object) -> EmitRefused:
     text = f"'{component}' called ack, fail or reset_timeout with {given!r:.80}, which is not a tuple"
     return EmitRefused(text, "Pass a received tuple")
+
+
+def row_taker_of(out: OutputStream) -> RowTaker | None:
+    """That of a task in this worker, if the stream has one reader, and any of its tasks may get a row."""
+    if out.single is not None and isinstance(out.single.chooser, Shuffle):
+        for target in out.single.targets:
+            if target.runner is not None:
+                return target.runner.row_taker
+    return None
 
 
 class Emitter:
@@ -571,27 +582,42 @@ class SpoutEmitter(Emitter):
         """
         assert self.wall is not None
         out, turn, wall = self.plain_output("default"), self.turn or self.begin_turn(), self.wall()
-        index, newest, earlier = start, BEGINNING, self.progress.newest(partition)
-        while index < len(rows) and type(rows[index]) is tuple:
-            time = wall if times is None else times[index]
-            if time is None or (time > wall + AHEAD_MAX_S and self.ignores_future):
+        index: i64 = start
+        newest, earlier, disorder_s = BEGINNING, self.progress.newest(partition), 0.0
+        latest = wall + AHEAD_MAX_S if self.ignores_future else inf
+        taker = row_taker_of(out)
+        taken_until: i64 = start if taker is None else taker.begin(rows, start, out.source, turn.tree)
+        while index < len(rows):
+            values, given = rows[index], None if times is None else times[index]
+            if type(values) is not tuple or (given is None and times is not None):
                 break
-            try:
-                row = self.checked(rows[index], out)
-                self.route(out, row + (time,) if out.timed else row, turn.tree)
-            except Exception:
+            time: float = wall if given is None else given
+            if time > latest:
                 break
-            newest = max(newest, time)
-            self.progress.note_disorder(max(earlier, newest) - time)
+            if index >= taken_until or taker is None or len(values) != out.width or not taker.take(values, time):
+                taken_until = min(taken_until, index)
+                try:
+                    row = self.checked(values, out)
+                    self.route(out, row + (time,) if out.timed else row, turn.tree)
+                except Exception:
+                    break
+            if time > newest:
+                newest = time
+            disorder_s = max(disorder_s, max(earlier, newest) - time)
             index += 1
-        unnamed: list[object] = [None] * (index - start)
+        self.progress.note_disorder(disorder_s)
+        if taker is not None:
+            taken = min(taken_until, index) - start
+            out.emitted += taken
+            taker.end(taken)
+        unnamed: list[object] = [None] * (int(index) - start)
         turn.message_ids += unnamed
         self.ids_since_cut += unnamed
         self.begun += len(unnamed)
         self.tracked += len(unnamed)
         if unnamed and out.timed:
             self.progress.emitted(newest, partition, self.run_queue.now, None, len(unnamed))
-        return index
+        return int(index)
 
     def expect(self, partition: str, time: float | None) -> None:
         """Let the watermark wait for a partition, whose next row has this time if that is known."""

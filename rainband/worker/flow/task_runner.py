@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from mypy_extensions import i64, mypyc_attr
 
-from rainband.topology.tuples import Tuple
+from rainband.acker.tree import Tree
+from rainband.topology.tuples import Source, Tuple
 
 if TYPE_CHECKING:
     from rainband.worker.flow.receive_credit import ReceiveCredit
@@ -16,6 +17,22 @@ if TYPE_CHECKING:
 
 NEVER: Final = float("inf")
 INBOX_MAX: Final = 512  # tuples from tasks of this worker; more would not fit into the processor's cache
+
+
+class RowTaker:
+    """Does the work of a bolt for rows that a spout of its worker is about to emit, so that they need no tuples."""
+
+    def begin(self, rows: list[Any], start: int, source: Source, tree: Tree) -> int:
+        """Returns the index before which it may take the rows from `start` on. They belong to `tree`."""
+        raise NotImplementedError
+
+    def take(self, row: tuple[object, ...], time: float) -> bool:
+        """Returns False if this row, and so all after it, must be emitted."""
+        raise NotImplementedError
+
+    def end(self, count: i64) -> None:
+        """It has taken so many rows."""
+        raise NotImplementedError
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -69,6 +86,7 @@ class TaskRunner(GatedTask):
         self.target: Target | None = None
         self.used_credits: list[ReceiveCredit] = []
         self.tap: Callable[[list[Tuple]], None] | None = None  # gets each batch while a client watches the input
+        self.row_taker: RowTaker | None = None
         self.input_at = 0.0  # when the oldest tuple in the inbox arrived, or the last batch was taken, if later
 
     def run(self, begin: float) -> float:

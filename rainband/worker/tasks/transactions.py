@@ -21,6 +21,7 @@ from rainband.state.rows import ABSENT
 from rainband.state.tables import Call
 from rainband.topology.prefetching import prefetch
 from rainband.topology.tuples import Tuple
+from rainband.worker.flow.combining import CombiningTarget
 from rainband.worker.flow.emitters import BoltEmitter
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.flow.targets import CYCLE_MAX, Target, cycle_is_full
@@ -32,6 +33,39 @@ from rainband.worker.tasks.retrying import RetryingTask
 from rainband.worker.tasks.return_check import check_returned
 
 HeldEmit = tuple[Target, tuple[object, ...], OutputStream, bool]
+
+
+class HeldNumber:
+    def __init__(self, target: CombiningTarget) -> None:
+        self.target = target
+        self.key: object = None
+        self.number: object = None
+        self.time = 0.0
+
+
+class HeldNumbers:
+    """What a call has given to its `Adder`: the first `count` of `held`, whose objects are used again."""
+
+    def __init__(self, out: OutputStream) -> None:
+        self.out = out
+        self.held: list[HeldNumber] = []
+        self.count: i64 = 0
+
+    def hold(self, target: CombiningTarget, key: object, number: object, time: float) -> None:
+        if self.count == len(self.held):
+            self.held.append(HeldNumber(target))
+        held = self.held[self.count]
+        held.target, held.key, held.number, held.time = target, key, number, time
+        self.count += 1
+
+    def send(self, anchor: Tree | None) -> None:
+        index: i64 = 0
+        while index < self.count:
+            held = self.held[index]
+            held.target.add_number(held.key, held.number, held.time, anchor)
+            index += 1
+        self.out.emitted += self.count
+        self.count = 0
 
 
 class TransactionEmitter(BoltEmitter):
@@ -47,6 +81,7 @@ class TransactionEmitter(BoltEmitter):
         BoltEmitter.__init__(self, setup)
         self.call = call
         self.held: list[HeldEmit] = []
+        self.numbers: HeldNumbers | None = None
         self.delivered_to: list[Target] = []
         self.delivered: i64 = 0
         self.at_once = False
@@ -125,6 +160,8 @@ class TransactionEmitter(BoltEmitter):
     def send(self, anchor: Tree | None) -> None:
         """Send everything that the call has emitted, after it has returned."""
         self.delivered = 0
+        if self.numbers is not None:
+            self.numbers.send(anchor)
         held = self.held
         if held:
             self.held = []
@@ -140,6 +177,8 @@ class TransactionEmitter(BoltEmitter):
     def drop(self) -> None:
         """Discard everything that the call has emitted, after it has raised."""
         self.at_once = False
+        if self.numbers is not None:
+            self.numbers.count = 0
         while self.delivered > 0:
             self.delivered -= 1
             # Go backwards, because each target gives back the newest tuple in its inbox.
@@ -378,7 +417,7 @@ class TransactionTask(RetryingTask):
             emitter.send(None)
             return
         assert isinstance(anchor, Tree)
-        if emitter.delivered > 0 or emitter.held or emitter.copies or emitter.notes:
+        if emitter.delivered > 0 or emitter.held or emitter.copies or emitter.notes or emitter.numbers is not None:
             emitter.send(anchor)
         tup._anchor = None  # the bolt may keep the tuple in its state, but the tree must be freed
         # The same as RunQueue.release, without a call per tuple.

@@ -8,6 +8,7 @@ import pytest
 from rainband import Bolt, InvalidTopology, LocalCluster, Sink, Spout, Tumbling, complete_topology
 from rainband.sinks import SqlSink
 from rainband.streams import StreamBuilder, run_stream
+from rainband.streams.bolts import PlainSteps
 
 
 @dataclass
@@ -199,3 +200,19 @@ def test_a_tap_shows_a_row_for_each_element(component, emitted):
     with LocalCluster(virtual_clock=True) as cluster:
         tapped = cluster.submit(totals.builder.create_topology()).tap(component, emitted=emitted, count=3)
         assert [tup.values for tup in tapped] == [{"key": "tea", "partial": 2}] * 3
+
+
+@pytest.mark.parametrize(("key", "expected"), [("item", 0), (lambda sale: sale.item, 300)])
+def test_without_a_test_kit_rows_that_are_only_read_by_field_need_no_call(key, expected, monkeypatch):
+    calls = []
+    monkeypatch.setattr("rainband.local.engine.RecordingInstruments", lambda *_: None)
+    monkeypatch.setattr(PlainSteps, "execute", lambda self, tup: calls.append(tup) or self.take(tup))
+    rows = StreamBuilder("t").source([Sale("tea", n) for n in range(300)], of=Sale)
+    totals = stored(rows.key_by(key, name="steps").sum("cents"))
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(totals.builder.create_topology())
+        counts = running.wait_drained(30).components
+        assert running.state("sum", "tea") == {"value": sum(range(300))}
+    assert len(calls) == expected
+    steps = counts["steps"]
+    assert {counts["source"].emitted, steps.executed, steps.acked, steps.emitted, counts["sum"].executed} == {300}

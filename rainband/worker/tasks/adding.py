@@ -1,0 +1,138 @@
+"""The engine's side of an `Adder`: adds a bolt's numbers to partial results, without the costs of an emit.
+
+    within a call      add("ann", 2)                 takes effect when the call has returned, like an emit
+    in a spout's turn  [("ann", "/", 2), ...]        the rows of a batch are added without a tuple or a call
+
+Whatever is unusual takes the ordinary way: a key of another type, a tap, a test kit, a bolt that has work waiting.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import inf
+from typing import Any
+
+from mypy_extensions import i64
+
+from rainband.acker.tree import Tree, TreeGroup
+from rainband.topology.tuples import Source
+from rainband.worker.flow.combining import CombiningTarget
+from rainband.worker.flow.outputs import OutputStream
+from rainband.worker.flow.task_runner import RowTaker
+from rainband.worker.tasks.retries import EXECUTE
+from rainband.worker.tasks.stateful import StatefulTask
+from rainband.worker.tasks.transactions import HeldNumbers, TransactionTask
+
+
+def is_simple(key: object) -> bool:
+    """Whether it is sure to be a valid key that can be sent."""
+    if type(key) is str or type(key) is int:
+        return True
+    if type(key) is not tuple:
+        return False
+    for part in key:
+        if type(part) is not str and type(part) is not int:
+            return False
+    return True
+
+
+def make_adder(task: object, instance: object, stream: str) -> TaskAdder | None:
+    """None unless the bolt is called for single tuples on the loop, and the stream's only reader combines."""
+    if not isinstance(task, TransactionTask) or task.execute_batch is not None or task.transaction.has_own_thread:
+        return None
+    out = task.emitter.output(stream)
+    if out.single is None or out.width != 2 or task.transaction.numbers is not None:
+        return None
+    targets = [target for target in out.single.targets if isinstance(target, CombiningTarget)]
+    if not targets or targets[0].key_position != 0 or getattr(instance, "emit", None) != task.transaction.emit:
+        return None
+    return TaskAdder(task, instance, out, targets)
+
+
+class TaskAdder:
+    """See `Adder`."""
+
+    def __init__(self, task: TransactionTask, instance: Any, out: OutputStream, targets: list[CombiningTarget]) -> None:
+        assert out.single is not None
+        self.task = task
+        self.instance = instance
+        self.plain_emit: object = instance.emit  # a tap replaces it
+        self.out = out
+        self.targets = targets
+        self.chooser = out.single.chooser
+        self.numbers = task.transaction.numbers = HeldNumbers(out)
+
+    def target_of(self, key: object) -> CombiningTarget:
+        return self.targets[0 if len(self.targets) == 1 else self.chooser.choose((key,))]
+
+    def add(self, key: object, number: object) -> bool:
+        emitter = self.task.transaction
+        # Numbers are sent before other emits, so none may follow one.
+        if emitter.held or not emitter.active or not is_simple(key) or self.instance.emit is not self.plain_emit:
+            return False
+        self.numbers.hold(self.target_of(key), key, number, emitter.call.time)
+        return True
+
+    def take_rows(
+        self, key: str, number: str, plain_until: Callable[[list[Any], int, int, int], int], since: Callable[[], float]
+    ) -> None:
+        self.task.row_taker = AddedRows(self, key, number, plain_until, since)
+
+
+class AddedRows(RowTaker):
+    """Takes rows from a spout in this worker. The bolt counts them as executed."""
+
+    def __init__(
+        self,
+        adder: TaskAdder,
+        key: str,
+        number: str,
+        plain_until: Callable[[list[Any], int, int, int], int],
+        since: Callable[[], float],
+    ) -> None:
+        self.adder = adder
+        self.key = key
+        self.number = number
+        self.plain_until = plain_until
+        self.since = since
+        self.key_at: i64 = 0
+        self.number_at: i64 = 0
+        self.earliest = -inf
+        self.anchor: Tree | None = None
+
+    def begin(self, rows: list[Any], start: int, source: Source, tree: Tree) -> int:
+        adder, task = self.adder, self.adder.task
+        is_watched = task.tap is not None or adder.instance.emit is not adder.plain_emit
+        if is_watched or not task.idle or task.gate.blocked > 0:
+            return start
+        key_at, number_at = source.index.get(self.key), source.index.get(self.number) if self.number else -1
+        if key_at is None or number_at is None:
+            return start
+        end = self.plain_until(rows, start, key_at, number_at)
+        if end > start:
+            self.key_at, self.number_at, self.earliest = key_at, number_at, self.since()
+            own = task.begin_own_trees(task.output_watermark()) if isinstance(task, StatefulTask) else []
+            anchor: Tree = TreeGroup([*own, tree]) if own else tree
+            anchor.count += 1
+            self.anchor = anchor
+            for held in own:
+                task.run_queue.release(held)
+        return end
+
+    def take(self, row: tuple[object, ...], time: float) -> bool:
+        key = row[self.key_at]
+        if time < self.earliest or not is_simple(key):
+            return False
+        number = row[self.number_at] if self.number_at >= 0 else 1
+        self.adder.target_of(key).add_number(key, number, time, self.anchor)
+        return True
+
+    def end(self, count: i64) -> None:
+        task, anchor, self.anchor = self.adder.task, self.anchor, None
+        task.executed += count
+        task.acked += count
+        self.adder.out.emitted += count
+        if count > 0:
+            task.retries.succeeded(EXECUTE)
+        if anchor is not None:
+            task.run_queue.release(anchor)
