@@ -30,7 +30,6 @@ from rainband.sql.syntax import (
     function_name,
     label,
     text,
-    unwrapped,
     verbatim,
 )
 from rainband.sql.types import is_number
@@ -104,6 +103,8 @@ def _plainly(value: Node) -> Node:
     """With `NOW` for each way to ask for the current time. Raises QueryRefused."""
 
     def plain(part: Node) -> Node:
+        if isinstance(part, exp.Select) and [one.arg_key for one in part.iter_expressions()] == ["expressions"]:
+            return _plainly(part.expressions[0].unalias())  # as in (SELECT now())
         if not is_now(part):
             return part
         if function_name(part) == "ago":
@@ -155,7 +156,8 @@ class Solver:
 
     def moments(self, value: Node, limit: str) -> list[str]:
         """SQL for the microseconds at which `value` can reach or pass `limit`. None of them if that is not known."""
-        value = unwrapped(value)
+        while isinstance(value, exp.Paren | exp.Subquery):
+            value = value.this
         kind = self.rows.type_of(value)
         limit = f"CAST({limit} AS {'TIMESTAMP' if kind.startswith('TIMESTAMP') else kind})"
         if value == NOW:

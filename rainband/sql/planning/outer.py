@@ -41,6 +41,9 @@ def correlated(query: Node, sources: Sequence[Node], aliases: Sequence[str], bin
     Raises NeedsAllRows if it uses them in another way than by naming their columns.
     """
     query, outer, nulls = query.copy(), dict[str, Node](), ["NULL"]
+    for source in list(query.find_all(exp.From)):  # without SELECT before it, sqlglot gives its joins to its first item
+        if source.parent and (joins := source.this.args.pop("joins", None)):
+            source.parent.set("joins", [*joins, *(source.parent.args.get("joins") or ())])
     while True:
         around = f"SELECT __rows.* FROM (SELECT {', '.join(nulls)}), LATERAL"
         found = binder.unknown_column(around, query, "AS __rows")

@@ -295,6 +295,10 @@ class Planner:
         for place, item in enumerate(others):
             later = others[place + 1 :]
             if item.is_lateral and not item.correlated:
+                if self.catalog.tables_in(item.node):
+                    raise NeedsAllRows(
+                        at(item.node, "a join in brackets cannot use outer columns"), "Use them in WHERE"
+                    )
                 rows = self._beside(rows, item, f"LATERAL ({as_query(item.node)})")
             elif item.correlated and self.catalog.is_in_memory(item.node):
                 query, names = self.catalog.with_statics(item.correlated.query), [*rows.columns, *item.names.values()]
@@ -371,6 +375,8 @@ class Planner:
     def _is_joined_in_place(self, rows: Relation, item: Item) -> bool:
         """Whether the item is static. But if all waits for the end anyway, a subquery runs in steps instead."""
         if item.kind not in BY_BATCH or not self.catalog.is_static(item.node):
+            return False
+        if self.ages and item.kind != "INNER" and any(map(has_now, item.on)):  # the rows must meet it again later
             return False
         is_table = not isinstance(item.node, exp.Subquery) or self.catalog.looked_up(item.node) is not None
         return not rows.ends or bool(rows.times) or is_table

@@ -235,7 +235,10 @@ def where_in(left: Relation, right: Relation, item: Item, needed: set[str]) -> R
 
 
 def _select(value: str) -> Any:
-    return parse(f"SELECT {value}")[0]
+    (select,) = parse(f"SELECT {value}")
+    for node in select.walk():
+        node.meta.pop("place", None)  # errors must point into the user's text
+    return select
 
 
 def _named(query: Node) -> Node:

@@ -38,7 +38,7 @@ SELECT window_start, k, count(*), max(v) FROM TUMBLE(a, t, INTERVAL 10 SECOND) G
 SELECT window_end, sum(v) FROM HOP(a, t, INTERVAL 5 SECOND, INTERVAL 15 SECOND) GROUP BY 1 QUALIFY rank() OVER (ORDER BY sum(v)) < 4;
 SELECT a.id, b.id, count(*) OVER () FROM a FULL JOIN b ON a.v BETWEEN b.v AND b.v + 1 OR a.k = b.k;
 SELECT count(*) FROM (FROM a ORDER BY v), s;
-SELECT k FROM a WHERE EXISTS (FROM b WHERE b.k = a.k AND v <> a.v) AND v NOT IN (SELECT v FROM s WHERE id = a.id LIMIT 1);
+SELECT k FROM a WHERE EXISTS (FROM b, d WHERE b.k = a.k AND b.v <> a.v AND d.k = b.k) AND v NOT IN (SELECT v FROM s WHERE id = a.id LIMIT 1);
 SELECT k, (SELECT count(*) FROM b WHERE b.v = a.v), (SELECT coalesce(sum(v), 0) + a.v FROM b WHERE k = a.k HAVING count(*) < 3) FROM a;
 SELECT a.id, x.* FROM a LEFT JOIN LATERAL (FROM b WHERE b.k = a.k AND b.v >= a.v ORDER BY -id LIMIT 1 OFFSET 1) x ON true;
 SELECT k, (SELECT max(v) FROM d WHERE d.k = a.k) FROM a GROUP BY k HAVING count(*) >= (SELECT count(*) FROM b WHERE b.k = a.k);

@@ -18,7 +18,7 @@ CONDITIONS = [
     "t > now() - INTERVAL 7 DAY OR t IS NULL",
     "t BETWEEN now() AND now() + INTERVAL '1 day' * 365 * 2000",
     "NOT (now() <= t + to_hours(n))",
-    "t >= now() - INTERVAL 1 MONTH",
+    "t >= (SELECT now() - INTERVAL 1 MONTH)",
     "t < now() + INTERVAL '1 month 2 days 3 hours'",
     "now() - to_months(n) > t",
     "now() - t < INTERVAL 1 MONTH AND t - now() <= INTERVAL 1 YEAR",
