@@ -29,6 +29,7 @@ RUN = {
     "nimbus": "nimbus",
     "flink": "sql-changes-flink",
     "changes": "sql-changes",
+    "subqueries": "sql-subqueries",
     "beam": "beam",
     "enrich": "enrich",
     "disk": "large-state --keys 2000000",
