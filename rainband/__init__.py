@@ -2,10 +2,9 @@
 
 Write spouts and bolts as classes, test them in a LocalCluster, and submit them to a cluster with one command.
 
-The packages, from the bottom up: errors, config, clock and records; groupings (chooses the tasks that get a tuple);
-topology (what users define); packaging (sends code to the workers); acker (tracks tuple trees); messaging (sends
-bytes); cluster (stores the state); host (shared by a supervisor and its workers); worker, supervisor, nimbus and
-client, which never import one another; local and testing; cli.
+This package exports the classes of topologies, state, windows and joins. The libraries have their own names: `streams`
+(chains of functions), `sql`, `beam`, `aggregates`, `patterns`, `tables` (for `enrich`), the connectors in `sources`,
+`sinks` and `formats`, and `drpc`, `storm` and `testing`. The other packages are the engine, which DESIGN.md introduces.
 
 The names below are public. Each is imported when it is first used, so that `import rainband` is fast.
 """
@@ -43,7 +42,7 @@ if TYPE_CHECKING:
     )
     from rainband.groupings.hashing import stable_hash
     from rainband.groupings.specs import CustomGrouping
-    from rainband.joins import JoinBolt, LatestBolt, LookupBolt
+    from rainband.joins import AsofJoinBolt, JoinBolt, LatestBolt, LatestJoinBolt, LookupBolt
     from rainband.local import LocalCluster
     from rainband.state.list_editor import ListEditor
     from rainband.state.operator import Operator
@@ -107,7 +106,7 @@ _HOMES = {
     "rainband.topology.batches": ("Batch",),
     "rainband.topology.builder": ("TopologyBuilder",),
     "rainband.topology.combining": ("Combiner",),
-    "rainband.joins": ("JoinBolt", "LatestBolt", "LookupBolt"),
+    "rainband.joins": ("AsofJoinBolt", "JoinBolt", "LatestBolt", "LatestJoinBolt", "LookupBolt"),
     "rainband.topology.components": (
         "Bolt",
         "DirectStream",
@@ -140,6 +139,7 @@ _HOMES = {
 _HOME_OF = {name: home for home, names in _HOMES.items() for name in names}
 
 __all__ = [
+    "AsofJoinBolt",
     "Batch",
     "Bolt",
     "Client",
@@ -159,6 +159,7 @@ __all__ = [
     "JoinBolt",
     "Last",
     "LatestBolt",
+    "LatestJoinBolt",
     "ListEditor",
     "ListState",
     "LocalCluster",

@@ -51,9 +51,9 @@ class Option:
         if self.choices:
             words = "one of " + ", ".join(self.choices)
         if self.low is not None and self.high is not None:
-            words += f" from {self.low:,g} to {self.high:,g}"
+            words += f" from {self.low:,.15g} to {self.high:,.15g}"
         elif self.low is not None:
-            words += f" of at least {self.low:,g}"
+            words += f" of at least {self.low:,.15g}"
         if self.unit:
             words += f", in {self.unit}"
         return words + (", or none" if self.default is None else "")

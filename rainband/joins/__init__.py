@@ -1,7 +1,7 @@
-"""Joins in event time, and lookups of the newest row. They use only the public API of stateful bolts."""
+"""Joins of two streams, and of a stream with a table. They use only the public API of stateful bolts."""
 
 from rainband.joins.bolt import JoinBolt
 from rainband.joins.latest import LatestBolt
-from rainband.joins.lookup import LookupBolt
+from rainband.joins.lookup import AsofJoinBolt, LatestJoinBolt, LookupBolt
 
-__all__ = ["JoinBolt", "LatestBolt", "LookupBolt"]
+__all__ = ["AsofJoinBolt", "JoinBolt", "LatestBolt", "LatestJoinBolt", "LookupBolt"]

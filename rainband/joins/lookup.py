@@ -1,20 +1,23 @@
-"""`LookupBolt` gives each tuple the newest row of a table that arrives as a stream."""
+"""`AsofJoinBolt` and `LatestJoinBolt` give each tuple its row of a table that arrives as a stream."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from bisect import bisect_right
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
+from math import inf
+from typing import Any
 
-from rainband import State, StatefulBolt, Tuple
+from rainband import ListState, Operator, Scope, State, StatefulBolt, Tuple
 from rainband.joins.key_types import LOOKUP_SIDES, KeyTypes, bare
 from rainband.joins.operator import has_none
 
+NO_TRUNCATE = "this bolt cannot empty its table, so the old rows stay. Deploy it again with --drop-state"
+NO_KEY = "this deletion lacks the key of the join, so the old row stays. Group the table by its primary key"
 
-class LookupBolt(StatefulBolt):
-    """Subscribe to the `table` and the other inputs by the same key. Their tuples wait until the table has caught up.
 
-    The newest row is the one that was received last. The table's event time holds no watermark back.
-    """
+class TableJoin(StatefulBolt):
+    """What both bolts share. They differ in the order in which `execute` gets the tuples."""
 
     table: str | tuple[str, str] = ""
     """The input that has the table's rows: a component, or a pair (component, stream)."""
@@ -25,29 +28,126 @@ class LookupBolt(StatefulBolt):
 
     row = State[Tuple | None](None)
 
-    @property
-    def side_inputs(self) -> Sequence[str | tuple[str, str]]:  # type: ignore[override]
-        return [self.table]
-
     def match(self, tup: Tuple, row: Tuple | None) -> None:
         """Called for each tuple of the other inputs, with the row of its key or None."""
         raise NotImplementedError(f"{type(self).__name__} must define match(self, tup, row)")
-
-    def sides_are_ready(self) -> bool:
-        return self.has_caught_up(self.table)
 
     @cached_property
     def _key_types(self) -> KeyTypes:
         return KeyTypes(self._task_context, LOOKUP_SIDES)
 
-    def execute(self, tup: Tuple) -> None:
+    def _is_element(self, tup: Tuple) -> bool:
         source = tup.component, tup.stream
-        is_element = self.table != source and (self.table, "default") != source
+        return self.table != source and (self.table, "default") != source
+
+    def _is_deletion(self, row: Tuple) -> bool:
+        return bool(self.delete_if) and all(row[name] == value for name, value in self.delete_if.items())
+
+    def execute(self, tup: Tuple) -> None:
+        is_element = self._is_element(tup)
         if not self._key_types.have_met:
             self._key_types.note(is_element, bare(self.key))
         if is_element:
             self.match(tup, self.row)
-        elif self.delete_if and all(tup[name] == value for name, value in self.delete_if.items()):
+        elif self._is_deletion(tup):
+            if self.key == (None,) and self.row is None:
+                self._cannot_follow(tup, NO_KEY)
             del self.row
+        elif self.delete_if.get("op") == "delete" and tup["op"] == "truncate":
+            self._cannot_follow(tup, NO_TRUNCATE)
         elif self.match_none or not has_none(self.key):
             self.row = tup
+
+    def _cannot_follow(self, row: Tuple, why: str) -> None:
+        self._task_context.dead_letter(row.values, why, fields=row.fields, component=row.component, stream=row.stream)
+
+
+class LatestJoinBolt(TableJoin):
+    """Calls `match` for each tuple, with the row of its key that was received last.
+
+    Subscribe to the `table` and the other inputs by the same key. Their tuples wait until the table has caught up. The
+    table's event time holds no watermark back.
+    """
+
+    @property
+    def side_inputs(self) -> Sequence[str | tuple[str, str]]:  # type: ignore[override]
+        return [self.table]
+
+    def sides_are_ready(self) -> bool:
+        return self.has_caught_up(self.table)
+
+
+class LookupBolt(LatestJoinBolt):
+    """The earlier name of `LatestJoinBolt`."""
+
+
+class AsofOperator(Operator):
+    """Executes the tuples of a key in order of time. Unlike with `in_order`, the table comes first at equal times."""
+
+    def __init__(self, bolt: Any) -> None:
+        super().__init__(bolt)
+        self.required_inputs = {"table": (bolt.table, "default") if isinstance(bolt.table, str) else bolt.table}
+
+    def problems(self) -> Iterable[str]:
+        if not self.bolt_defines("match"):
+            yield f"{type(self.bolt).__name__} has no match: define match(self, tup, row)"
+
+    def open(self, scope: Scope) -> None:
+        super().open(scope)
+        self.waiting = scope.list_editor("_waiting")
+
+    def order_of(self, tup: Tuple) -> tuple[float, bool]:
+        return tup.time, self.bolt._is_element(tup)
+
+    def receive(self, tup: Tuple) -> None:
+        bolt, scope, waiting = self.bolt, self.scope, self.waiting.read()
+        is_row = not bolt._is_element(tup)
+        if is_row and bolt._is_deletion(tup):  # it often has no time of its own, so it follows the rows before it
+            time = max([tup.time, bolt._row_at, *[other.time for other in waiting if not bolt._is_element(other)]])
+            tup = Tuple.of(tup.values, tup.fields, tup.component, tup.stream, time)
+        if tup.time >= scope.clock:
+            position = bisect_right(waiting, self.order_of(tup), key=self.order_of)
+            self.waiting.replace(position, position, [tup])
+            scope.set_timer_before(tup.time, "next")
+        elif is_row and tup.time >= bolt._row_at:
+            self.take(tup)  # it has missed some tuples, but the later ones must not get an older row
+        else:
+            scope.send_late(tup, f"the watermark is already at {scope.clock:.15g}")
+
+    def on_timer(self, at: float, name: Any) -> None:
+        self.take(self.take_next())
+
+    def take(self, tup: Tuple) -> None:
+        if self.bolt._is_element(tup):
+            self.scope.callback = "match"
+        else:
+            self.bolt._row_at = tup.time
+        self.bolt.execute(tup)
+
+    def take_next(self) -> Tuple:
+        first, *following = self.waiting.read()[:2]
+        self.waiting.replace(0, 1, [])
+        if following:
+            self.scope.set_timer(following[0].time, "next")
+        tup: Tuple = first
+        return tup
+
+    def give_up(self, at: float, name: Any) -> dict[str, Any]:
+        return {"tup": self.take_next(), "row": self.bolt.row}
+
+    def replay(self, at: float, name: Any, state: dict[str, Any]) -> None:
+        if self.bolt._is_element(state["tup"]):
+            self.bolt.match(state["tup"], state["row"])
+        else:
+            self.receive(state["tup"])
+
+
+class AsofJoinBolt(TableJoin, operator=AsofOperator):
+    """Calls `match` for each tuple, with the row of its key that was valid at the tuple's event time.
+
+    Subscribe to the `table` and the other inputs by the same key, and set `lateness_s`. A tuple waits until the
+    watermarks of all inputs have passed its time.
+    """
+
+    _row_at = State(-inf)
+    _waiting = ListState[Tuple]()

@@ -11,8 +11,8 @@ a key before the shuffle, as it does for `rainband.aggregates`. If that bolt has
 takes the source's lists of rows in the source's turn, without a tuple.
 
 The bolt that combines elements before a window has a watermark although it keeps nothing. With it, it knows which
-elements may be late, and sends those alone, so that each is kept as itself. Which kind a `lookup` is, and how its table
-marks deletions, depends on the spouts above it, so `lookups.py` fits it once all bolts are known.
+elements may be late, and sends those alone, so that each is kept as itself. Whether a joined table has times, and how
+it marks deletions, depends on the spouts above it, so `lookups.py` fits it once all bolts are known.
 """
 
 from rainband.streams.builder import StreamBuilder

@@ -181,6 +181,30 @@ class KeyedStream(Generic[K, V]):
         """Like `join`, but an element of this stream that finds nobody is given with None."""
         return self._with(other, "left_join", stateful.LeftJoin(within_s, lateness_s, bool(match_none)), options)
 
+    def asof_join(
+        self,
+        table: KeyedStream[K, W],
+        lateness_s: float | None = None,
+        *,
+        match_none: bool = True,
+        **options: Unpack[Placement],
+    ) -> Stream[Joined[K, V, W | None]]:
+        """Each element with the row that `table` had for its key at the element's event time, or with None.
+
+        A table that has no event time and whose source ends is read first, and needs no `lateness_s`. Without `name`,
+        the step is called "lookup".
+        """
+        return self._with_table(table, "asof_join", lateness_s, match_none, options)
+
+    def latest_join(
+        self, table: KeyedStream[K, W], *, match_none: bool = True, **options: Unpack[Placement]
+    ) -> Stream[Joined[K, V, W | None]]:
+        """Each element with the row of its key that was received last, or with None. Event times do not count.
+
+        At the first start, the elements wait until `table` has caught up. Without `name`, the step is called "lookup".
+        """
+        return self._with_table(table, "latest_join", None, match_none, options)
+
     def lookup(
         self,
         table: KeyedStream[K, W],
@@ -190,12 +214,17 @@ class KeyedStream(Generic[K, V]):
         match_none: bool = True,
         **options: Unpack[Placement],
     ) -> Stream[Joined[K, V, W | None]]:
-        """Each element with the latest one that `table` had for its key at its time, or with None.
+        """The earlier name of `asof_join`, and with `latest` that of `latest_join`."""
+        if latest:
+            return self._with_table(table, "latest_join", lateness_s, match_none, options)
+        return self.asof_join(table, lateness_s, match_none=match_none, **options)
 
-        With `latest`, it gets the one that was received last, once the table has caught up, and `lateness_s` is not
-        needed. That is also how a table is looked up that has no event time and whose source ends.
-        """
-        return self._with(table, "lookup", stateful.Lookup(lateness_s, bool(latest), bool(match_none)), options)
+    def _with_table(
+        self, table: object, method: str, lateness_s: float | None, match_none: bool, options: Placement
+    ) -> Stream[Any]:
+        bolt = stateful.Lookup(lateness_s, method == "latest_join", bool(match_none))
+        # Running topologies have their state under this name, whichever method their program calls.
+        return self._with(table, method, bolt, {**options, "name": options.get("name") or "lookup"})
 
     def _running(self, aggregate: Aggregate, options: Updates) -> Stream[Any]:
         return self._aggregated(stateful.Running(aggregate), tuple, options)

@@ -1,4 +1,4 @@
-"""Fits each `lookup` to the spouts of its table, once the bolts of a topology are known.
+"""Fits each `asof_join` and `latest_join` to the spouts of its table, once the bolts of a topology are known.
 
 The spouts decide whether the table has event time, and how its rows say that a key is gone. A deletion has only its
 key, so it must not go through the steps of the table like a row: a filter would drop it, and a model would refuse it.
@@ -28,7 +28,7 @@ from rainband.streams.steps import Address
 ORIGINS = ("table", "topic")
 FILTERED = (
     "a filter before it gets each deletion as a row that has only its key, and may drop it. Let such rows pass, or "
-    "give this lookup steps of its own from the source on, none of them async"
+    "give this join steps of its own from the source on, none of them async"
 )
 
 
@@ -72,8 +72,8 @@ class Lookups:
         if bolt.takes_latest or is_static:
             bolt.side_inputs = [made.inputs[1]]
         elif undated and any(self.spouts[name].event_time is not None for name in own):
-            what = f"lookup() has elements with event time, but its table '{undated[0]}' has none ({made.site})"
-            raise InvalidTopology(what, "Pass latest=True, or give that spout event_time")
+            what = f"the as-of join has elements with event time, but its table '{undated[0]}' has none ({made.site})"
+            raise InvalidTopology(what, "Use latest_join(table), or give that spout event_time")
 
     def follow_deletions(self, table: Address, bolt: Lookup) -> None:
         steps = self.bolts[table[0]]

@@ -1,4 +1,4 @@
-"""The operators of aggregates without panes, and of `lookup`."""
+"""The operators of aggregates without panes, and of `asof_join` and `latest_join`."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from rainband.streams.links import Chain
 from rainband.windows import WindowOperator
 
 NO_KEY = (
-    "this deletion lacks the key of the lookup, so the old row stays. Key the table by its primary key or by the key "
+    "this deletion lacks the key of the join, so the old row stays. Key the table by its primary key or by the key "
     "of its messages, or let PostgreSQL log whole rows with REPLICA IDENTITY FULL"
 )
 NO_TRUNCATE = (
-    "this lookup cannot tell which rows the truncate has removed, so they stay. Give it steps of its own from the "
+    "this join cannot tell which rows the truncate has removed, so they stay. Give it steps of its own from the "
     "source on, which pick one table, and deploy it again with --drop-state"
 )
 TRUNCATIONS = "truncations"  # the stream that tells all tasks of a lookup that its table was emptied
@@ -221,5 +221,5 @@ class LookupOperator(Operator):
 
     def join(self, tup: Tuple, right: Any) -> None:
         chain: Chain = self.bolt.chain
-        self.scope.callback = "lookup"
+        self.scope.callback = "join"
         chain.push(Joined(tup["key"], chain.read(tup), right))

@@ -176,7 +176,7 @@ class Lookup(Steps, StatefulBolt, operator=LookupOperator):
     def prepare(self, context: TopologyContext) -> None:
         super().prepare(context)
         for advice in [each.advice for each in self.deletions if each.advice and context.task_index == 0]:
-            context.report_notice(f"deleted keys stay in the table of this lookup: {advice}")
+            context.report_notice(f"deleted keys stay in the table of this join: {advice}")
 
 
 class PaneWindow(Merging, StatefulBolt, operator=PaneOperator):

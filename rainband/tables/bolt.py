@@ -19,7 +19,7 @@ def check_arguments(table: object, on: object, cache_s: object, cache_rows: obje
     if isinstance(table, type) or not callable(table):
         fix = "Pass a SqlTable, a RedisTable, or a function from a list of keys to a dict of their rows"
         if type(table).__name__.endswith("Stream"):
-            fix = "For a table that arrives as a stream, write key_by(...).lookup(table)"
+            fix = "For a table that arrives as a stream, write key_by(...).latest_join(table) or asof_join(table)"
         raise UsageError(f"the table is {table!r:.80}", fix)
     names = on if isinstance(on, list | tuple) else [on]
     if not (callable(on) or (names and all(isinstance(name, str) and name for name in names))):

@@ -179,6 +179,9 @@ def _problems_of_sides(declared: DeclaredComponent, bolt: StatefulBolt) -> Itera
     for side in sides:
         if side not in inputs:
             yield f"side_inputs has {side!r:.80}, but it subscribes to {named(inputs)}: name one of these"
+    for attribute, address in getattr(operator_of(bolt), "required_inputs", {}).items():
+        if address not in inputs:
+            yield f"{attribute} is {getattr(bolt, attribute)!r:.80}, but it subscribes to {named(inputs)}: name one"
     if sides and not _main_sources(declared):
         yield "all its inputs are side inputs, so its watermark would never move: take one out of side_inputs"
 

@@ -79,7 +79,7 @@ def test_a_tombstone_removes_its_key_from_the_table_of_a_lookup(broker, cluster,
     spout = topic.spout(["n", "at"], event_time=event_time)
     spout.idle_s = 3600  # so only its lag can say that it has caught up
     table = builder.source(spout).key_by("n")
-    joined = builder.source(range(3)).key_by(int).lookup(table, latest=True)
+    joined = builder.source(range(3)).key_by(int).latest_join(table)
     joined.map(lambda pair: pair.right is not None).to("written", waiting.Written())
     waiting.WRITTEN.clear()
     running = cluster.submit(builder.create_topology())

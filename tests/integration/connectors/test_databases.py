@@ -92,7 +92,7 @@ def test_a_lookup_waits_for_the_snapshot_and_follows_updates_and_deletes(db, tmp
     changes = PostgresChanges("notes", url=db.url, of=Note)
     changes.idle_s = 3600  # so only its lag can say that it has caught up
     table = builder.source(changes, name="notes").key_by("id")
-    joined = builder.source(FileSpout(asked, outputs=["id"], follow=True)).key_by("id").lookup(table, latest=True)
+    joined = builder.source(FileSpout(asked, outputs=["id"], follow=True)).key_by("id").latest_join(table)
     joined.map(lambda pair: pair.right and pair.right.text).to("written", waiting.Written())
     waiting.WRITTEN.clear()
     with LocalCluster() as cluster:

@@ -93,8 +93,8 @@ def service(ids):
 @pytest.mark.parametrize(
     "combine",
     [
-        lambda events, table: events.key_by("id").lookup(table.key_by("id"), lateness_s=0, parallelism=2).map(id),
-        lambda events, table: events.key_by("id").lookup(table.key_by("id"), latest=True).map(id),
+        lambda events, table: events.key_by("id").asof_join(table.key_by("id"), lateness_s=0, parallelism=2).map(id),
+        lambda events, table: events.key_by("id").latest_join(table.key_by("id")).map(id),
         lambda events, table: events.key_by("id").join(table.key_by("id"), within_s=(0, 0), lateness_s=0).map(id),
         lambda events, table: events.enrich(service, on="id").map(id),
         subscribed(Pairs()),

@@ -16,7 +16,7 @@ from rainband.config.options import OPTIONS
 from rainband.messaging.keys import cluster_keys
 from rainband.ui.endpoints import ENDPOINTS
 
-LIBRARIES = "drpc formats patterns sinks sources sql storm streams tables testing windows".split()
+LIBRARIES = "aggregates drpc formats patterns sinks sources sql storm streams tables testing windows".split()
 MODULES = ("rainband", *(f"rainband.{name}" for name in LIBRARIES))
 PLAIN = (str, int, float, tuple, type(None))
 

@@ -54,7 +54,7 @@ def test_the_newest_row_holds_through_a_kill_and_a_deploy_and_a_window_follows_t
     def topology(total, tasks):
         builder = StreamBuilder("plans", {"topology.workers": 2}, parallelism=tasks)
         events = builder.source(Events(total, finishes=False), name="events").key_by("key")
-        joined = events.lookup(builder.source(Plans(), name="plans").key_by("key"), latest=True)
+        joined = events.latest_join(builder.source(Plans(), name="plans").key_by("key"))
         joined.key_by(plan_of).window(Tumbling(70), lateness_s=0).count().to("written", Written())
         return builder.create_topology()
 
@@ -77,7 +77,7 @@ def test_a_table_without_times_that_ends_is_read_first():
     builder = StreamBuilder("visits")
     visits = builder.source([{"user": 499, "at": 1}, {"user": -1, "at": 2}], event_time="at").key_by("user")
     users = builder.source([{"user": n, "plan": f"plan {n}"} for n in range(500)]).key_by("user")
-    assert run_stream(visits.lookup(users).map(plan_of)) == ["plan 499", None]
+    assert run_stream(visits.asof_join(users).map(plan_of)) == ["plan 499", None]
 
 
 def test_a_polled_table_has_not_caught_up_between_its_pages(tmp_path, monkeypatch):
@@ -87,7 +87,7 @@ def test_a_polled_table_has_not_caught_up_between_its_pages(tmp_path, monkeypatc
         database.executemany("INSERT INTO plans VALUES (?, 'basic')", [[n] for n in range(200)])
     table = SqlSpout("SELECT * FROM plans", url=f"sqlite:///{tmp_path}/crm.db", outputs=["id", "plan"], growing="id")
     builder = StreamBuilder("polled")
-    joined = builder.source([199]).key_by(int).lookup(builder.source(table).key_by("id"), latest=True)
+    joined = builder.source([199]).key_by(int).latest_join(builder.source(table).key_by("id"))
     joined.map(plan_of).to("written", Written())
     WRITTEN.clear()
     with LocalCluster(virtual_clock=True) as cluster:
@@ -98,8 +98,8 @@ def test_a_polled_table_has_not_caught_up_between_its_pages(tmp_path, monkeypatc
 
 def test_an_endless_table_without_times_is_refused_with_the_fix():
     builder = StreamBuilder("mixed")
-    builder.source(Events(1)).key_by("key").lookup(builder.source(Plans()).key_by("key"), lateness_s=0).print()
-    with pytest.raises(InvalidTopology, match="Pass latest=True"):
+    builder.source(Events(1)).key_by("key").asof_join(builder.source(Plans()).key_by("key"), lateness_s=0).print()
+    with pytest.raises(InvalidTopology, match="Use latest_join"):
         builder.create_topology()
 
 
@@ -109,7 +109,7 @@ def test_a_late_row_replaces_an_older_one_but_not_a_newer_one():
     rows += [("plan", 20, "outdated"), ("visit", 102, "")]
     source = builder.source([], name="rows", event_time=lambda row: row[1])
     visits, plans = source.branch(lambda row: row[0] == "visit")
-    joined = visits.key_by(len).lookup(plans.key_by(len), lateness_s=0)
+    joined = visits.key_by(len).asof_join(plans.key_by(len), lateness_s=0)
     assert run_stream(joined.map(lambda pair: pair.right[2]), {"rows": rows}) == ["basic", "premium", "premium"]
     assert len(run_stream(builder.stream("lookup", stream="late"), {"rows": rows})) == 1
 
@@ -125,7 +125,7 @@ class Customer:
 
 def looked_up(table, rows, prepare=lambda stream: stream.key_by("id")):
     builder = StreamBuilder("deletes", parallelism=3)
-    joined = builder.source([1, 2]).key_by(int).lookup(prepare(builder.source(table, name="table")), latest=True)
+    joined = builder.source([1, 2]).key_by(int).latest_join(prepare(builder.source(table, name="table")))
     done = complete_topology(
         builder.topology_for(joined.map(lambda pair: (pair.key, bool(pair.right)))), {"table": rows}
     )
@@ -197,7 +197,7 @@ def test_a_truncate_ends_the_rows_at_its_time():
     asked = builder.source(
         IterableSpout([(key, at) for at in (15, 25, 35) for key in (1, 2, 3)], outputs=["id", "at"], event_time="at")
     )
-    joined = asked.key_by("id").lookup(builder.source(table, name="table").key_by("id"), lateness_s=100)
+    joined = asked.key_by("id").asof_join(builder.source(table, name="table").key_by("id"), lateness_s=100)
     found = joined.filter(lambda pair: pair.right is not None).map(lambda pair: (pair.left["at"], pair.key))
     rows = [*[(key, "insert", 10) for key in (1, 2, 3)], (None, "truncate", 20), (2, "insert", 20), (3, "insert", 30)]
     assert sorted(run_stream(found, {"table": rows})) == [(15, 1), (15, 2), (15, 3), (25, 2), (35, 2), (35, 3)]
@@ -216,9 +216,9 @@ def test_a_shared_filter_that_may_drop_deletions_is_named():
     builder = StreamBuilder("transfers")
     changes = builder.source(PostgresChanges("customers", url="postgresql://localhost/shop", of=Customer), name="table")
     gold = changes.filter(lambda one: one.plan == "gold").key_by("id")
-    builder.source([1]).key_by(int).lookup(gold, latest=True).key_by("key").lookup(gold, latest=True, name="again")
+    builder.source([1]).key_by(int).latest_join(gold).key_by("key").latest_join(gold, name="again")
     done = complete_topology(builder.create_topology(), {"table": CHANGES[:1]})
-    assert "give this lookup steps of its own" in done.errors("again")[0].error
+    assert "give this join steps of its own" in done.errors("again")[0].error
 
 
 def test_a_tombstone_removes_the_key_of_its_message():
@@ -257,7 +257,7 @@ def test_in_event_time_a_deletion_follows_the_rows_that_came_before_it():
     )
     builder = StreamBuilder("dated")
     visits = builder.source([20, 40], event_time=float).key_by(lambda at: 1)
-    joined = visits.lookup(builder.source(table).key_by("id"), lateness_s=50)
+    joined = visits.asof_join(builder.source(table).key_by("id"), lateness_s=50)
     assert run_stream(joined.map(lambda pair: pair.right and pair.right["op"])) == ["insert", None]
 
 
@@ -268,10 +268,10 @@ def test_none_matches_none_unless_it_is_told_not_to(key):
         left, right = [builder.source([at], event_time=float).key_by(lambda _: key) for at in (2, 1)]
         return [pair.right for pair in run_stream(getattr(left, method)(right, lateness_s=0, **options))]
 
-    assert rights("join", within_s=(-5, 5)) == rights("lookup") == [1]
+    assert rights("join", within_s=(-5, 5)) == rights("asof_join") == [1]
     assert rights("join", within_s=(-5, 5), match_none=False) == []
-    assert rights("left_join", within_s=(-5, 5), match_none=False) == rights("lookup", match_none=False) == [None]
-    assert rights("lookup", latest=True, match_none=False) == [None]
+    assert rights("left_join", within_s=(-5, 5), match_none=False) == [None]
+    assert rights("asof_join", match_none=False) == rights("latest_join", match_none=False) == [None]
 
 
 class WithPlan(LookupBolt):

@@ -119,7 +119,7 @@ def test_joins_and_lookups_of_tuples_across_workers(builder, clicks):
 
     assert times(users.join(plans, within_s=(0, 60), lateness_s=0)) == [(0, 50), (50, 50)]
     assert times(users.left_join(plans, within_s=(0, 60), lateness_s=0)) == [(0, 50), (5, None), (50, 50), (70, None)]
-    assert times(users.lookup(plans, lateness_s=0)) == [(0, None), (5, None), (50, 50), (70, 50)]
+    assert times(users.asof_join(plans, lateness_s=0)) == [(0, None), (5, None), (50, 50), (70, 50)]
 
 
 class Doubled(Bolt):

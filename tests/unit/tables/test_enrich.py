@@ -171,7 +171,7 @@ def test_wrong_arguments_are_refused():
 
 def test_lookup_points_to_enrich(url):
     with pytest.raises(InvalidTopology, match=r"write stream\.enrich"):
-        StreamBuilder("mistaken").source([1]).key_by(int).lookup(SqlTable("customers", key="id", url=url))
+        StreamBuilder("mistaken").source([1]).key_by(int).asof_join(SqlTable("customers", key="id", url=url))
 
 
 def test_a_bolt_emits_like_a_stream_or_what_its_subclass_says():
