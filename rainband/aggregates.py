@@ -81,7 +81,11 @@ class _BuiltIn(Aggregate):
 
 
 class Count(_BuiltIn):
-    """Counts the rows of each key."""
+    """Counts the rows of each key.
+
+    >>> dict(run_bolt(Count(), [["rain"], ["rain"]], fields=["word"], key=["word"]))
+    {'rain': 2}
+    """
 
     kind = "count"
 
@@ -121,7 +125,11 @@ class _OfField(_BuiltIn):
 
 
 class Sum(_OfField):
-    """Adds up the numbers in `field`. A row with None, NaN or something that is no number becomes a dead letter."""
+    """Adds up the numbers in `field`. A row with None, NaN or something that is no number becomes a dead letter.
+
+    >>> dict(run_bolt(Sum("cents"), [["tea", 300], ["tea", 250]], fields=["item", "cents"], key=["item"]))
+    {'tea': 550}
+    """
 
     kind = "sum"
 

@@ -59,6 +59,15 @@ class LocalCluster:
 
     With `state`, checkpoints and positions are kept in that directory. A topology continues where the last one of its
     name has stopped, as after a replace, even if that process has crashed.
+
+    >>> builder = TopologyBuilder("words")
+    >>> builder.set_spout("words", IterableSpout(["rain", "rain"], outputs=["word"]))
+    >>> _ = builder.set_bolt("count", Count()).fields_grouping("words", ["word"])
+    >>> with LocalCluster(virtual_clock=True) as cluster:
+    ...     running = cluster.submit(builder.create_topology())
+    ...     _ = running.wait_drained(60)
+    ...     running.state("count", "rain")
+    {'value': 2}
     """
 
     def __init__(

@@ -35,6 +35,12 @@ class Pattern:
 
     `times` is how many elements a step takes: a number, or (least, most), where `most` may be None for no limit. A
     condition with two required parameters also gets the `Match` so far. Each method returns a new pattern.
+
+    >>> log = [{"user": "ann", "ok": ok, "at": at} for at, ok in enumerate([False, False, True])]
+    >>> logins = StreamBuilder("logins").source(log, event_time="at").key_by("user")
+    >>> guessed = Pattern("failures", lambda one: not one["ok"], times=2).then("success", lambda one: one["ok"])
+    >>> [match.key for match in run_stream(logins.match(guessed, within_s=60, lateness_s=0))]
+    ['ann']
     """
 
     def __init__(self, name: str, condition: Condition, times: Times = 1) -> None:

@@ -29,6 +29,11 @@ class FileSink(Sink):
     `format` is `Json()` by default, and `of` a model that states the types of Parquet columns. Each field in
     `partition_by` makes a level of folders, such as `zone=Queens`. Each batch has its own files, unless batches are
     collected for `roll_s` seconds or until they have `roll_bytes`.
+
+    >>> from pathlib import Path
+    >>> _ = run_bolt(FileSink("prices", format=Csv()), [["tea", 300]], fields=["item", "cents"])
+    >>> [path.read_text().split() for path in Path("prices").glob("*.csv")]
+    [['item,cents', 'tea,300']]
     """
 
     blocking = True

@@ -30,6 +30,14 @@ class SqlSink(Sink, EarlierRows):
 
     With `owns_table=True`, a new topology first deletes all rows of the table. Otherwise a sink with `delete_if`
     reports that the table has rows already, unless `owns_table=False` says that others write there too.
+
+    >>> import sqlite3
+    >>> sink = SqlSink("prices", url="sqlite:///shop.db", key=["item"])
+    >>> _ = run_bolt(sink, [["tea", 300], ["tea", 400]], fields=["item", "cents"])
+    >>> database = sqlite3.connect("shop.db")
+    >>> database.execute("SELECT * FROM prices").fetchall()
+    [('tea', 400)]
+    >>> database.close()
     """
 
     blocking = True

@@ -31,6 +31,11 @@ class IterableSpout(SourceSpout):
 
     A collection counts exactly once. A function is called again after it has raised, or when its worker has died. If it
     then gives the same items, pass `repeatable=True`: those that were read are skipped, and it counts exactly once too.
+
+    >>> builder = TopologyBuilder("prices")
+    >>> builder.set_spout("prices", IterableSpout([{"item": "tea", "cents": 300}]))
+    >>> complete_topology(builder.create_topology()).emitted("prices")
+    [('tea', 300)]
     """
 
     def __init__(

@@ -47,7 +47,13 @@ def with_spout(declared: Any, spouts: Mapping[str, Spout]) -> Any:
 
 
 class StreamBuilder(TopologyBuilder):
-    """Collects spouts, bolts and the steps of streams. `parallelism` is that of all steps that do not say their own."""
+    """Collects spouts, bolts and the steps of streams. `parallelism` is that of all steps that do not say their own.
+
+    >>> builder = StreamBuilder("words")
+    >>> counts = builder.source(["rain on rain"]).flat_map(str.split).key_by(str.lower).count()
+    >>> sorted(dict(run_stream(counts)).items())
+    [('on', 1), ('rain', 2)]
+    """
 
     def __init__(self, name: str, config: Mapping[str, object] | None = None, *, parallelism: int = 1) -> None:
         super().__init__(name, config)

@@ -52,6 +52,10 @@ class KeyedStream(Generic[K, V]):
     combined before the shuffle, which is much faster. `updates="all"` turns that off.
 
     `sum`, `min`, `max` and `mean` take a function, or the name of a field, or nothing for the elements themselves.
+
+    >>> orders = StreamBuilder("sales").source([{"item": "tea", "cents": 300}, {"item": "tea", "cents": 500}])
+    >>> list(run_stream(orders.key_by("item").sum("cents")))
+    [('tea', 300), ('tea', 800)]
     """
 
     def __init__(self, builder: StreamBuilder, key_by: Step) -> None:
@@ -166,6 +170,12 @@ class KeyedStream(Generic[K, V]):
         """Each pair whose `right` is between `within_s[0]` and `within_s[1]` seconds after its `left`.
 
         None equals None here. With `match_none=False`, a key that has None in it matches nothing, as in SQL.
+
+        >>> builder = StreamBuilder("bought")
+        >>> clicks = builder.source([{"user": "ann", "at": 0}], event_time="at").key_by("user")
+        >>> orders = builder.source([{"user": "ann", "at": 30}, {"user": "ann", "at": 90}], event_time="at")
+        >>> [pair.right["at"] for pair in run_stream(clicks.join(orders.key_by("user"), (0, 60), lateness_s=0))]
+        [30]
         """
         return self._with(other, "join", stateful.Join(within_s, lateness_s, bool(match_none)), options)
 
@@ -193,6 +203,13 @@ class KeyedStream(Generic[K, V]):
 
         A table that has no event time and whose source ends is read first, and needs no `lateness_s`. Without `name`,
         the step is called "lookup".
+
+        >>> builder = StreamBuilder("priced")
+        >>> rows = [{"item": "tea", "cents": 300, "at": 0}, {"item": "tea", "cents": 400, "at": 100}]
+        >>> prices = builder.source(rows, event_time="at").key_by("item")
+        >>> orders = builder.source([{"item": "tea", "at": 50}], event_time="at").key_by("item")
+        >>> [pair.right["cents"] for pair in run_stream(orders.asof_join(prices, lateness_s=0))]
+        [300]
         """
         return self._with_table(table, "asof_join", lateness_s, match_none, options)
 
@@ -202,6 +219,12 @@ class KeyedStream(Generic[K, V]):
         """Each element with the row of its key that was received last, or with None. Event times do not count.
 
         At the first start, the elements wait until `table` has caught up. Without `name`, the step is called "lookup".
+
+        >>> builder = StreamBuilder("priced")
+        >>> prices = builder.source([{"item": "tea", "cents": 300}, {"item": "tea", "cents": 400}]).key_by("item")
+        >>> orders = builder.source([{"item": "tea"}]).key_by("item")
+        >>> [pair.right["cents"] for pair in run_stream(orders.latest_join(prices))]
+        [400]
         """
         return self._with_table(table, "latest_join", None, match_none, options)
 

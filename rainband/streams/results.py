@@ -46,6 +46,10 @@ def run_stream(stream: Stream[T], sources: Mapping[str, Iterable[Any]] | None = 
     """Run the steps that lead to a stream to their end, as `complete_topology` does, whose options it takes.
 
     `sources` has elements or rows that replace those of spouts, by name. Other branches and sinks do not run.
+
+    >>> lengths = StreamBuilder("lengths").source(["rain"], name="words").map(len)
+    >>> list(run_stream(lengths)), list(run_stream(lengths, {"words": ["drizzle"]}))
+    ([4], [7])
     """
     if not isinstance(stream, Stream):
         raise InvalidTopology(f"{stream!r:.80} is not a stream", "After key_by or window, add a step such as count()")

@@ -28,6 +28,11 @@ class Latest(Generic[S]):
     """The newest element of a stream, for all tasks of a step. Its function gets that as a second argument.
 
     `load` makes the value of an element, once for each task and version. If it raises, the old value stays.
+
+    >>> builder = StreamBuilder("large")
+    >>> limit = Latest(builder.source(["400"]), load=int)
+    >>> list(run_stream(builder.source([300, 500]).filter(lambda cents, least: cents > least, side=limit)))
+    [500]
     """
 
     @overload

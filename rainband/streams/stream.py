@@ -183,6 +183,12 @@ class Stream(Generic[T]):
 
         `table` is a SqlTable, a RedisTable, or a function from a list of keys to a dict of their rows. An answer is
         used for `cache_s`, and a task keeps those of `cache_rows` keys. While the table is unavailable, elements wait.
+
+        >>> def plans(users):
+        ...     return {user: "premium" for user in users if user == "ann"}
+        >>> visits = StreamBuilder("visits").source([{"user": "ann"}, {"user": "ben"}])
+        >>> {pair.key: pair.right for pair in run_stream(visits.enrich(plans, on="user"))}
+        {'ann': 'premium', 'ben': None}
         """
         return self.builder.add_step(enriching(self, table, on, cache_s, cache_rows, options))
 

@@ -97,12 +97,15 @@ def run_bolt(
     are the key (without it, the key is `()`), and `event_time` the field with the time at which a row happened.
 
     The bolt runs in virtual time: `prepare`, `execute` for all rows, `ticks` times `tick`, `on_end` and `cleanup`.
-    Returns what it emitted on its default stream: `run_bolt(Split(), [["a b"]], fields=["line"]) == [("a",), ("b",)]`.
+    Returns what it emitted on its default stream.
 
     With `burst=n`, n rows come at once, so that `execute_batch` gets full batches.
 
     Raises InvalidTopology if the bolt could not be part of a topology, and the first error of the bolt unless
     `raise_errors=False`.
+
+    >>> list(run_bolt(Max("cents"), [["tea", 300]], fields=["item", "cents"], key=["item"]))
+    [('tea', 300)]
     """
     topology = topology_around(
         bolt, [list(row) for row in check_rows(rows)], fields, component, config or {}, key, event_time

@@ -123,6 +123,12 @@ def complete_topology(
     Raises the first error of user code. With `raise_errors=False` it does not raise, but replays failed tuples or gives
     them up, as in production. Raises NotReached if the topology is not drained after `timeout_s` virtual seconds, or if
     one call has not returned after as many real seconds. The message names the cause.
+
+    >>> builder = TopologyBuilder("sales")
+    >>> builder.set_spout("orders", IterableSpout([], outputs=["item", "cents"]))
+    >>> _ = builder.set_bolt("sales", Sum("cents")).fields_grouping("orders", ["item"])
+    >>> complete_topology(builder.create_topology(), {"orders": [["tea", 300]]}).emitted("sales")
+    [('tea', 300)]
     """
     topology = checked_topology(topology)
     workers = Config.layer(topology.plan.config, config or {})["topology.workers"]

@@ -91,6 +91,12 @@ class TopologyBuilder:
     """Collects spouts and bolts. `create_topology` checks that they fit together.
 
     `config` is for the whole topology. Raises InvalidConfig.
+
+    >>> builder = TopologyBuilder("words")
+    >>> builder.set_spout("words", IterableSpout(["rain", "rain"], outputs=["word"]))
+    >>> _ = builder.set_bolt("count", Count(), parallelism=2).fields_grouping("words", ["word"])
+    >>> complete_topology(builder.create_topology()).state("count", "rain")
+    {'value': 2}
     """
 
     _warnings_given: tuple[str, ...] = ()

@@ -113,6 +113,18 @@ class ReliableSpout(Spout):
     To continue after the loss of this task's process, define both `position()`, which returns where reading stands
     after the latest emit, and `seek(position)`. The lowest unfinished position is stored, and passed to `seek` after
     `open`.
+
+    >>> class Numbers(ReliableSpout):
+    ...     outputs, n = ("n",), 0
+    ...     def next_tuple(self):
+    ...         self.n += 1
+    ...         self.emit([self.n], message_id=self.n)
+    ...         if self.n == 2:
+    ...             self.finish()
+    >>> builder = TopologyBuilder("numbers")
+    >>> builder.set_spout("numbers", Numbers())
+    >>> complete_topology(builder.create_topology()).emitted("numbers")
+    [(1,), (2,)]
     """
 
     retry_delay_s: float = 1.0
@@ -162,6 +174,14 @@ class Bolt(Component):
     """Processes tuples. What `execute` emits is anchored to its tuple, which is acked when `execute` returns.
 
     If it raises, the tuple fails and the error is recorded. `raise FailTuple("why")` fails it without recording.
+
+    >>> class Split(Bolt):
+    ...     outputs = ("word",)
+    ...     def execute(self, tup):
+    ...         for word in tup["line"].split():
+    ...             self.emit([word])
+    >>> list(run_bolt(Split(), [["light rain"]], fields=["line"]))
+    [('light',), ('rain',)]
     """
 
     mixed_times: bool = False
@@ -221,6 +241,15 @@ class StatefulBolt(Bolt):
 
     The key consists of the values of the fields in its fields_grouping. With global_grouping there is one key, `()`.
     Each call is a transaction: if it raises, its emits and state changes are undone, and the tuple is retried.
+
+    >>> class Visits(StatefulBolt):
+    ...     outputs = ("user", "visits")
+    ...     visits = State(0)
+    ...     def execute(self, tup):
+    ...         self.visits += 1
+    ...         self.emit([*self.key, self.visits])
+    >>> list(run_bolt(Visits(), [["ann"], ["ben"], ["ann"]], fields=["user"], key=["user"]))
+    [('ann', 1), ('ben', 1), ('ann', 2)]
     """
 
     in_order: bool = False
@@ -322,6 +351,13 @@ class Sink(Bolt):
     When a checkpoint is complete, `write` gets the tuples that arrived since the previous one. If it raises, or its
     process dies, it is called again with the same tuples and the same `batch`. That second call must change nothing if
     the first one succeeded. If later rows replace earlier ones, set `key` to the fields that identify a row.
+
+    >>> class Show(Sink):
+    ...     def write(self, tups, batch):
+    ...         for tup in tups:
+    ...             print(tup["word"])
+    >>> _ = run_bolt(Show(), [["rain"]], fields=["word"])
+    rain
     """
 
     key: Sequence[str] = ()

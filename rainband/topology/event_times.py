@@ -29,6 +29,11 @@ class EventTime:
 
     A record without a time is a dead letter. With `missing`, the spouts of `rainband.sources` "skip" it instead, or
     emit it with the time of the "previous" record.
+
+    >>> EventTime("placed", unit="ms").seconds(90_000)
+    90.0
+    >>> EventTime("placed", zone="Europe/Berlin").seconds("1970-01-01 01:01")
+    60.0
     """
 
     field: str

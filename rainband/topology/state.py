@@ -57,7 +57,18 @@ class StateDeclaration:
 
 
 class State(StateDeclaration, Generic[T]):
-    """One value per key, used like an attribute. Each key starts with a copy of `default`, and `del` restores it."""
+    """One value per key, used like an attribute. Each key starts with a copy of `default`, and `del` restores it.
+
+    >>> class Changes(StatefulBolt):
+    ...     outputs = ("status",)
+    ...     last = State("")
+    ...     def execute(self, tup):
+    ...         if tup["status"] != self.last:
+    ...             self.emit(tup.values)
+    ...         self.last = tup["status"]
+    >>> list(run_bolt(Changes(), [["up"], ["up"], ["down"]], fields=["status"]))
+    [('up',), ('down',)]
+    """
 
     def __init__(
         self,
@@ -89,7 +100,17 @@ class State(StateDeclaration, Generic[T]):
 
 
 class ListState(StateDeclaration, Generic[T]):
-    """A list per key, for large collections: calls pay only for the items they use. `maxlen` drops the oldest items."""
+    """A list per key, for large collections: calls pay only for the items they use. `maxlen` drops the oldest items.
+
+    >>> class SumOfTwo(StatefulBolt):
+    ...     outputs = ("sum",)
+    ...     recent = ListState(maxlen=2)
+    ...     def execute(self, tup):
+    ...         self.recent.append(tup["n"])
+    ...         self.emit([sum(self.recent)])
+    >>> list(run_bolt(SumOfTwo(), [[1], [2], [4]], fields=["n"]))
+    [(1,), (3,), (6,)]
+    """
 
     def __init__(self, maxlen: int | None = None, *, ttl_s: float | None = None, shared: bool = False) -> None:
         StateDeclaration.__init__(self, ttl_s, shared, None)
@@ -114,7 +135,17 @@ class ListState(StateDeclaration, Generic[T]):
 
 
 class MapState(StateDeclaration, Generic[K, V]):
-    """A dict per key, for large collections: calls pay only for the entries they use. Entries expire separately."""
+    """A dict per key, for large collections: calls pay only for the entries they use. Entries expire separately.
+
+    >>> class Basket(StatefulBolt):
+    ...     outputs = ("items",)
+    ...     amounts = MapState()
+    ...     def execute(self, tup):
+    ...         self.amounts[tup["item"]] = tup["amount"]
+    ...         self.emit([len(self.amounts)])
+    >>> list(run_bolt(Basket(), [["tea", 1], ["tea", 3]], fields=["item", "amount"]))
+    [(1,), (1,)]
+    """
 
     def __init__(
         self, *, ttl_s: float | None = None, shared: bool = False, merge: Callable[[V, V], V] | None = None

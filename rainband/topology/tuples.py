@@ -68,6 +68,10 @@ class Tuple:
     """The values that a bolt receives. Supports `tup["word"]`, `tup[0]`, unpacking, `len` and iteration.
 
     Raises UnknownField (a KeyError) for an unknown field, and IndexError for a position that does not exist.
+
+    >>> tup = Tuple.of(["tea", 300], ["item", "cents"])
+    >>> tup["cents"], tup[0]
+    (300, 'tea')
     """
 
     __slots__ = ("_anchor", "_source", "_values")  # prefetching.h relies on their order in `__init__`

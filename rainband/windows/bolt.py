@@ -14,6 +14,14 @@ class WindowedBolt(StatefulBolt, operator=WindowOperator):
     """Calls `execute_window` once for each key and window, when the event clock reaches the window's end.
 
     If you define `execute`, it runs for each tuple in each of its windows. Otherwise the window keeps its tuples.
+
+    >>> class PerMinute(WindowedBolt):
+    ...     outputs = ("minute", "views")
+    ...     window, lateness_s = Tumbling(60), 10
+    ...     def execute_window(self, window):
+    ...         self.emit([int(window.start // 60), len(window.tuples)])
+    >>> list(run_bolt(PerMinute(), [[0], [59], [75]], fields=["at"], event_time="at"))
+    [(0, 2), (1, 1)]
     """
 
     window: Any = None

@@ -63,7 +63,12 @@ class Aligned:
 
 @dataclass(frozen=True)
 class Tumbling(Aligned):
-    """Consecutive windows of `size_s` seconds, aligned to 1970 in UTC."""
+    """Consecutive windows of `size_s` seconds, aligned to 1970 in UTC.
+
+    >>> views = StreamBuilder("views").source([5, 50, 70], event_time=float).key_by(lambda at: "home")
+    >>> [(one.start, one.value) for one in run_stream(views.window(Tumbling(60), lateness_s=0).count())]
+    [(0.0, 2), (60.0, 1)]
+    """
 
     size_s: float
 
@@ -77,7 +82,12 @@ class Tumbling(Aligned):
 
 @dataclass(frozen=True)
 class Sliding(Aligned):
-    """Windows of `size_s` seconds, of which one starts every `every_s` seconds. They overlap if that is less."""
+    """Windows of `size_s` seconds, of which one starts every `every_s` seconds. They overlap if that is less.
+
+    >>> views = StreamBuilder("views").source([5, 70], event_time=float).key_by(lambda at: "home")
+    >>> [(one.start, one.value) for one in run_stream(views.window(Sliding(120, every_s=60), lateness_s=0).count())]
+    [(-60.0, 1), (0.0, 2), (60.0, 1)]
+    """
 
     size_s: float
     every_s: float
@@ -214,7 +224,12 @@ def _midnight(day: date, zone: tzinfo) -> float:
 
 @dataclass(frozen=True)
 class Sessions:
-    """Windows of tuples with gaps of less than `gap_s` between them. A session ends `gap_s` after its last tuple."""
+    """Windows of tuples with gaps of less than `gap_s` between them. A session ends `gap_s` after its last tuple.
+
+    >>> clicks = StreamBuilder("clicks").source([5, 20, 100], event_time=float).key_by(lambda at: "ann")
+    >>> [(one.start, one.end) for one in run_stream(clicks.window(Sessions(gap_s=30), lateness_s=0).count())]
+    [(5.0, 50.0), (100.0, 130.0)]
+    """
 
     gap_s: float
 

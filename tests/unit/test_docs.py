@@ -24,6 +24,7 @@ from rainband.config.sources import read_file
 
 ROOT = Path(__file__).resolve().parents[2]
 GENERATED = {ROOT / "docs" / "reference" / f"{name}.md" for name in ("api", "commands", "settings")}
+GENERATED |= set((ROOT / "docs" / "reference" / "api").glob("*.md"))
 PAGES = [ROOT / "README.md", *sorted(set((ROOT / "docs").rglob("*.md")) - GENERATED)]
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`(rainband [^`\n]+)`")
@@ -163,11 +164,15 @@ def test_the_index_names_every_page() -> None:
 def test_the_generated_reference_is_complete(tmp_path: Path) -> None:
     source = {**os.environ, "PYTHONPATH": str(ROOT)}
     subprocess.run([sys.executable, ROOT / "tools" / "reference.py", tmp_path], env=source, check=True)
-    text = "".join((tmp_path / page.name).read_text() for page in GENERATED)
-    wanted = [f"### {name}\n" for name in rainband.__all__ if callable(getattr(rainband, name))]
+    made = {ROOT / "docs" / "reference" / page.relative_to(tmp_path): page for page in tmp_path.rglob("*.md")}
+    text = "".join(page.read_text() for page in made.values())
+    wanted = [f"## {name}\n" for name in rainband.__all__ if callable(getattr(rainband, name)) and name != "LookupBolt"]
+    wanted += ["## Count\n", "## RainbandRunner\n", "ReadFromSpout(\n    spout: Spout,", "```pycon\n>>> "]
     wanted += [f"## rainband {name}\n" for name in commands.list_commands(click.Context(commands))]
     assert [entry for entry in [*wanted, *OPTIONS, "Bolt.execute(tup: Tuple)"] if entry not in text] == []
-    stale = [page.name for page in GENERATED if page.read_text() != (tmp_path / page.name).read_text()]
+    assert not re.search(r"\de\+\d|LookupBolt|\.lookup\(", text)
+    assert set(made) == GENERATED, "run: make docs"
+    stale = [page.name for page in GENERATED if page.read_text() != made[page].read_text()]
     assert not stale, "run: make docs"
 
 

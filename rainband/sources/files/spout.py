@@ -42,6 +42,13 @@ class FileSpout(SourceSpout):
     `encoding` is for files that are not UTF-8, UTF-16 or Windows-1252. With `errors="replace"`, a row with invalid
     bytes is read, instead of becoming a dead letter. `settings` are passed to fsspec, and `secret` names a secret with
     more of them, one `name=value` per line. With `check=False`, the files need only exist where the workers run.
+
+    >>> from pathlib import Path
+    >>> _ = Path("prices.jsonl").write_text('{"item": "tea", "cents": 300}')
+    >>> builder = TopologyBuilder("prices")
+    >>> builder.set_spout("prices", FileSpout("prices.jsonl"))
+    >>> complete_topology(builder.create_topology()).emitted("prices")
+    [('tea', 300)]
     """
 
     _settle_s: float | None = None
