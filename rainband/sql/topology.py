@@ -12,7 +12,7 @@ from rainband import Bolt, TopologyBuilder
 from rainband.groupings.bucket_keys import bucket_key
 from rainband.sources import IterableSpout
 from rainband.sql.connectors import own_option, place_of, poll_ms, sink_of
-from rainband.sql.plan import TIME, Branch, Revising, Stage, Static, Table
+from rainband.sql.plan import TIME, Branch, Revising, Side, Stage, Static, Table
 from rainband.sql.planning.aliases import unescaped
 from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.script import Output, Script
@@ -267,8 +267,8 @@ class Assembly:
         )
         above = self._add_run(f"{name}-input", bolt, f"computes what {name} keeps")
         self._describe(name, "state:", *[f"  {entry}: {text}" for entry, text in holding.layout().items()])
-        if holding.kind == "join" and not holding.sides[0].keys:
-            self.described[name].append(ALL_PAIRS)
+        if holding.kind == "join":
+            self._note_join(name, holding.sides, ALL_PAIRS)
         if holding.kind == "totals" and (keys := holding.sides[0].keys):
             self._note_growth(name, f"every distinct {', '.join(keys)}")
         keeper = STAGE_BOLTS.get(holding.kind, Hold)(holding, self.script.buckets, self.lateness_s)
@@ -287,8 +287,8 @@ class Assembly:
         self._describe(name, "state:", *[f"  {entry}: {text}" for entry, text in revision.layout().items()])
         if revision.grows:
             self._note_growth(name, revision.grows)
-        if revision.kind == "join" and not revision.sides[0].keys:
-            self.described[name].append(ALL_PAIRS_AGAIN if any(revision.rereads) else ALL_PAIRS)
+        if revision.kind == "join":
+            self._note_join(name, revision.sides, ALL_PAIRS_AGAIN if any(revision.rereads) else ALL_PAIRS)
         statics, digest = self._statics([], revision.output), self.digest if step.deletes else "any"
         self.described[name][:0] = _asks(statics)
         keeper = KEEP_BOLTS.get(revision.kind, Keep)(revision, statics, script.functions, script.buckets, digest)
@@ -297,6 +297,14 @@ class Assembly:
             declarer.fields_grouping(self._stream(None)[0], ["bucket"])
         self.by_bucket.add(name)
         return name
+
+    def _note_join(self, name: str, sides: Sequence[Side], cost_without_key: str) -> None:
+        if not sides[0].keys:
+            self.described[name].append(cost_without_key)
+        if any(" COLLATE " in key for side in sides for key in side.keys):  # its stored keys must stay as they are
+            self.builder.warn(
+                f"'{name}' ignores COLLATE in its key, and so misses pairs. Compare lower() of both sides"
+            )
 
     def _note_growth(self, name: str, cause: str) -> None:
         self.builder.warn(f"the state of '{name}' grows with {cause}")

@@ -146,9 +146,10 @@ def test_rows_age_out_only_where_the_result_changes_anyway():
     [
         ("INSERT INTO totals SELECT k, v FROM a WHERE t > now()", "never age out"),
         ("SELECT k FROM a, (SELECT now() AS moment) WHERE t > moment", "only when a task starts"),
+        ("SELECT a.v FROM a, plain WHERE a.k = plain.k COLLATE NOCASE", "ignores COLLATE"),
     ],
 )
-def test_a_time_that_does_not_move_on_gets_a_warning(script, warning):
+def test_what_runs_otherwise_than_it_reads_gets_a_warning(script, warning):
     assert any(warning in text for text in Query(TABLES + script).topology().warnings)
 
 
