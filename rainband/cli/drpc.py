@@ -35,7 +35,7 @@ def drpc_command(
     config = daemon_config(config_file, settings)
     log_to_stderr(verbose, config)
     with stopped_by_signals(), DRPCServer(host, port, config["ui.tokens.file"], max_waiting) as server:
-        if as_json:
+        if as_json or config["log.format"] == "json":
             print_json({"address": server.address})
         else:
             print_text(f"drpc        {server.address}/drpc/FUNCTION/ARGS     (Ctrl-C stops it)")

@@ -52,7 +52,7 @@ def ui_command(
             editor_for(flows, config, seeds) if flows else contextlib.nullcontext() as editor,
             PageServer(control, config, extension=editor.extension() if editor else None) as server,
         ):
-            if as_json:
+            if as_json or config["log.format"] == "json":
                 print_json({"page": server.address})
             else:
                 print_text(f"page        {server.address}     (Ctrl-C stops it)")

@@ -18,7 +18,10 @@ from rainband.errors import without_passwords, without_surrogates
 
 TEXT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 AUDIT = "rainband.audit"
+STREAMS = ("stdout", "stderr")
 ABOUT = re.compile(r"component '?([^,\s']+)'?, task (\d+)")  # how rainband's own lines about a task begin
+TOPOLOGY_ID = re.compile(r"(?<![\w.-])([\w.-]+)-\d+-\d{10}\b")
+ENGINE = ("rainband.worker", "rainband.messaging")  # these log between the turns of tasks
 PRINTED_BYTES_MAX = 1 << 16
 
 
@@ -34,7 +37,7 @@ class Origin(msgspec.Struct, frozen=True):
 class LogLine(msgspec.Struct, frozen=True, omit_defaults=True):
     """One line of a log in JSON. The `logger` of a printed line is the name of its stream."""
 
-    time: str
+    time: datetime
     level: str
     logger: str
     topology: str | None
@@ -47,11 +50,17 @@ class LogLine(msgspec.Struct, frozen=True, omit_defaults=True):
 
 def json_line(at: float, level: str, logger: str, origin: Origin, message: str, audit: object = None) -> str:
     """A line without its line break. `at` is wall time."""
-    time = datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds")
+    time = datetime.fromtimestamp(at, UTC)
     # Mask first: in encoded text, a password could seem to go on beyond the end of the message.
     message = without_passwords(without_surrogates(message))
     line = LogLine(time, level, logger, origin.topology, origin.worker, origin.component, origin.task, message, audit)
     return msgspec.json.encode(line).decode()
+
+
+def topology_in(text: str) -> str | None:
+    """The name in the first topology id in `text`."""
+    found = TOPOLOGY_ID.search(text)
+    return found[1] if found else None
 
 
 def parsed(line: str) -> LogLine | None:
@@ -60,6 +69,12 @@ def parsed(line: str) -> LogLine | None:
         return msgspec.json.decode(line, type=LogLine) if line.startswith('{"time":') else None
     except msgspec.DecodeError:
         return None
+
+
+def as_text(line: str) -> str:
+    """A line of a log in either format, for people."""
+    found = parsed(line)
+    return line if found is None else found.message
 
 
 class TextFormat(logging.Formatter):
@@ -73,7 +88,10 @@ class TextFormat(logging.Formatter):
 
 
 class JsonFormat(logging.Formatter):
-    """One object for each record, with its traceback. A daemon names a topology with `extra={"topology": name}`."""
+    """One object for each record, with its traceback. `origin` finds out who is logging.
+
+    A caller that knows better passes `extra={"origin": Origin(...)}`.
+    """
 
     def __init__(self, origin: Callable[[], Origin] = Origin) -> None:
         super().__init__()
@@ -84,11 +102,32 @@ class JsonFormat(logging.Formatter):
         if record.name == AUDIT:
             entry = masked(msgspec.json.decode(message))
             return json_line(record.created, record.levelname, AUDIT, origin, "audit", entry)
+        topology, component, task = origin.topology, origin.component, origin.task
+        if record.name.startswith(ENGINE):
+            component = task = None
         if record.name.startswith("rainband."):
-            origin = msgspec.structs.replace(origin, topology=getattr(record, "topology", origin.topology))
+            topology = topology or topology_in(message)
             if about := ABOUT.match(message):
-                origin = msgspec.structs.replace(origin, component=about[1], task=int(about[2]))
+                component, task = about[1], int(about[2])
+        if isinstance(told := getattr(record, "origin", None), Origin):
+            topology, component, task = told.topology or topology, told.component, told.task
+        origin = Origin(topology, origin.worker, component, task)
         return json_line(record.created, record.levelname, record.name, origin, message)
+
+
+class LineHandler(logging.Handler):
+    """Gives each formatted record to `put`."""
+
+    def __init__(self, put: Callable[[str], None], formatter: logging.Formatter) -> None:
+        super().__init__()
+        self._put = put
+        self.setFormatter(formatter)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            self._put(self.format(record))
+        except Exception:
+            self.handleError(record)
 
 
 class PrintedLines(io.RawIOBase):
@@ -102,6 +141,7 @@ class PrintedLines(io.RawIOBase):
         self._begun: dict[int, bytes] = {}  # by thread, because `print` writes a line in several pieces
 
     def as_text(self) -> io.TextIOWrapper:
+        """The stream for `print`."""
         return io.TextIOWrapper(self, "utf-8", "backslashreplace", write_through=True)
 
     def writable(self) -> bool:

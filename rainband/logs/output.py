@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 
 from rainband.config.settings import Config
-from rainband.logs.lines import AUDIT, JsonFormat, PrintedLines, TextFormat
+from rainband.logs.lines import AUDIT, JsonFormat, LineHandler, PrintedLines, TextFormat
 
 WAITING_BYTES_MAX = 8 << 20
 EXIT_S = 2.0
@@ -38,23 +38,34 @@ class Output:
         if not self._is_file:
             threading.Thread(target=self._run, name="rainband-output", daemon=True).start()
 
-    def put(self, *lines: str) -> None:
-        """Have the lines written, each with a line break. Any thread may call this."""
+    def put(self, line: str) -> None:
+        """Have the line written, with a line break. Any thread may call this."""
+        pieces = list(_pieces([line]))
+        with self._changed:
+            if self._bytes >= self._bytes_max:
+                self._dropped += 1
+            else:
+                self._add(pieces)
+
+    def put_and_wait(self, lines: Iterable[str]) -> None:
+        """Return when the lines are written. None is dropped, however long the reader takes."""
         pieces = list(_pieces(lines))
         with self._changed:
-            if self._is_file:
-                self._write(b"".join(pieces))
-            elif self._bytes >= self._bytes_max:
-                self._dropped += len(lines)
-            else:
-                self._waiting += pieces
-                self._bytes += sum(map(len, pieces))
-                self._changed.notify_all()
+            self._add(pieces)
+        self.wait(None)
 
     def wait(self, timeout_s: float | None = EXIT_S) -> bool:
         """Wait until everything is written, and return whether it is."""
         with self._changed:
             return self._changed.wait_for(lambda: not self._waiting, timeout_s)
+
+    def _add(self, pieces: list[bytes]) -> None:
+        if self._is_file:
+            self._write(b"".join(pieces))
+        else:
+            self._waiting += pieces
+            self._bytes += sum(map(len, pieces))
+            self._changed.notify_all()
 
     def _run(self) -> None:
         while True:
@@ -93,14 +104,6 @@ def _pieces(lines: Iterable[str]) -> Iterator[bytes]:
         yield piece
 
 
-class _Handler(logging.Handler):
-    def emit(self, record: logging.LogRecord) -> None:
-        try:
-            own_output().put(self.format(record))
-        except Exception:
-            self.handleError(record)
-
-
 @functools.cache
 def own_output() -> Output:
     """The standard error of this process."""
@@ -111,8 +114,7 @@ def own_output() -> Output:
 
 def start_logging(config: Config, verbose: bool) -> None:
     """Send the log of a daemon to its standard error, as log.format and log.to.output say."""
-    handler = _Handler()
-    handler.setFormatter(JsonFormat() if config["log.format"] == "json" else TextFormat())
+    handler = LineHandler(own_output().put, JsonFormat() if config["log.format"] == "json" else TextFormat())
     logging.basicConfig(level=logging.DEBUG if verbose else logging.INFO, handlers=[handler])
     if config["log.format"] == "json":  # also for warnings of libraries, and the error that ends the daemon
         sys.stderr = PrintedLines("stderr", own_output().put).as_text()

@@ -21,6 +21,7 @@ from typing import IO, Protocol
 import psutil
 
 from rainband import EmitRefused, Mailbox, UsageError
+from rainband.logs.lines import Origin
 from rainband.storm.command import Command
 from rainband.storm.foreign import LOG_LEVELS, count_metric, now
 from rainband.storm.handshake import storm_conf, storm_context
@@ -64,7 +65,8 @@ class Child:
         context = parent.mailbox.context
         self.parent = parent
         self.project = project or Path.cwd()
-        self.log = logging.getLogger(f"multilang.{context.component}.{context.task_id}")
+        origin = {"origin": Origin(component=context.component, task=context.task_id)}
+        self.log = logging.LoggerAdapter(logging.getLogger(f"multilang.{context.component}.{context.task_id}"), origin)
         self.timeout_s: float = context.config[TIMEOUT]
         self.bytes_max: int = context.config["topology.max.value.bytes"]
         self.config = context.config

@@ -34,6 +34,7 @@ from rainband.host.control import ControlServer
 from rainband.host.heartbeat_budget import PositionTurns
 from rainband.host.messages import ToWorker
 from rainband.host.sent_files import have_sent
+from rainband.logs.output import own_output
 from rainband.messaging.keys import Keys, key_file
 from rainband.messaging.network import ZmqNetwork
 from rainband.messaging.rpc import RpcClient
@@ -48,6 +49,7 @@ from rainband.supervisor.core import ReportTimes, SupervisorAction, SupervisorCo
 from rainband.supervisor.disk import SupervisorDisk, WorkerRecord
 from rainband.supervisor.load_checks import LoadChecker
 from rainband.supervisor.localizer import Localizer
+from rainband.supervisor.log_copier import LogCopier
 from rainband.supervisor.log_search import LogSearch
 from rainband.supervisor.memory_left import memory_left
 from rainband.supervisor.nimbus_link import HeartbeatAnswered, HeartbeatUnanswered, NimbusLink, NimbusPush, patience_s
@@ -90,6 +92,7 @@ class Supervisor:
         self.worker_timeout_s = float(config["supervisor.worker.timeout.secs"])
         self.lease_s = float(config["nimbus.supervisor.timeout.secs"])
         self.beat_s = float(config["worker.heartbeat.frequency.secs"])
+        self.log_format: str = config["log.format"]
         self.environment = processes.environment(passed=config["supervisor.worker.env"])
         self.incarnation = random_id()
         self.controllers = {port: SlotController(port, self) for port in sorted(set(slots))}
@@ -173,14 +176,20 @@ class Supervisor:
     def run(self) -> None:
         """Run until `stop` is called."""
         try:
-            with self._health_port():
-                self._begin()
-                while not self.stopping.is_set():
-                    self._pass()
-            if self.stop_workers:
-                self._stop_workers()
+            with self._log_copier():
+                with self._health_port():
+                    self._begin()
+                    while not self.stopping.is_set():
+                        self._pass()
+                if self.stop_workers:
+                    self._stop_workers()
         finally:
             self._close()
+
+    def _log_copier(self) -> contextlib.AbstractContextManager[None]:
+        if not self.config["log.to.output"]:
+            return contextlib.nullcontext()
+        return LogCopier(self.disk.logs, self.host, self.log_format == "json", own_output().put_and_wait)
 
     def _health_port(self) -> contextlib.AbstractContextManager[None]:
         if (port := self.config["supervisor.health.port"]) is None:

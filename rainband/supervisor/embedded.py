@@ -22,6 +22,7 @@ from rainband.clock import SystemClock
 from rainband.config.settings import Config
 from rainband.config.sources import expand_home
 from rainband.errors import ClusterUnavailable, NotAllowed, RainbandError, Refused, UsageError, state_not_writable
+from rainband.logs.lines import STREAMS, as_text, parsed
 from rainband.supervisor import disk, ports, processes
 from rainband.supervisor.processes import WatchedProcess
 from rainband.supervisor.restarts import Restarts
@@ -179,7 +180,10 @@ class EmbeddedCluster:
         with contextlib.suppress(OSError):
             text = (self.state / f"{name}.log").read_bytes()[self._log_begins.get(name, 0) :]
             lines = text.decode(errors="replace").strip().splitlines()
-            return "" if not lines or LOGGED.match(lines[-1]) else lines[-1].removeprefix("error: ")
+            told = parsed(lines[-1]) if lines else None
+            if not lines or LOGGED.match(lines[-1]) or (told is not None and told.logger not in STREAMS):
+                return ""
+            return as_text(lines[-1]).removeprefix("error: ")
         return ""
 
     def stop(self, grace_s: float = STOP_GRACE_S) -> None:
@@ -227,10 +231,11 @@ class EmbeddedCluster:
         if log.exists() and log.stat().st_size > LOG_BYTES_MAX:
             log.unlink()
         self._log_begins[name] = log.stat().st_size if log.exists() else 0
-        passed = Config(self.settings)["supervisor.worker.env"]
-        env = processes.environment(for_workers=name != "nimbus", passed=passed)
+        config = Config(self.settings)
+        env = processes.environment(for_workers=name != "nimbus", passed=config["supervisor.worker.env"])
         argv = processes.python_command("rainband", *own, "--while", str(os.getpid()), *given)
-        self.children[name] = processes.start_process(argv, cwd=self.state, log=log, env=env)
+        output = None if config["log.to.output"] else log
+        self.children[name] = processes.start_process(argv, cwd=self.state, log=output, env=env)
         self._pids[name].append(self.children[name].pid)
         self._restarts.started(name, self._clock.now())
 

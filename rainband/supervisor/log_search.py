@@ -15,6 +15,7 @@ import msgspec
 
 from rainband.errors import RainbandError
 from rainband.host.directories import submission_order
+from rainband.logs.lines import STREAMS, LogLine, parsed
 from rainband.records.logs import LINES_MAX, FoundLogs, LogEntry, LogQuery
 from rainband.records.requests import Request, Response
 
@@ -107,7 +108,13 @@ def entries_in(text: str, host: str, port: int, at: float) -> Iterator[LogEntry]
     head: LogEntry | None = None
     more: list[str] = []
     in_trace = False
-    for line in text.splitlines():
+    for line in map(bytes.decode, text.encode().splitlines()):  # str.splitlines would also cut JSON at U+2028
+        if (told := parsed(line)) is not None:
+            if head is not None:
+                yield whole(head, more)
+            head, more = entry_of(told, host, port), []
+            at, in_trace = head.at, False
+            continue
         match = HEAD.match(line)
         if match is None and head is not None and (in_trace or not line or line.startswith((" ", *TRACE))):
             more.append(line)
@@ -127,6 +134,12 @@ def entries_in(text: str, host: str, port: int, at: float) -> Iterator[LogEntry]
         in_trace = about is not None  # an error of user code follows, with or without a traceback
     if head is not None:
         yield whole(head, more)
+
+
+def entry_of(line: LogLine, host: str, port: int) -> LogEntry:
+    """The entry for a line in JSON. As in text, a printed line has no level."""
+    text, level = (line.message, "") if line.logger in STREAMS else (f"{line.logger}: {line.message}", line.level)
+    return LogEntry(line.time.timestamp(), host, port, text, level, line.component or "", line.task or 0)
 
 
 def seconds_of(logged: str) -> float:

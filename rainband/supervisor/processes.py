@@ -259,6 +259,7 @@ def worker_command(
     beat_s: float = 1.0,
     keys: Path | None = None,
     secrets: Path | None = None,
+    log_format: str = "text",
 ) -> list[str]:
     """The argv of the worker on `slot`, which sends a heartbeat every `beat_s`.
 
@@ -268,6 +269,7 @@ def worker_command(
     more = ["--start", str(start), "--lease", f"{lease_s:g}", "--beat", f"{beat_s:g}"]
     more += ["--keys", str(keys)] if keys is not None else []
     more += ["--secrets", str(secrets)] if secrets is not None else []
+    more += ["--log-format", log_format] if log_format != "text" else []
     return python_command(WORKER_MODULE, *where, *more)
 
 

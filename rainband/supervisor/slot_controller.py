@@ -23,6 +23,7 @@ from rainband.host.exit_codes import NEVER_RAN_CODE
 from rainband.host.heartbeat_budget import ERRORS_BYTES_MAX, PositionTurns, first_errors, share_positions
 from rainband.host.loop_progress import LoopProgress
 from rainband.host.messages import Assign, FromWorker, HeartbeatMessage, Hello, StillRestoring, Stop, ToWorker
+from rainband.logs.lines import Origin, as_text, topology_in
 from rainband.metrics.causes import thinned
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot
@@ -65,6 +66,7 @@ class SupervisorServices(Protocol):
     environment: dict[str, str]
     keys_file: Path | None
     secrets: Path | None
+    log_format: str
 
     def localize(self, topology_id: str) -> None: ...
 
@@ -154,7 +156,8 @@ class SlotController:
     def _perform(self, action: slot.SlotAction, now: float) -> None:
         match action:
             case slot.LogLine(text=text):
-                logger.info("slot %d: %s", self.port, text)
+                origin = Origin(topology_in(self.slot.topology or self.slot.wanted or ""))
+                logger.info("slot %d: %s", self.port, text, extra={"origin": origin})
             case slot.Localize(topology=topology):
                 self.supervisor.localize(topology)
             case slot.StartWorker(topology=topology):
@@ -242,7 +245,7 @@ class SlotController:
         supervisor = self.supervisor
         command = processes.worker_command(
             home, name, log, self._count_start(), supervisor.lease_s, supervisor.beat_s, supervisor.keys_file,
-            supervisor.secrets,
+            supervisor.secrets, supervisor.log_format,
         )  # fmt: skip
         try:
             command, variables = environments.inside(home, command, supervisor.environment)
@@ -328,7 +331,7 @@ class SlotController:
         with contextlib.suppress(OSError, Refused):
             with self.supervisor.disk.log(self.slot.topology or "", self.port).open("rb") as log:
                 log.seek(max(0, log.seek(0, 2) - END_OF_LOG_BYTES))
-                return log.read().decode(errors="replace")
+                return "\n".join(map(as_text, log.read().decode(errors="replace").split("\n")))
         return ""
 
     def check_worker(self, now: float) -> None:

@@ -23,6 +23,7 @@ class WorkerArguments(msgspec.Struct, frozen=True):
     beat_s: float = 1.0
     keys: Path | None = None
     secrets: Path | None = None
+    log_format: str = "text"
 
     @staticmethod
     def parse(words: list[str]) -> WorkerArguments:
@@ -30,7 +31,7 @@ class WorkerArguments(msgspec.Struct, frozen=True):
         given = dict(zip(words[::2], words[1::2], strict=False))
         needed = {"--home", "--supervisor", "--port", "--log"}
         try:
-            known = needed | {"--start", "--lease", "--beat", "--keys", "--secrets"}
+            known = needed | {"--start", "--lease", "--beat", "--keys", "--secrets", "--log-format"}
             if len(words) % 2 or not needed <= set(given) <= known:
                 raise ValueError
             slot = Slot(given["--supervisor"], int(given["--port"]))
@@ -38,7 +39,8 @@ class WorkerArguments(msgspec.Struct, frozen=True):
             start, lease_s = int(given.get("--start", 0)), float(given.get("--lease", 30.0))
             beat_s = float(given.get("--beat", 1.0))
             home, log = Path(given["--home"]), Path(given["--log"])
-            return WorkerArguments(home, slot, log, start, lease_s, beat_s, keys, secrets)
+            log_format = given.get("--log-format", "text")
+            return WorkerArguments(home, slot, log, start, lease_s, beat_s, keys, secrets, log_format)
         except ValueError:
             fix = "Use `rainband supervisor`"
             raise UsageError("a supervisor starts the workers; do not start them by hand", fix) from None

@@ -49,7 +49,15 @@ class LogFile(io.RawIOBase):
 
     def write(self, data: Any) -> int:
         given = bytes(data)
-        view = memoryview(without_passwords(given.decode("latin-1")).encode("latin-1"))
+        self._append(without_passwords(given.decode("latin-1")).encode("latin-1"))
+        return len(given)
+
+    def put(self, line: str) -> None:
+        """Write a line whose passwords are hidden already."""
+        self._append(line.encode() + b"\n")
+
+    def _append(self, data: bytes) -> None:
+        view = memoryview(data)
         size = len(view)
         try:
             written = 0
@@ -60,7 +68,6 @@ class LogFile(io.RawIOBase):
         self._size += size
         if self._size >= self.bytes_max:
             self.check()
-        return len(given)
 
     def check(self) -> None:
         """Rotate the file if it is full. Any thread may call this; a forked child leaves it to its parent."""

@@ -4,16 +4,25 @@ from __future__ import annotations
 
 import logging
 import sys
+from collections.abc import Callable
 
-FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
+from rainband.logs.lines import STREAMS, TEXT, JsonFormat, LineHandler, Origin, PrintedLines
+from rainband.worker.process.logfile import LogFile
 
 
 class OwnLog:
-    """Sends all loggers to stderr, until user code decides otherwise for its own."""
+    """Sends all loggers to the log, until user code decides otherwise for its own.
 
-    def __init__(self) -> None:
-        self._handler = logging.StreamHandler()
-        logging.basicConfig(level=logging.INFO, format=FORMAT, handlers=[self._handler])
+    With `as_json`, each line that is logged or printed becomes a JSON object, which names its `origin`.
+    """
+
+    def __init__(self, log: LogFile, as_json: bool, origin: Callable[[], Origin]) -> None:
+        self._handler = LineHandler(log.put, JsonFormat(origin)) if as_json else logging.StreamHandler()
+        logging.basicConfig(level=logging.INFO, format=TEXT, handlers=[self._handler])
+        for name in STREAMS if as_json else ():
+            stream = PrintedLines(name, log.put, origin).as_text()
+            setattr(sys, name, stream)
+            setattr(sys, f"__{name}__", stream)
 
     def repair(self) -> None:
         """`dictConfig` and `fileConfig` disable all loggers that they do not name, and replace the root's handlers."""

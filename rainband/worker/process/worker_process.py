@@ -1,7 +1,7 @@
 """The process around a worker, with its loop, its log, and its connection to the supervisor.
 
     python -m rainband.worker --home DIR --supervisor ID --port N --log FILE [--start N] [--lease SECONDS]
-        [--beat SECONDS] [--keys FILE] [--secrets DIR]
+        [--beat SECONDS] [--keys FILE] [--secrets DIR] [--log-format text|json]
 
 The loop steps the Worker, shows its progress in shared memory, answers the supervisor, and sleeps until a message
 arrives. Without a supervisor the worker continues, and looks for a new one in the control file next to its home.
@@ -54,6 +54,7 @@ from rainband.host.heartbeat_budget import first_errors
 from rainband.host.loop_progress import LoopProgress
 from rainband.host.messages import Assign, HeartbeatMessage, Hello, StillRestoring, Stop
 from rainband.host.signals import handle_signals
+from rainband.logs.lines import Origin, topology_in
 from rainband.messaging.keys import Keys
 from rainband.messaging.network import ZmqNetwork
 from rainband.metrics.causes import thinned
@@ -68,6 +69,7 @@ from rainband.worker.offloop.runners import AsyncCallRunner
 from rainband.worker.process.arguments import WorkerArguments, stacks_file
 from rainband.worker.process.code import enter_code, new_instance
 from rainband.worker.process.deadly_rows import ExecutingRows
+from rainband.worker.process.line_origin import task_origin
 from rainband.worker.process.log_levels import LogLevels
 from rainband.worker.process.logfile import LogFile, capture_output
 from rainband.worker.process.orphan_check import OrphanCheck
@@ -112,7 +114,9 @@ class WorkerProcess:
         self.lease_s = arguments.lease_s
         self.shell = WorkerShell(self._make_worker, self._send_heartbeat, arguments.beat_s)
         self.log = log
-        self.own_log = OwnLog()
+        self.origin = Origin(topology_in(self.home.name))
+        self.importing: str | None = None
+        self.own_log = OwnLog(log, arguments.log_format == "json", self._line_origin)
         self.clock = SystemClock()
         self.log_levels = LogLevels()
         self.profiler = Profiler(self.clock)
@@ -143,6 +147,7 @@ class WorkerProcess:
         keys = Keys.load(self.keys) if self.keys else None
         # Listen where the other workers look for us, which need not be what this host calls itself.
         self.host = assignment.hosts[self.slot.supervisor]
+        self.origin = Origin(plan.name, f"{self.host}:{self.port}")
         self.network = ZmqNetwork(self.host, self.port, keys)
         self.supervisor_link.watched_by(self.network)
         self.orphan_check = OrphanCheck(self.home.parent, keys, plan.name, self.slot, self.network.wake)
@@ -215,8 +220,10 @@ class WorkerProcess:
 
         def load(component: str) -> object:
             # If the import kills the process, the error names this component.
-            self.loading = component
-            return new_instance(self.home, plan.components[component], plan.python)
+            self.loading = self.importing = component
+            instance = new_instance(self.home, plan.components[component], plan.python)
+            self.importing = None
+            return instance
 
         def custom(digest: str) -> CustomGrouping:
             grouping = load_component(self.home, digest, plan.python)
@@ -417,6 +424,11 @@ class WorkerProcess:
         return [f"Coroutines of {name}:\n{text}" for name, text in found]
 
     # Reports
+
+    def _line_origin(self) -> Origin:
+        if self.importing is not None or not hasattr(self.shell, "worker"):
+            return msgspec.structs.replace(self.origin, component=self.importing)
+        return task_origin(self.origin, self.worker.wiring.tasks, self.progress.current_task[0])
 
     def _send_heartbeat(self, now: float) -> None:
         self.own_log.repair()

@@ -15,7 +15,7 @@ from rainband.config.settings import Config
 from rainband.logs.output import copy_audit_entry, start_logging
 
 start_logging(Config({"log.format": sys.argv[1], "log.to.output": sys.argv[2] == "on"}), False)
-logging.getLogger("rainband.nimbus").info("started", extra={"topology": "shop"})
+logging.getLogger("rainband.nimbus").info("shop-1-1700000000 started")
 copy_audit_entry('{"caller": "ada", "order": {"url": "redis://ada:hunter2@db"}}')
 """
 
@@ -26,13 +26,13 @@ def output_of(*words):
 
 def test_an_audit_entry_is_an_object_on_the_output_without_its_password():
     started, audit = map(json.loads, output_of("json", "on").splitlines())
-    assert (started["topology"], started["component"], started["message"]) == ("shop", None, "started")
+    assert (started["topology"], started["component"], started["level"]) == ("shop", None, "INFO")
     assert audit["audit"] == {"caller": "ada", "order": {"url": "redis://ada:***@db"}}
 
 
 def test_by_default_the_output_has_no_audit_entries():
     (line,) = output_of("text", "off").splitlines()
-    assert line.endswith(" INFO rainband.nimbus: started")
+    assert line.endswith(" INFO rainband.nimbus: shop-1-1700000000 started")
 
 
 def test_a_reader_that_does_not_read_stalls_nobody_and_the_loss_is_counted(caplog):
