@@ -6,15 +6,17 @@ docs/running/stored-data.md describes the files. The protocol is in worker/check
     files, pieces                the records of a state file, and their frames and checksums
     file_chain                   which files a checkpoint writes, and which ones it keeps
     storage                      stores the files on the host, or in an object store
+    verification                 checks files before they are handed over
     parts, positions             read a worker's part of a checkpoint, and the positions of spouts
     salvage, losses              values that cannot be unpickled
+    class_changes, equal_keys    what follows if new code has changed a stored class
     mapping, identity            which component of a new topology takes over which state
     assignments                  which key groups go to which task, and so which files a worker needs
     database, database_tables    the SQLite file of a worker whose state is on disk
     loading, preloading          bring that database to a checkpoint, at a restore or ahead of it
 
-Nimbus and the supervisors import only `pieces`, `mapping`, `identity`, `assignments` and `storage`, none of which can
-unpickle. For the same reason, this file imports nothing.
+Nimbus and the supervisors import only `pieces`, `verification`, `mapping`, `identity`, `assignments` and `storage`,
+none of which unpickles. For the same reason, this file imports nothing.
 
 A worker writes a large file in pieces, so nobody else needs to stream. Many rows share a pickle, which is fast. Only
 when one fails to load does `salvage` find out which rows are spoilt.
@@ -27,9 +29,11 @@ a range of ids. A changed row is encoded once: the same list of ids, keys and by
 parameters of SQLite. Each row in a block can be decoded from its position. The head of a block names its table and its
 groups, so a daemon can select the records for one worker without pickle.
 
-Each table of the database lists its *loaded ranges*: these key groups are what that table of that task had at that
+Each table of the database lists its *loaded ranges*: which key groups it has, from which task, and as of which
 checkpoint. Every restore compares them with what it needs, so a restart, a deploy and a rescaling are one mechanism,
 and a stale database is only slow. A task sees only its own groups. Therefore another process can preload future groups
-into the live database, and lost ones can wait for their deletion. Keys of users' classes are the exception, because new
-code may hash them differently: they are decoded and routed.
+into the live database, and groups that have moved away can be deleted later.
+
+Rows are decoded and routed one by one if new code has changed a stored class. So they are if keys are instances of
+users' classes, because any new code may hash those differently.
 """

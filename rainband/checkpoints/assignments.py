@@ -98,7 +98,7 @@ def keeps_rows(old: ComponentPlan, table: str, new: ComponentPlan, state: str) -
 def runs_of_files(
     part: CheckpointPart, assignments: Sequence[GroupAssignment]
 ) -> Iterator[tuple[range, tuple[GroupAssignment, ...]]]:
-    """The indexes of files with rows, run by run. Each has the `assignments` from the tasks that wrote the run."""
+    """The indexes of each run of row files that the same tasks wrote, with the `assignments` from those tasks."""
     start = 0
     for inherited in part.disk.inherited if part.disk else ():
         found = tuple(through(inherited, assignments))

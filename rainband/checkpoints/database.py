@@ -30,7 +30,7 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 class LoadedRange(msgspec.Struct, frozen=True):
-    """The rows of some key `groups` are those that a `table` of a `task` had at checkpoint `number`.
+    """Key `groups` whose rows are loaded, as a `table` of a `task` had them at checkpoint `number`.
 
     `database` is the name in the `DiskPart` of that task. While later files are applied, some rows are already those of
     checkpoint `up_to`. The number is -1 until the first load has ended. `loader` is set for rows that are preloaded.

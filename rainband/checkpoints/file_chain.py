@@ -25,7 +25,7 @@ Records = Iterable[bytes | None]
 
 
 class SmallFile(NamedTuple):
-    """One of the last files of a chain. A later file takes in its `changes`, so that chains have few files."""
+    """One of the last files of a chain. Its `changes` are merged into a later file, so that chains have few files."""
 
     pieces: int
     changes: bytes

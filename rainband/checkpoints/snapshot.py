@@ -2,8 +2,8 @@
 
     take_snapshot(Snapshot)            save this moment
     confirm(number)                    that checkpoint is complete in all workers
-    restore(part, rows, Restoring)     take back one record
-    resume()                           all records are back
+    restore(part, rows, Restoring)     restore one record
+    resume()                           all records are restored
 
 A snapshot is one worker's state at one moment. It becomes that worker's part of the checkpoint once it is written.
 """
@@ -86,7 +86,7 @@ def rows_at_once(rows: Rows) -> int:
 
 
 class Restoring(NamedTuple):
-    """A start from checkpoint `number`. `seek(local_task, position, finished)` moves a spout, once it is open."""
+    """A restore from checkpoint `number`. `seek(local_task, position, finished)` moves a spout, once it is open."""
 
     number: int
     now: float

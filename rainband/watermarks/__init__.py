@@ -4,9 +4,9 @@
 time. worker/watermarks.py feeds them in each pass, and gives the results to the tasks.
 
 Workers tell each other how far their spouts have come in event time. The watermark of a bolt is the lowest time of
-everything above it. Silence moves only a provisional watermark. A task with work before that time asks all workers to
-let its watermark, and those above it, follow that far. So no watermark ever goes back, which would race with a timer
-that fires in another worker.
+everything *above* it, which means upstream. While spouts are idle, only a *provisional* watermark advances. A task that
+has something to fire before that time asks all workers to advance its watermark, and those above it, that far. So no
+watermark ever goes back, which would race with a timer that fires in another worker.
 
 The output watermark of a task is the lower of its input watermark and its *holds*. Each call that begins under a hold
 gets a tree of its own at that time, so a release takes effect only after the call's emits. Event time does not pass

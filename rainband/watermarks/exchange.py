@@ -19,12 +19,12 @@ from rainband.watermarks.progress import BEGINNING, END, BoltProgress, Reading, 
 SEND_S: Final = 0.002
 RESTORED: Final = ""  # the tuples restored from a checkpoint: all watermarks wait until they have been executed
 NOTE: Final = "\0"
-# A component's name and one of these is a source that says yes by END, and no by BEGINNING.
+# These flags travel as watermarks, under a component's name with this suffix: END means yes, and BEGINNING no.
 CAUGHT_UP: Final = f"{NOTE}caught up"  # a spout that feeds a side input has caught up
 FULL: Final = f"{NOTE}full"  # a bolt keeps as many rows as it should while it waits for its side inputs
 
 Message = tuple[list[tuple[int, float, bool, float, float]], dict[str, float]]
-"""Readings after the numbers of their sources, and how far bolts want their watermarks to go."""
+"""Readings, each with the number of its source first, and the time to which each bolt wants its watermark advanced."""
 encode: Final = msgspec.msgpack.Encoder().encode
 decode: Final = msgspec.msgpack.Decoder(Message).decode
 
@@ -50,7 +50,7 @@ class WatermarkExchange:
     """The watermarks of one topology, as known to one worker. `here` is the address of this worker.
 
     `rivals` has, for each spout with event times, all spouts that feed a waiting bolt together with it, and itself.
-    `keepers` has, for each spout that feeds no side input, the bolts that may keep its rows until they have theirs.
+    `keepers` has, for each spout that feeds no side input, the bolts that may buffer its rows for their side inputs.
     """
 
     def __init__(self, plan: Plan, here: str, send_s: float = SEND_S) -> None:

@@ -305,11 +305,11 @@ def combine(readings: Sequence[Reading]) -> Reading:
 
 
 class BoltProgress:
-    """The watermark of a component that waits for it. It never goes back.
+    """The input watermark of a bolt. It never goes back.
 
     `last` is set when all spouts upstream have finished, and is the latest time that one of them emitted. `wanted`
     is the latest provisional time at which one of its tasks had work. `above` are the watermarks of `bolts`, and
-    `below` those that have this one among theirs.
+    `below` are those that have this one in their `above`.
     """
 
     def __init__(self, spouts: Sequence[str], bolts: Sequence[str], lateness_s: float) -> None:
@@ -335,7 +335,7 @@ class BoltProgress:
         return self.idle_since is not None or self.waking_until is not None
 
     def advance(self, sources: Mapping[str, SourceReadings], now: float) -> float:
-        """Update and return the watermark. Those `above` come first."""
+        """Update and return the watermark. Advance those `above` first."""
         reading = combine([sources[name].combined for name in self.spouts])
         time = self._time_of_spouts(reading, now)
         self.last = reading.last
@@ -351,7 +351,7 @@ class BoltProgress:
         return self.watermark
 
     def _time_of_spouts(self, reading: Reading, now: float) -> float:
-        """Their provisional time. While all are idle, it advances with `now`."""
+        """The provisional watermark of the spouts. While all are idle, it advances with `now`."""
         if reading.is_idle:
             if self.idle_since is None:
                 self.idle_since = now

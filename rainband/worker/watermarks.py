@@ -1,4 +1,4 @@
-"""The watermarks of one worker in a topology with state, for its tasks and its bolts."""
+"""Reports how far the tasks of one worker have come in event time, and gives them their input watermarks."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class WorkerWatermarks:
         return [side_name(component.id, inputs.index(side.address)) for side in bolt.waits.sides]
 
     def hold_back(self, task: int) -> Tree:
-        """A tree for tuples that `task` takes back. Event time waits until it is complete."""
+        """A tree for the in-flight tuples that `task` restores. Watermarks wait until it is complete."""
         wiring = self.wiring
         trees = wiring.tracker.due_trees.get(task)
         if trees is None:
@@ -173,7 +173,7 @@ class WorkerWatermarks:
         return False
 
     def hold(self, spout: SpoutTask, must_wait: bool) -> bool:
-        """Pause a spout while it is too far ahead, so that a backfill needs little memory. Returns True at the end."""
+        """Pause a spout while it is too far ahead, so that a backfill needs little memory. True if it resumes."""
         if must_wait:
             self.held.setdefault(spout.task, spout.paused_until)
             spout.paused_until = END

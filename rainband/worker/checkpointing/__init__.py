@@ -6,18 +6,18 @@
     restoring        gives its records to the tasks
     savepoints       redistributes the records of another topology among the tasks of this one
 
-With `topology.state.memory.mb`, `disk_state` drives three more. `disk_tables` puts the caches of state/disk in front of
-a database, `budget` keeps them small, and `disk_chain` writes checkpoints whose size depends on what has changed. The
-stored format is in rainband/checkpoints.
+With `topology.state.memory.mb`, `disk_state` drives three more modules. `disk_tables` puts the caches of state/disk in
+front of a database, `budget` keeps them small, and `disk_chain` writes incremental checkpoints. The stored
+format is in rainband/checkpoints.
 
 Nothing pauses for a checkpoint. This is Chandy and Lamport's snapshot, with unaligned barriers.
 
 With a budget, the database gets only confirmed checkpoints, from a thread, so after a crash it is at most one
-checkpoint behind. The checkpoint files remain the truth. Instead of starting their chain over with all rows, a
-*compaction* copies the database in slices. So checkpoints share old files, and the second copy that guards against
-damage is the database: each can be rebuilt from the other. It is not synced, which would more than double the time of a
-write, and is therefore not trusted after a boot.
+checkpoint behind. The checkpoint files remain the truth. Their chain never starts over with all rows at once: a
+*compaction* copies the database in slices, one with each checkpoint. So checkpoints share old files, and the second
+copy that guards against damage is the database: each can be rebuilt from the other. Syncing the database would more
+than double the time of a write. So it is not synced, and not trusted after a reboot.
 
 A new worker links the old files into its chain, with a note of which of their rows count and for whom (`Inherited`).
-The next compaction ends that.
+The next compaction replaces these files.
 """

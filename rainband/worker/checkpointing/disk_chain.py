@@ -32,13 +32,13 @@ FILE_BYTES = 64 << 10  # what one more file counts as, since each heartbeat name
 COPY_BYTES = 60 << 20  # in each file of the copy with which a chain begins
 
 Adopt = Callable[[str, str], int]
-"""Stores a file of the start checkpoint under a new name, and returns its size. Raises StoreError."""
+"""Stores a file of the restored checkpoint under a new name, and returns its size. Raises StoreError."""
 
 
 def slice_bytes(changed: int, excess: float) -> int:
     """How much of the database a checkpoint copies, if the chain was too long by `excess` when the compaction began.
 
-    A deploy ends a compaction, and its slices stay in the chain. So the next one hurries, or the chain of a topology
+    A deploy aborts a compaction, whose slices stay in the chain. So the next one hurries, or the chain of a topology
     that is deployed often would grow for ever.
     """
     return int(max(SLICE_BYTES, COMPACTION_PACE * changed, min(excess / 2, HURRIED_SLICES * SLICE_BYTES)))
@@ -78,7 +78,7 @@ class DiskChain(FileChain):
     def files(self) -> list[str]:
         return [name for name, _ in self.rows.pieces] + self.names
 
-    # The start
+    # The restore
 
     def is_own(self, part: CheckpointPart) -> bool:
         """Whether a worker on this slot has written the part. The state directory may have moved since."""

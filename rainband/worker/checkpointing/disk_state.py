@@ -1,4 +1,4 @@
-"""The state of one worker on disk: its start from a checkpoint, and what each pass of the loop does for it."""
+"""The state of one worker on disk: its restore from a checkpoint, and what each pass of the loop does for it."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ class CopyPosition(NamedTuple):
 class DiskTables:
     """`cached` has keyed state and timers. `name` is that of the database in the checkpoints of this worker.
 
-    Each start takes a new name, because the checkpoints after a return to an earlier one are another history.
+    Each restore takes a new name, because the checkpoints after a return to an earlier one are another history.
     """
 
     def __init__(

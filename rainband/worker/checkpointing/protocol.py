@@ -6,7 +6,7 @@ receives a barrier takes its own snapshot before it processes anything behind it
 still arrive from workers whose barrier has not arrived were in flight. They are executed as usual, and also saved. When
 all barriers have arrived, every tuple has been saved exactly once.
 
-    A: ... 7 8 | 9 10         B takes its snapshot at A's barrier |. Its part contains 7 and 8, or their effects
+    A sends: ... 7 8 | 9 10      B takes its snapshot at the barrier, |, or before. It saves 7 and 8, or their effects
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ class WorkerCheckpoints:
     # The snapshot
 
     def take_snapshot(self, number: int, now: float) -> None:
-        """Start a checkpoint of this moment. The rows of tables are copied later, a few at a time."""
+        """Take the snapshot for checkpoint `number`. The rows of tables are copied later, a few at a time."""
         # All other workers must send a barrier too, even if they have sent nothing before it.
         awaited_barriers = self.flusher.send_barrier(NUMBER.pack(BARRIER, number))
         if self.confirmed == self.number:
@@ -132,7 +132,7 @@ class WorkerCheckpoints:
         if len(payload) != NUMBER.size:
             raise WireError("a barrier with a wrong length")
         number: int = NUMBER.unpack(payload)[1]
-        # Only the first barrier causes a snapshot. The others end what was in flight from their senders.
+        # Only the first barrier causes a snapshot. A later one says that its sender has no more tuples in flight.
         if number > self.number:
             self.take_snapshot(number, now)
         if number == self.number:

@@ -1,4 +1,4 @@
-"""Starts the tasks of a worker from a checkpoint."""
+"""Restores the tasks of a worker from a checkpoint."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from rainband.worker.wiring import Wiring
 def saved_state(
     checkpoints: WorkerCheckpoints, plan: Plan, surroundings: Surroundings, disk: DiskState | None
 ) -> Iterator[SavedRows]:
-    """The records of the checkpoint of the assignment, but for those that go to `disk`. Raises StoreError."""
+    """The records of the assignment's checkpoint, except those that go to `disk`. Raises StoreError."""
     point = RestorePoint(checkpoints, plan, surroundings)
     try:
         yield from point.records() if disk is None else disk.restore(point)

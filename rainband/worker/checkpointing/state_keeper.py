@@ -56,7 +56,7 @@ class StateKeeper:
             self.watermarks.is_active = assignment.status is TopologyStatus.ACTIVE
 
     def restore(self, lifecycle: ComponentLifecycle) -> None:
-        """Start the open tasks from the checkpoint of the assignment. Raises StoreError."""
+        """Restore the open tasks from the assignment's checkpoint. Raises StoreError."""
         checkpoints, wiring, surroundings = self.checkpoints, self.wiring, self.surroundings
         if checkpoints is None or self.watermarks is None:
             return
@@ -95,7 +95,7 @@ class StateKeeper:
             self.watermarks.exchange.hear(address, payload)
 
     def advance_watermarks(self, now: float) -> bool:
-        """Returns whether any has changed."""
+        """Returns whether any watermark has changed."""
         return self.watermarks is not None and self.watermarks.advance(now)
 
     def save(self, now: float) -> float:

@@ -7,7 +7,7 @@ A row that cannot be combined travels as itself, behind the earlier rows of its 
 it a dead letter of its own.
 
 This happens behind the choice of the target, because every kind of sender ends there, and only with emits that count.
-Partial results are sent before the marker of a checkpoint, so they need no place in the state. They travel under a
+Partial results are sent before the barrier of a checkpoint, so they need no place in the state. They travel under a
 stream number that has no name of its own, so a plan keeps its components and streams when a bolt begins to combine.
 """
 
