@@ -174,6 +174,7 @@ def rebalance_command(
     If -e asks for more executors than a component has tasks, it gets more tasks. Then all workers restart, from a
     savepoint or from the positions of the spouts.
     """
+    from rainband.records.statistics import CUT_SHORT
     from rainband.topology.plan import Plan
 
     clock = SystemClock()
@@ -196,6 +197,8 @@ def rebalance_command(
     print_text(described_tasks(executors, plan) if is_rescaled else described_moves(moved, plan))
     for note in side_effects(earlier, moved, plan):
         print_note(note)
+    if statistics.scaling.endswith(CUT_SHORT):
+        print_note(f"{CUT_SHORT}; next time, pass a longer --wait")
 
 
 def side_effects(earlier: Statistics, moved: Collection[str], plan: Plan) -> Iterator[str]:

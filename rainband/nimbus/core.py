@@ -69,7 +69,7 @@ from rainband.records.requests import (
     TakeSavepoint,
     Upload,
 )
-from rainband.records.statistics import NOT_REBALANCED, Statistics
+from rainband.records.statistics import CUT_SHORT, NOT_REBALANCED, Statistics
 from rainband.topology.plan import Plan
 
 TOPOLOGIES_MAX = 10_000
@@ -376,7 +376,7 @@ class NimbusCore:
             self._capacity.check(new, views.workers_wanted_by(new))
         elif request.parallelism and entry.slots:
             self._capacity.check(new, 0)
-        if statistics.scaling.startswith(NOT_REBALANCED):
+        if statistics.scaling.startswith(NOT_REBALANCED) or statistics.scaling.endswith(CUT_SHORT):
             statistics.scaling = ""  # or the client would take it for the result of this one
         # Without this, the spouts would pause for nothing until all state has been copied to Nimbus.
         if entry.plan.has_state and self._topologies.stays_in_place(entry, new.plan):

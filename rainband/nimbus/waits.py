@@ -29,7 +29,7 @@ from rainband.nimbus.lifecycle import Phase, TopologyAction, TopologyEvent
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.deploys import CopyEarly
 from rainband.records.placement import TopologyStatus
-from rainband.records.statistics import NOT_REBALANCED
+from rainband.records.statistics import CUT_SHORT, NOT_REBALANCED
 from rainband.records.tallies import summed
 from rainband.topology.plan import Plan
 
@@ -234,4 +234,7 @@ class Waits:
         new = self._topologies.add(TopologyEntry(row, plan).with_row(start=start, tallies=tallies), instead_of=old)
         if old.is_rescaling:
             new.statistics = known.statistics.rescaled(old.plan, plan)
+            if not plan.has_state and known.statistics.running(old) and not known.statistics.quiet:
+                decision = new.statistics.scaling.removesuffix(CUT_SHORT).removesuffix("; ")
+                self._topologies.tell_scaling(new.entry, f"{decision}; {CUT_SHORT}" if decision else CUT_SHORT)
         self._topologies.news.replaced(old, new.entry)

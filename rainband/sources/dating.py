@@ -28,6 +28,7 @@ class Dating:
             self.how = EventTime(event_time)
         self.place = fields.index(self.how.field) if self.how.field in fields else None
         self.previous = 0.0
+        self.skipped = 0  # records without a time, until the caller has counted them
 
     def times(self, block: Block, rows: list[Decoded]) -> Sequence[float | None] | None:
         """The time of each record, or None if the spout has none. A row whose time is none is replaced by its error."""
@@ -57,7 +58,10 @@ class Dating:
         if self.how.missing is None:
             fix = f'If that is normal, write event_time=EventTime("{self.how.field}", missing="skip") or "previous"'
             return ValueRefused(f"event_time is {row[self.place]!r}, which is not a time", fix), None
-        return (None, None) if self.how.missing == "skip" else (row, self.previous)
+        if self.how.missing == "skip":
+            self.skipped += 1
+            return None, None
+        return row, self.previous
 
     def of_row(self, row: Row) -> float | None:
         if self.place is not None:

@@ -196,6 +196,9 @@ class Partitions:
         block = records if isinstance(records, Block) else self._block_of(partition, records)
         rows = block.decode()
         times = self.dating.times(block, rows)
+        if self.dating.skipped:
+            self.feed.context.counter("rows_without_time").inc(self.dating.skipped)
+            self.dating.skipped = 0
         # Not the highest, because one row from the future would put its partition behind all others.
         partition.time = next((time for time in reversed(times or ()) if time is not None), partition.time)
         raw = block.raw or block.records.__getitem__

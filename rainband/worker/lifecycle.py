@@ -12,7 +12,7 @@ from typing import Any, Protocol
 
 from rainband.checkpoints.files import LETTERS
 from rainband.checkpoints.positions import decode_position
-from rainband.errors import ValueRefused
+from rainband.errors import Notice, ValueRefused
 from rainband.host.heartbeat_budget import PositionTurns
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.records.letters import letters_key
@@ -187,6 +187,9 @@ class ComponentLifecycle:
     def close_moved(self, local_task: LocalTask) -> None:
         """Close a task that has moved away, without waiting for it, because the other tasks here continue."""
         if self.deactivate(local_task, has_moved=True):
+            if isinstance(local_task, LocalSpout) and (rows := local_task.rows_left_behind):
+                text = f"this task has moved, and lost {rows} row(s) that waited for a replay or in its mailbox"
+                self.report(local_task.task, Notice(f"{text}. Pass a longer --wait"), None)
             self.notify(local_task, local_task.closing_callback)
 
     def deactivate(self, local_task: LocalTask, has_moved: bool) -> bool:

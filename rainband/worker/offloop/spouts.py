@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from mypy_extensions import i64
 
+from rainband.errors import Notice
 from rainband.topology.components import Spout
 from rainband.topology.streams import DEAD_LETTERS
 from rainband.worker.flow.emitters import EMITS_MAX, SpoutEmitter
@@ -251,6 +252,7 @@ class OffLoopSpoutTask(SpoutTask):
         deliveries, and after a restart the spout continues from the position in it.
         """
         if self.moved_away:
+            self.drop_emits(call)
             return
         if self.successor is not None:
             self.hand_over(call, self.successor)
@@ -277,6 +279,15 @@ class OffLoopSpoutTask(SpoutTask):
                 unfinished.begin(op.position)
                 assert reliable is not None
                 reliable.reached(op.position, op.finished)
+
+    def drop_emits(self, call: OffLoopCall) -> None:
+        """Without a position, the task's new worker will not read these rows again."""
+        ops = call.ops[call.applied :]
+        call.applied += len(ops)
+        rows = sum([isinstance(op, DelayedEmit) for op in ops])
+        if rows and (self.reliable is None or self.reliable.position is None):
+            text = f"{rows} row(s) were dropped, because {call.callback} emitted them after this task had moved"
+            self.record_error(Notice(f"{text}. Confirm rows to their source only in ack"))
 
     def retire(self, successor: SpoutTask) -> None:
         self.successor = successor

@@ -112,6 +112,12 @@ class LocalSpout(LocalTask):
         return bool(self.reliable.unfinished.retries or self.runner.failed_ids)
 
     @property
+    def rows_left_behind(self) -> int:
+        """How many rows only this task could still emit."""
+        retries = len(self.reliable.unfinished.retries) if self.reliable is not None and not self.can_seek else 0
+        return retries + (len(self.mailbox._mail) if self.mailbox is not None else 0)
+
+    @property
     def is_unsettled(self) -> bool:
         """Whether closing it now would lose rows or make its source repeat some, because it cannot seek."""
         return not self.can_seek and (self.runner.is_acking or self.owes_replays or self.awaits_checkpoint)

@@ -17,6 +17,7 @@ from rainband import (
 )
 from rainband.nimbus.core import NimbusCore
 from rainband.records.requests import GetHistory, GetStatistics, Rebalance
+from rainband.records.statistics import CUT_SHORT
 
 ROWS, PARTITIONS, KEYS = 400, 6, 5
 WINDOWS = sorted((key, start, 20) for key in range(KEYS) for start in range(0, ROWS, 100))
@@ -132,7 +133,9 @@ def test_every_component_gets_more_tasks_and_the_totals_continue(cluster, has_st
 def test_it_needs_no_wait(cluster, has_state):
     running = start(cluster, numbers(has_state))
     assert running.rebalance(parallelism={"count": 3}, wait_s=0).components["count"].tasks == 3
+    assert (running.statistics().scaling == CUT_SHORT) != has_state
     assert running.wait_drained(60).acked >= ROWS
+    assert running.rebalance(parallelism={"count": 4}).scaling == ""
 
 
 @pytest.mark.parametrize("has_state", [False, True])

@@ -114,6 +114,8 @@ def test_records_without_a_time_can_be_skipped(outputs):
     write("a.jsonl", TWEETS)
     rows, letters = read(FileSpout("a.jsonl", outputs=outputs, event_time=EventTime("created_at", missing="skip")))
     assert ([row[-1] for row in rows], letters) == (["a"], [])
+    done = complete_topology(keeping(FileSpout("a.jsonl", event_time=EventTime("created_at", missing="skip"))))
+    assert done.statistics.components["rows"].counters["rows_without_time"] == len(TWEETS) - 1
     assert 'missing="skip"' in read(FileSpout("a.jsonl", outputs=outputs, event_time="created_at"))[1][-1][1]
 
 
