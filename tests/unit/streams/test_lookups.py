@@ -266,7 +266,8 @@ def test_none_matches_none_unless_it_is_told_not_to(key):
     def rights(method, **options):
         builder = StreamBuilder("none")
         left, right = [builder.source([at], event_time=float).key_by(lambda _: key) for at in (2, 1)]
-        return [pair.right for pair in run_stream(getattr(left, method)(right, lateness_s=0, **options))]
+        options |= {} if method == "latest_join" else {"lateness_s": 0}
+        return [pair.right for pair in run_stream(getattr(left, method)(right, **options))]
 
     assert rights("join", within_s=(-5, 5)) == rights("asof_join") == [1]
     assert rights("join", within_s=(-5, 5), match_none=False) == []
