@@ -21,7 +21,7 @@ from rainband.config.settings import Config
 from rainband.config.sources import expand_home
 from rainband.config.text import decode_text
 from rainband.errors import NotAllowed, UsageError
-from rainband.messaging.keys import cluster_keys
+from rainband.messaging.keys import Keys, cluster_keys
 
 if TYPE_CHECKING:
     from rainband.cluster.zookeeper_connection import ZooKeeperTls
@@ -110,7 +110,7 @@ def credentials(config: Config, *, make: bool = True) -> str:
         return read_credentials(expand_home(named))
     keys = cluster_keys(config["keys.dir"])
     if keys is not None:
-        return f"{USER}:{hmac.new(keys.secret, b'rainband zookeeper', hashlib.sha256).hexdigest()}"
+        return derived_credentials(keys)
     path = expand_home("~/.rainband") / AUTH_FILE
     if not path.exists():
         if not make:
@@ -119,6 +119,11 @@ def credentials(config: Config, *, make: bool = True) -> str:
         make_private(path.parent)
         write_credentials(path, f"{USER}:{secrets.token_hex(32)}")
     return read_credentials(path)
+
+
+def derived_credentials(keys: Keys) -> str:
+    """The credentials for ZooKeeper of a cluster that has this key, and no file with credentials."""
+    return f"{USER}:{hmac.new(keys.secret, b'rainband zookeeper', hashlib.sha256).hexdigest()}"
 
 
 def read_credentials(path: Path) -> str:

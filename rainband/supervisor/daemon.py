@@ -232,6 +232,8 @@ class Supervisor:
         """Adopt the workers of an earlier supervisor, even if it could not record them, and kill stray workers."""
         records = dict(self.disk.memory.workers)
         self.disk.memory.workers.clear()
+        key = self.keys.public.decode() if self.keys is not None else ""
+        has_new_key, self.disk.memory.public_key = self.disk.memory.public_key not in (None, key), key
         for found in processes.found_workers(self.disk.topologies):
             record = records.get(found.port)
             if record is None or record.identity != found.identity:
@@ -240,8 +242,9 @@ class Supervisor:
             controller = self.controllers.get(found.port)
             if process is None:
                 continue
-            if controller is None or controller.process is not None:
-                logger.warning("killing worker %d: port %d is not one of our slots", process.pid, found.port)
+            if has_new_key or controller is None or controller.process is not None:
+                why = "it has the old cluster key" if has_new_key else f"port {found.port} is not one of our slots"
+                logger.warning("killing worker %d: %s", process.pid, why)
                 process.kill()
                 process.close()
             else:

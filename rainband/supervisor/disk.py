@@ -40,7 +40,7 @@ class WorkerRecord(msgspec.Struct, frozen=True):
 class SupervisorMemory(msgspec.Struct):
     """`epoch` is the highest epoch of a leader so far. `assignments` are by topology id, `workers` by port.
 
-    `starts` counts all workers that were ever started.
+    `starts` counts all workers that were ever started. `public_key` is the cluster's key that its workers have.
     """
 
     supervisor: str
@@ -51,6 +51,7 @@ class SupervisorMemory(msgspec.Struct):
     assignments: dict[str, Assignment] = {}
     workers: dict[int, WorkerRecord] = {}
     starts: int = 0
+    public_key: str | None = None
 
 
 class SupervisorDisk:
