@@ -6,6 +6,7 @@
 # make coverage       which lines the unit tests miss: PACKAGES=rainband/state TESTS=tests/unit/state narrow it
 # make test-beam      Apache Beam's own tests on this runner, and ours; writes the manual's capability matrix
 # make test-kubernetes  install and upgrade the chart against a real API server; needs micromamba and openssl
+# make test-proxy     the web page behind a real login proxy; needs Apache's mod_auth_openidc
 # make docs           build the manual as a searchable site
 # make wheel          build a fully optimised wheel in dist/
 # make release        build a source archive and a wheel for each of PYTHONS in dist/, and try them
@@ -96,6 +97,11 @@ test-beam-quick: .venv/beam/made $(INSTALLED)
 
 test-kubernetes: .venv/tools .venv/kubernetes/bin/helm $(INSTALLED)
 	PATH="$(CURDIR)/.venv/kubernetes/bin:$$PATH" $(BUILT) -q tests/kubernetes
+
+.PHONY: test-proxy
+test-proxy: .venv/tools $(INSTALLED)
+	$(BIN)/python -m venv .venv/oidc && .venv/oidc/bin/pip install --quiet oidc-provider-mock 'authlib<1.7'
+	PATH="$$PATH:$(CURDIR)/.venv/oidc/bin" $(BUILT) -q tests/proxy
 
 .venv/kubernetes/bin/helm: | .venv/made
 	@command -v micromamba > /dev/null || { echo 'error: install micromamba, which fetches Kubernetes from conda-forge' >&2; exit 2; }

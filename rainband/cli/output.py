@@ -51,7 +51,7 @@ def one_line(text: str) -> str:
     return " ".join(text.split())
 
 
-UNITS = {"": 1.0, "s": 1.0, "m": 60.0, "h": 3600.0}
+UNITS = {"": 1.0, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 COMMANDING = [*range(0x20), *range(0x7F, 0xA0), 0x200E, 0x200F, *range(0x2028, 0x202F), *range(0x2066, 0x206A)]
 SURROGATES = range(0xD800, 0xE000)  # they cannot be encoded, so writing them would raise
 ESCAPES = {code: repr(chr(code))[1:-1] for code in [*COMMANDING, *SURROGATES] if chr(code) not in "\n\t"}
@@ -101,7 +101,7 @@ def format_duration(seconds: float) -> str:
 
 def parse_duration(text: str) -> float:
     """'10s', '2m', '1h', '0.5' (seconds) -> seconds. Raises UsageError."""
-    found = re.fullmatch(r"(\d+(?:\.\d+)?)([smh]?)", text.strip())
+    found = re.fullmatch(r"(\d+(?:\.\d+)?)([smhd]?)", text.strip())
     if found is None:
         raise UsageError(f"{text!r} is not a duration", "Write 10s, 2m or 1h")
     return float(found[1]) * UNITS[found[2]]

@@ -6,6 +6,7 @@ import click
 
 from rainband.cli import options
 from rainband.cli.output import print_json, print_note, print_text
+from rainband.config.options import LONGEST_S
 from rainband.errors import UsageError
 
 
@@ -15,6 +16,10 @@ from rainband.errors import UsageError
               help="read: only look; operate: also change what runs; deploy: also edit flows; "
                    "query: only ask for state.")  # fmt: skip
 @click.option("--name", metavar="NAME", help="Name of the token in the audit log (default: its role).")
+@click.option("--expires", "valid_s", type=options.Duration(click.FloatRange(1, LONGEST_S)), metavar="DURATION",
+              help="How long the token is valid, such as 12h or 90d (default: until it is revoked).")  # fmt: skip
+@click.option("--user-header", default="", metavar="HEADER",
+              help="The token is for a login proxy, which names the user in this header.")  # fmt: skip
 @options.settings_options
 @options.json_option
 @options.verbose_option
@@ -22,6 +27,8 @@ def token_command(
     action: str,
     role: str,
     name: str | None,
+    valid_s: float | None,
+    user_header: str,
     config_file: str | None,
     settings: tuple[str, ...],
     as_json: bool,
@@ -39,7 +46,7 @@ def token_command(
     config = Config.layer(options.load_settings(config_file, settings))
     tokens = TokenFile(expand_home(config["ui.tokens.file"]))
     if action == "create":
-        token = tokens.create(name or role, Role(role))
+        token = tokens.create(name or role, Role(role), valid_s, user_header)
         if as_json:
             print_json({"name": name or role, "role": role, "token": token})
         else:
@@ -52,5 +59,12 @@ def token_command(
         print_json({"name": name, "done": "revoked"}) if as_json else print_text(f"{name} revoked")
     else:
         for stored in tokens.read():
-            found = {"name": stored.name, "role": stored.role.value}
-            print_json(found) if as_json else print_text(f"{stored.name} {stored.role}")
+            found: dict[str, object] = {"name": stored.name, "role": stored.role.value}
+            text = f"{stored.name} {stored.role}"
+            if stored.user_header:
+                found["user_header"] = stored.user_header
+                text += f", for a proxy that sets {stored.user_header}"
+            if stored.expires_at is not None:
+                found["expires_at"] = stored.expires_at
+                text += f", {'expired' if tokens.has_expired(stored) else 'expires'} at {stored.expiry}"
+            print_json(found) if as_json else print_text(text)

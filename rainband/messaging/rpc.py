@@ -8,6 +8,8 @@ sent once, to one connected Nimbus. It is never repeated automatically, because 
 
 from __future__ import annotations
 
+import getpass
+import os
 import socket as posix
 import struct
 import threading
@@ -15,6 +17,8 @@ import weakref
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from contextvars import ContextVar
+from functools import cache
 from typing import Any
 
 import msgspec
@@ -41,7 +45,8 @@ from rainband.messaging.sockets import (
     split_address,
 )
 from rainband.records.heartbeats import HeartbeatWanted
-from rainband.records.requests import Failure, Request, Response
+from rainband.records.record import Sender
+from rainband.records.requests import Failure, Order, Request, Response
 
 MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 MESSAGES_QUEUED_MAX = 1000
@@ -57,6 +62,9 @@ _encode = msgspec.msgpack.Encoder().encode
 _requests = msgspec.msgpack.Decoder(Request)
 _responses = msgspec.msgpack.Decoder(Response)
 _pushes = msgspec.msgpack.Decoder(HeartbeatWanted)
+
+acting_for: ContextVar[str] = ContextVar("acting_for", default="")
+"""For whom this process gives its orders, as the web page does for its callers."""
 
 
 class RpcServer:
@@ -181,6 +189,8 @@ class RpcClient:
         `timeout_s` (default: that of this client) limits the wait for the answer, and also the time to connect.
         """
         wait_s = self.timeout_s if timeout_s is None else timeout_s
+        if isinstance(request, Order):
+            request = msgspec.structs.replace(request, by=Sender(*_user_and_host(), acting_for.get()))
         payload = _encode(request)
         if len(payload) > MESSAGE_BYTES_MAX:
             raise UsageError(f"a request of {len(payload)} bytes is larger than {MESSAGE_BYTES_MAX}")
@@ -384,6 +394,15 @@ class RpcClient:
             fix = "Check that the address is that of a Nimbus"
             return ClusterUnavailable(f"the process that listens at {where} does not answer like a Nimbus", fix)
         return ClusterUnavailable(f"no Nimbus answers at {where}", "Start one with `rainband nimbus` or `rainband up`")
+
+
+@cache
+def _user_and_host() -> tuple[str, str]:
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):  # users in containers often have no name
+        user = f"uid {os.getuid()}"
+    return user.encode(errors="replace").decode(), posix.gethostname()
 
 
 def _close_all(context: Context, sockets: dict[str, Socket]) -> None:

@@ -25,6 +25,7 @@ from rainband.errors import (
 from rainband.messaging.keys import cluster_keys
 from rainband.messaging.rpc import RpcServer, error_of, failure_of
 from rainband.nimbus import event_log
+from rainband.nimbus.audit import OrderLog
 from rainband.nimbus.bundle_replication import (
     COPY_S,
     BundleCopied,
@@ -138,8 +139,9 @@ class NimbusService:
         self._stopping = threading.Event()
         self._troubles: dict[str, str] = {}
         self._copies: BundleReplication | None = None
-        kept = config["nimbus.state"] != "memory"
-        self._history = HistoryRecorder(HistoryStore(expand_home(config["state.dir"]) / "nimbus" if kept else None))
+        directory = expand_home(config["state.dir"]) / "nimbus" if config["nimbus.state"] != "memory" else None
+        self._history = HistoryRecorder(HistoryStore(directory))
+        self._orders = OrderLog(directory and directory / "audit.log", clock)
         try:
             opened.election.stand(self.address, server.wake)
             if opened.shared:
@@ -181,6 +183,7 @@ class NimbusService:
             if isinstance(request, Submit) and self._must_wait(peer, request_id, request):
                 continue
             response = self._answer(request, peer)
+            self._orders.add(request, response)
             if isinstance(request, GetStates) and isinstance(response, Done):
                 self._askers[request.token] = peer, request_id
             else:
@@ -405,12 +408,15 @@ class NimbusService:
         if not places:
             self._release(self._held.take_all())
         for late, error in self._held.take_overdue(places, now):
+            self._orders.add(late.request, failure_of(error))
             self._server.reply(late.peer, late.request_id, failure_of(error))
         self._held.retry(now)
 
     def _release(self, ready: list[HeldSubmit]) -> None:
         for held in ready:
-            self._server.reply(held.peer, held.request_id, self._answer(held.request, held.peer))
+            response = self._answer(held.request, held.peer)
+            self._orders.add(held.request, response)
+            self._server.reply(held.peer, held.request_id, response)
 
     def _store_fetched(self, digest: str, data: bytes, now: float) -> None:
         try:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
-from rainband.records.record import Record
+from rainband.records.record import Record, Sender
 
 
 class Drain(Record, frozen=True, tag="drain"):
@@ -16,6 +16,7 @@ class Drain(Record, frozen=True, tag="drain"):
     supervisor: str
     action: Literal["begin", "look", "undo"] = "begin"
     stopping: bool = False
+    by: Sender | None = None
 
 
 class DrainProgress(Record, frozen=True, tag="drain_progress"):

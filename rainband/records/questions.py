@@ -11,7 +11,7 @@ from typing import Any, Literal, Union
 
 from rainband.records.letters import AskLetters, LettersFound, ReplayLetters, ReplayProgress
 from rainband.records.probes import AskProbe, LoopBlocked, ProbeProgress
-from rainband.records.record import Record, Token
+from rainband.records.record import Record, Sender, Token
 from rainband.records.states import AskStates, StatesFound
 
 LogLevel = Literal["DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"]
@@ -174,6 +174,7 @@ class GetAnswers(Record, frozen=True, tag="get_answers"):
     name: str
     question: Question
     repeat: bool = False
+    by: Sender | None = None
 
 
 class TracedTuple(Record, frozen=True):

@@ -14,7 +14,7 @@ from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat
 from rainband.records.history import History
 from rainband.records.logs import FoundLogs, GetLogs, Logs
 from rainband.records.questions import Answers, GetAnswers
-from rainband.records.record import Record, Token
+from rainband.records.record import Record, Sender, Token
 from rainband.records.states import GetStates, PassStates, States
 from rainband.records.statistics import ClusterSummary, Errors, Statistics, Topologies, TopologySummary
 
@@ -80,6 +80,7 @@ class Submit(Record, frozen=True, tag="submit"):
     with_state: bool = False
     dropped: tuple[str, ...] = ()
     renamed: dict[str, str] = {}
+    by: Sender | None = None
 
 
 class Kill(Record, frozen=True, tag="kill"):
@@ -93,14 +94,17 @@ class Kill(Record, frozen=True, tag="kill"):
     wait_s: float | None = None
     savepoint: Token = ""
     checkpoint: int = 0
+    by: Sender | None = None
 
 
 class Activate(Record, frozen=True, tag="activate"):
     name: str
+    by: Sender | None = None
 
 
 class Deactivate(Record, frozen=True, tag="deactivate"):
     name: str
+    by: Sender | None = None
 
 
 class Rebalance(Record, frozen=True, tag="rebalance"):
@@ -110,6 +114,7 @@ class Rebalance(Record, frozen=True, tag="rebalance"):
     wait_s: float | None = None
     workers: int | None = None
     parallelism: dict[str, int] = {}
+    by: Sender | None = None
 
 
 class TakeSavepoint(Record, frozen=True, tag="take_savepoint"):
@@ -124,6 +129,7 @@ class TakeSavepoint(Record, frozen=True, tag="take_savepoint"):
     token: Token
     wait_s: float | None = None
     done: bool = False
+    by: Sender | None = None
 
 
 class StateCopied(Record, frozen=True, tag="state_copied"):
@@ -178,6 +184,8 @@ Request = Union[
     GetCluster, TakeSavepoint, StateCopied, GetCheckpoints, GetLogs, FoundLogs, CheckLoad, GetVersions, CopyEarly,
     GetStates, PassStates,
 ]
+Order = Submit | Kill | Activate | Deactivate | Rebalance | Drain | TakeSavepoint | GetAnswers
+"""The requests that can change something or show users' data. Each says `by` whom it is, for the audit log."""
 
 
 class Done(Record, frozen=True, tag="done"):

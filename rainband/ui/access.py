@@ -5,6 +5,8 @@ requests on behalf of any site that it shows. So requests from pages of other si
 change something must contain JSON, which an HTML form cannot send. An attacker could also point a domain name at this
 machine. So a token is needed for requests under any other host name than this machine's own, for requests through a
 proxy, and on all other addresses. The editor of flows runs code, so it needs a token with the role `deploy` everywhere.
+
+Anybody can send a header with a name. So a login proxy is believed only because it sends a token that was made for it.
 """
 
 from __future__ import annotations
@@ -23,6 +25,7 @@ from rainband.records.record import Record
 OWN_SITE = ("same-origin", "none")  # none: the user typed the address, or it is not a browser
 OF_PROXIES = ("forwarded", "x-forwarded-for")
 JSON = "application/json"
+USER_CHARACTERS_MAX = 200
 
 
 class Role(StrEnum):
@@ -51,8 +54,20 @@ class Caller(Record, frozen=True):
     role: Role
 
 
+class Proxy(Caller, frozen=True):
+    """The token of a login proxy, which names its users in `user_header`."""
+
+    user_header: str
+
+
+class Person(Caller, frozen=True):
+    """A user who has logged in at a proxy. `proxy` is the name of its token, which gives the role."""
+
+    proxy: str
+
+
 class TokenWanted(NotAllowed):
-    """The request has no token, or an unknown one."""
+    """The request has no token, or one that is unknown or has expired."""
 
     code = "token_wanted"
 
@@ -66,12 +81,24 @@ def admit(headers: Mapping[str, str], find: Callable[[str], Caller | None], expo
     if not exposed and is_loopback(host) and not any(name in headers for name in OF_PROXIES):
         token = token_in(headers.get("authorization", ""))
         caller = find(token) if token else None
+        if isinstance(caller, Proxy):
+            return person_behind(caller, headers)
         return caller if caller is not None and caller.role in (Role.DEPLOY, Role.QUERY) else LOCAL
     caller = find(token_in(headers.get("authorization", "")))
     if caller is None:
         fix = "Create one with: rainband token create. In a browser, enter it as the password, with any user name"
         raise TokenWanted(f"a token is needed for requests to {host[:80] or 'no host'}", fix)
-    return caller
+    return person_behind(caller, headers) if isinstance(caller, Proxy) else caller
+
+
+def person_behind(proxy: Proxy, headers: Mapping[str, str]) -> Person:
+    """The user whom the proxy names. Raises NotAllowed if it names nobody, because then nobody has logged in."""
+    # Servers read headers as Latin-1, but proxies write names in UTF-8.
+    name = headers.get(proxy.user_header.lower(), "").encode("latin-1", "replace").decode(errors="replace").strip()
+    if name in ("", "(null)"):  # how Apache writes a variable that is not set
+        what = f"the token {proxy.name!r} belongs to a proxy, but the request names no user in {proxy.user_header}"
+        raise NotAllowed(what, "Let the proxy set that header, or use a token without --user-header")
+    return Person(name[:USER_CHARACTERS_MAX], proxy.role, proxy.name)
 
 
 def host_in(headers: Mapping[str, str]) -> str:
@@ -117,6 +144,8 @@ def check_role(caller: Caller, role: Role, headers: Mapping[str, str]) -> None:
         fix = "Open the address that rainband edit has printed, or create one with: rainband token create --role deploy"
         raise NotAllowed("flows need a token with the role deploy", fix)
     if not caller.role.includes(role):
+        if isinstance(caller, Person):
+            raise NotAllowed(f"{caller.name} may only read", f"Ask for the role {role} at the login proxy")
         fix = f"Create another one with: rainband token create --role {role}"
         raise NotAllowed(f"the token {caller.name!r} may only read", fix)
     if headers.get("content-type", "").partition(";")[0].strip().lower() != JSON:

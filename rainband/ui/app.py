@@ -29,6 +29,7 @@ from rainband.errors import (
     TopologyNotFound,
     UsageError,
 )
+from rainband.messaging.rpc import acting_for
 from rainband.records.as_json import to_json
 from rainband.ui.access import JSON, Caller, Role, TokenWanted, admit, check_path, check_role, check_site
 from rainband.ui.answers import Problem
@@ -130,6 +131,7 @@ def _route(endpoint: Endpoint, served: Served) -> Route:
 
     async def answer(request: Request) -> Response:
         caller: Caller = request.scope["caller"]
+        acting_for.set(caller.name)  # each request has its own context, which its threads inherit
         order: object = None
         problem = ""
         try:
@@ -145,7 +147,7 @@ def _route(endpoint: Endpoint, served: Served) -> Route:
             order = None if order is None else endpoint.for_audit(order)
             address = request.client.host if request.client is not None else ""
             audit = served.audit.add_query if is_query else served.audit.add
-            audit(caller.name, address, request.url.path, order, response.status_code, problem)
+            audit(caller, address, request.url.path, order, response.status_code, problem)
         return response
 
     return Route(endpoint.path.removeprefix(API), answer, methods=[endpoint.method])

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-import logging
-import os
-from datetime import UTC, datetime
 from pathlib import Path
 
 from rainband.clock import Clock
-from rainband.records.as_json import to_json
+from rainband.host.audit_file import append_entry, time_of
 from rainband.records.record import Record
+from rainband.ui.access import Caller, Person
 
-log = logging.getLogger("rainband.ui")
 STRANGERS_MAX = 100  # entries a minute, so that callers without a token cannot fill the disk
 
 
 class AuditEntry(Record, frozen=True):
-    """One request for a change, even if it was refused. `answer` is its HTTP status. `caller` is "" if unknown."""
+    """One request for a change, even if it was refused. `answer` is its HTTP status. `caller` is "" if unknown.
+
+    Behind a login proxy, `caller` is the person, and `proxy` the name of the proxy's token.
+    """
 
     at: str
     caller: str
@@ -25,6 +25,7 @@ class AuditEntry(Record, frozen=True):
     order: object
     answer: int
     problem: str = ""
+    proxy: str = ""
 
 
 class AuditLog:
@@ -43,9 +44,9 @@ class AuditLog:
         if self._strangers == STRANGERS_MAX:
             problem += ". Further orders without a valid token are left out for the rest of this minute"
         if self._strangers <= STRANGERS_MAX:
-            self.add("", address, path[:300], None, answer, problem)
+            self.add(None, address, path[:300], None, answer, problem)
 
-    def add_query(self, caller: str, address: str, path: str, order: object, answer: int, problem: str) -> None:
+    def add_query(self, caller: Caller, address: str, path: str, order: object, answer: int, problem: str) -> None:
         """Add a question about state. Applications ask all the time, so equal ones get one entry a minute.
 
         Its keys are users' data, which may be masked. So it has only the component, and no text that may quote a key.
@@ -56,15 +57,6 @@ class AuditLog:
             self._queries[1].add(kind)
             self.add(caller, address, path, {"component": component}, answer, problem if order is None else "")
 
-    def add(self, caller: str, address: str, path: str, order: object, answer: int, problem: str) -> None:
-        at = datetime.fromtimestamp(self._clock.wall(), UTC).isoformat(timespec="milliseconds")
-        line = to_json(AuditEntry(at, caller, address, path, order, answer, problem))
-        try:
-            self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            handle = os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
-            try:
-                os.write(handle, line.encode() + b"\n")
-            finally:
-                os.close(handle)
-        except OSError as error:
-            log.error("cannot write to the audit log %s: %s: %s", self.path, error.strerror, line)
+    def add(self, caller: Caller | None, address: str, path: str, order: object, answer: int, problem: str) -> None:
+        name, proxy = caller.name if caller else "", caller.proxy if isinstance(caller, Person) else ""
+        append_entry(self.path, AuditEntry(time_of(self._clock), name, address, path, order, answer, problem, proxy))

@@ -6,31 +6,44 @@ A token has 256 random bits, so a plain SHA-256 is enough to keep it secret.
 from __future__ import annotations
 
 import hashlib
+import re
 import secrets
+from datetime import UTC, datetime
 from pathlib import Path
 
 import msgspec
 
+from rainband.clock import Clock, SystemClock
 from rainband.config.text import decode_text
 from rainband.errors import Refused, UsageError
 from rainband.host.directories import write_file
 from rainband.records.record import Record
-from rainband.ui.access import Caller, Role
+from rainband.ui.access import Caller, Proxy, Role, TokenWanted
+
+HEADER = re.compile(r"[A-Za-z0-9_-]+")
 
 
 class StoredToken(Record, frozen=True):
-    """The stored data of a token."""
+    """The stored data of a token. `expires_at` is wall time. With a `user_header`, it belongs to a login proxy."""
 
     name: str
     role: Role
     sha256: str
+    expires_at: float | None = None
+    user_header: str = ""
+
+    @property
+    def expiry(self) -> str:
+        """When it expires, for people, or ''."""
+        return "" if self.expires_at is None else f"{datetime.fromtimestamp(self.expires_at, UTC):%Y-%m-%d %H:%M} UTC"
 
 
 class TokenFile:
     """Reads the file at each request, so that revoked tokens stop working at once."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, clock: Clock | None = None) -> None:
         self.path = path
+        self._clock = clock or SystemClock()
         self._passing: list[StoredToken] = []
 
     def read(self) -> tuple[StoredToken, ...]:
@@ -46,18 +59,32 @@ class TokenFile:
             raise Refused(f"{self.path} is not a file of tokens: {error}", fix) from None
 
     def find(self, token: str) -> Caller | None:
-        """The caller with this token, or None."""
+        """The caller with this token, or None. Raises TokenWanted if it has expired."""
         digest = _digest(token)
         found = [stored for stored in [*self._passing, *self.read()] if secrets.compare_digest(stored.sha256, digest)]
-        return Caller(found[0].name, found[0].role) if found else None
+        if not found:
+            return None
+        stored = found[0]
+        if self.has_expired(stored):
+            fix = "Create a new one with: rainband token create"
+            raise TokenWanted(f"the token {stored.name!r} expired at {stored.expiry}", fix)
+        if stored.user_header:
+            return Proxy(stored.name, stored.role, stored.user_header)
+        return Caller(stored.name, stored.role)
 
-    def create(self, name: str, role: Role) -> str:
+    def has_expired(self, stored: StoredToken) -> bool:
+        return stored.expires_at is not None and self._clock.wall() >= stored.expires_at
+
+    def create(self, name: str, role: Role, valid_s: float | None = None, user_header: str = "") -> str:
         """Create a token, which cannot be shown again later. Raises UsageError if the name is taken."""
+        if user_header and not HEADER.fullmatch(user_header):
+            raise UsageError(f"{user_header[:80]!r} is not the name of a header", "Write a name like X-Forwarded-User")
         known = self.read()
         if name in {stored.name for stored in known}:
             raise UsageError(f"there already is a token {name!r}", "Choose another --name, or revoke it first")
         token = secrets.token_urlsafe(32)
-        self._write((*known, StoredToken(name, role, _digest(token))))
+        expires_at = None if valid_s is None else self._clock.wall() + valid_s
+        self._write((*known, StoredToken(name, role, _digest(token), expires_at, user_header)))
         return token
 
     def create_passing(self, name: str, role: Role) -> str:

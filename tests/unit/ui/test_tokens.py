@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from rainband.errors import Refused, UsageError
-from rainband.ui.access import Caller, Role
+from rainband.clock import VirtualClock
+from rainband.errors import NotAllowed, Refused, UsageError
+from rainband.ui.access import Caller, Person, Role, TokenWanted, admit
 from rainband.ui.tokens import TokenFile
 
 
@@ -38,3 +39,30 @@ def test_a_damaged_file_opens_nothing(tmp_path: Path) -> None:
     path.write_text("[{}]")
     with pytest.raises(Refused, match="is not a file of tokens"):
         TokenFile(path).find("x")
+
+
+def test_a_token_expires(tmp_path: Path) -> None:
+    clock = VirtualClock()
+    tokens = TokenFile(tmp_path / "tokens.json", clock)
+    token = tokens.create("anna", Role.READ, valid_s=60)
+    assert tokens.find(token) == Caller("anna", Role.READ)
+    clock.advance(60)
+    with pytest.raises(TokenWanted, match="'anna' expired at"):
+        tokens.find(token)
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "board.example"])
+def test_only_the_token_of_a_proxy_names_a_person(tmp_path: Path, host: str) -> None:
+    tokens = TokenFile(tmp_path / "tokens.json")
+    plain, proxy = tokens.create("board", Role.DEPLOY), tokens.create("sso", Role.READ, user_header="X-User")
+
+    def caller(token: str, user: str) -> Caller:
+        headers = {"host": host, "authorization": f"Bearer {token}", "x-user": user.encode().decode("latin-1")}
+        return admit(headers, tokens.find, False)
+
+    assert caller(plain, "Zoë") == Caller("board", Role.DEPLOY)
+    assert caller(proxy, "Zoë") == Person("Zoë", Role.READ, "sso")
+    with pytest.raises(NotAllowed, match="names no user in X-User"):
+        caller(proxy, "")
+    with pytest.raises(UsageError, match="not the name of a header"):
+        tokens.create("other", Role.READ, user_header="X-User: anna")

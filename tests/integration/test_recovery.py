@@ -1,0 +1,64 @@
+"""What an operator does to a whole cluster, with exact results in a keyed sink afterwards."""
+
+import contextlib
+import getpass
+import json
+import sqlite3
+from pathlib import Path
+
+import pytest
+
+from kit.chaos import Arena, alive, wait
+from rainband import Client
+from rainband.cli.main import run
+from rainband.config.settings import Config
+from rainband.errors import NotAllowed
+from rainband.messaging.keys import KEY_FILE, cluster_keys
+from rainband.nimbus.storage import credentials
+
+CODE = str(Path(__file__).parent / "project" / "gated_totals.py")
+
+
+def rainband(arena, command, *words):
+    keys = ["-c", f"keys.dir={arena.settings['keys.dir']}"] if "keys.dir" in arena.settings else []
+    return run([command, "--nimbus", arena.address, "-c", "nimbus.client.timeout.secs=30", *keys, *map(str, words)])
+
+
+def read_up_to(directory, limit):
+    """Let the spout read so many numbers, and wait for their exact sums."""
+
+    def totals():
+        with contextlib.suppress(sqlite3.Error), contextlib.closing(sqlite3.connect(directory / "totals.db")) as table:
+            return dict(table.execute("SELECT key, total FROM totals"))
+
+    (directory / "limit").write_text(str(limit))
+    wait(lambda: totals() == {key: sum(range(key, limit, 10)) for key in range(10)}, 90, lambda: str(totals()))
+
+
+def orders(arena):
+    lines = (arena.state("nimbus") / "nimbus" / "audit.log").read_text().splitlines()
+    return [(entry["caller"], entry["order"]) for entry in map(json.loads, lines)]
+
+
+def test_the_key_is_changed_as_the_manual_says(tmp_path):
+    (tmp_path / "limit").write_text("0")
+    with Arena(tmp_path / "cluster", slots=2, keys=True) as arena:
+        keys, new = arena.directory / "keys", tmp_path / "new"
+        assert rainband(arena, "submit", CODE, "--", tmp_path) == 0
+        read_up_to(tmp_path, 100)
+        old, old_workers = cluster_keys(str(keys)), arena.workers()
+        for_zookeeper = credentials(Config({"keys.dir": str(keys)}))
+
+        assert run(["keygen", str(new), "--replaces", str(keys)]) == 0
+        arena.terminate("supervisor-1")
+        arena.terminate("nimbus")
+        (new / KEY_FILE).replace(keys / KEY_FILE)
+        arena.start(*arena.names)
+
+        wait(lambda: not any(map(alive, old_workers.values())), 60)
+        read_up_to(tmp_path, 200)
+        with Client(arena.address, keys=old, timeout_s=1) as client, pytest.raises(NotAllowed):
+            client.topologies()
+        assert rainband(arena, "deactivate", "totals") == 0
+        assert orders(arena) == [(getpass.getuser(), "submit"), (getpass.getuser(), "deactivate")]
+    assert credentials(Config({"nimbus.zookeeper.auth.file": str(new / "zookeeper.auth")})) == for_zookeeper
