@@ -89,7 +89,10 @@ def component_statistics(
             gauges.setdefault(gauge, {})[total.task] = value
         for counter, count in total.counters.items():
             counters[counter] = counters.get(counter, 0) + count
-    observed = {histogram for total in totals for histogram in total.histograms}
+    observed = {
+        histogram: added(total.histograms.get(histogram, {}) for total in totals)
+        for histogram in sorted({histogram for total in totals for histogram in total.histograms})
+    }
     return ComponentStatistics(
         name,
         **sums,
@@ -110,10 +113,9 @@ def component_statistics(
         longest_call_s=max((one.longest_call_s for one in totals if one.longest_call_s is not None), default=None),
         counters=counters,
         gauges=gauges,
-        histograms={
-            histogram: distribution_of(added(total.histograms.get(histogram, {}) for total in totals))
-            for histogram in sorted(observed)
-        },
+        histograms={histogram: distribution_of(buckets) for histogram, buckets in observed.items()},
+        histogram_totals=observed,
+        latency_totals=added(total.latency for total in totals),
         event_clock=furthest_behind([task.event_clock for task in running if task.event_clock is not None]),
         state=whole_size([task.state for task in running if task.state is not None]),
     )
@@ -144,4 +146,5 @@ def edge_statistics(total: EdgeCount, lately: Iterable[tuple[EdgeCount, float, b
         sum(rate(edge.tuples, seconds) for edge, seconds, _ in parts),
         share(blocked_s, sum(seconds for _, seconds, sends in parts if sends)),
         latency_of(added(edge.queued for edge, _, _ in parts)),
+        total.queued,
     )

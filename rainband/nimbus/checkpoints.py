@@ -12,7 +12,14 @@ from collections import deque
 
 import msgspec
 
-from rainband.records.checkpoints import FILES_MAX, Checkpoint, CheckpointPart, CheckpointSummary, chain_number
+from rainband.records.checkpoints import (
+    FILES_MAX,
+    Checkpoint,
+    CheckpointPart,
+    CheckpointStatistics,
+    CheckpointSummary,
+    chain_number,
+)
 from rainband.records.placement import Assignment, Slot
 from rainband.records.tallies import summed
 
@@ -31,6 +38,7 @@ class TopologyCheckpoints:
         self.recent: deque[CheckpointSummary] = deque(maxlen=RECENT)
         self.tries = 0  # to store a complete checkpoint, since the last one that was stored
         self.refusal = ""
+        self.completed = self.dropped = 0
 
     @property
     def write_error(self) -> str:
@@ -44,20 +52,28 @@ class TopologyCheckpoints:
 
     def written(self, checkpoint: Checkpoint) -> None:
         """Record a checkpoint that was stored, and so is valid from now on."""
-        number, parts = checkpoint.number, checkpoint.parts
         if self.last is not None and self.last.generation == checkpoint.generation:
             # The checkpoints with the numbers between them never became complete.
-            for dropped in range(self.last.number + 1, number):
+            for dropped in range(self.last.number + 1, checkpoint.number):
+                self.dropped += 1
                 self.recent.append(CheckpointSummary(dropped, checkpoint.at, dropped=INCOMPLETE))
-        took_s, size = max([part.took_s for part in parts]), sum([part.bytes for part in parts])
-        under_way = sum([part.under_way for part in parts])
-        self.recent.append(CheckpointSummary(number, checkpoint.at, took_s, size, under_way))
+        self.completed += 1
+        self.recent.append(summary_of(checkpoint))
         self.last = checkpoint
         self.tries, self.refusal = 0, ""
 
     def restarted(self, wall: float) -> None:
         """Record the start of a new generation, after which the next checkpoint cannot become complete."""
         self.recent.append(CheckpointSummary(self.number + 1, wall, dropped=ENDED))
+        self.dropped += 1
+
+    def statistics(self, interval_s: float, uptime_s: float, wall: float) -> CheckpointStatistics:
+        """The numbers for monitoring."""
+        last = self.last
+        if last is None:
+            return CheckpointStatistics(interval_s, uptime_s, self.completed, self.dropped)
+        age_s, size = max(0.0, wall - last.at), sum([part.total_bytes for part in last.parts])
+        return CheckpointStatistics(interval_s, age_s, self.completed, self.dropped, summary_of(last), size)
 
     def completed_by(
         self, slot: Slot, part: CheckpointPart | None, assignment: Assignment, wall: float
@@ -100,3 +116,10 @@ class TopologyCheckpoints:
     def number(self) -> int:
         """The number of the last checkpoint, or 0 before the first."""
         return 0 if self.last is None else self.last.number
+
+
+def summary_of(checkpoint: Checkpoint) -> CheckpointSummary:
+    """The sums over its parts. It took as long as the slowest one."""
+    parts = checkpoint.parts
+    took_s, size = max([part.took_s for part in parts], default=0.0), sum([part.bytes for part in parts])
+    return CheckpointSummary(checkpoint.number, checkpoint.at, took_s, size, sum([part.under_way for part in parts]))

@@ -17,7 +17,7 @@ from rainband.nimbus.lifecycle import Phase
 from rainband.nimbus.terms import terms_of
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.nimbus.worker_questions import WorkerQuestions
-from rainband.records.checkpoints import CheckpointSummary
+from rainband.records.checkpoints import CheckpointStatistics, CheckpointSummary
 from rainband.records.questions import Answers, GetAnswers
 from rainband.records.requests import (
     Checkpoints,
@@ -107,22 +107,18 @@ class Questions:
             statistics = msgspec.structs.replace(statistics, silent=silent)
         if away := self._topologies.hosts_awaited(entry):
             statistics = msgspec.structs.replace(statistics, diagnosis=waits_for_hosts(away))
-        overdue_s = self._checkpoint_overdue_s(known, statistics, wall) if entry.plan.has_state else 0.0
+        overdue_s = 0.0
+        if entry.plan.has_state:
+            interval_s: float = Config(entry.plan.config)["topology.checkpoint.interval.secs"]
+            checkpoints = known.checkpoints.statistics(interval_s, statistics.uptime_s, wall)
+            statistics = msgspec.structs.replace(statistics, checkpoints=checkpoints)
+            overdue_s = checkpoint_overdue_s(statistics, checkpoints)
         error, terms = self._write_error(known), terms_of(entry.plan)
         return with_health(statistics, reports.lately(now), entry.plan.has_state, overdue_s, error, terms)
 
     def _write_error(self, known: KnownTopology) -> str:
         """Who keeps failing to store its checkpoints and why, or ''."""
         return known.statistics.write_error(known.entry) or known.checkpoints.write_error
-
-    def _checkpoint_overdue_s(self, known: KnownTopology, statistics: Statistics, wall: float) -> float:
-        """For how long the workers have run without a checkpoint, or 0 while that is normal."""
-        last = known.checkpoints.last
-        age_s = min([worker.uptime_s for worker in statistics.workers], default=0.0)
-        if last is not None:
-            age_s = min(age_s, wall - last.at)
-        interval_s: float = Config(known.entry.plan.config)["topology.checkpoint.interval.secs"]
-        return age_s if age_s > LATELY_S + 2 * interval_s else 0.0
 
     def _errors(self, request: GetErrors, now: float, wall: float) -> Response:
         known = self._topologies.find(request.name)
@@ -161,3 +157,11 @@ class Questions:
             state=type(self._store).__name__.removesuffix("Store").lower(),
             settings=self._settings,
         )
+
+
+def checkpoint_overdue_s(statistics: Statistics, checkpoints: CheckpointStatistics) -> float:
+    """For how long the workers have run without a checkpoint, or 0 while that is normal."""
+    age_s = min([worker.uptime_s for worker in statistics.workers], default=0.0)
+    if checkpoints.last is not None:
+        age_s = min(age_s, checkpoints.age_s)
+    return age_s if age_s > LATELY_S + 2 * checkpoints.interval_s else 0.0

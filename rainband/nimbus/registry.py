@@ -222,6 +222,7 @@ class SupervisorRegistry:
                 python=beat.python,
                 topologies=dict(used.get(name, {})),
                 resources=beat.resources or {},
+                disk=beat.disk,
             )
             for name, beat in sorted(self._newest.items())
         ])

@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
+import msgspec
+
 from rainband.clock import Clock, SystemClock
 from rainband.cluster.blobs import PIECE_BYTES
 from rainband.cluster.election import ElectionStatus
@@ -22,6 +24,7 @@ from rainband.errors import (
     StoreError,
     SupervisorReplaced,
 )
+from rainband.host.disk_space import disk_space
 from rainband.messaging.keys import cluster_keys
 from rainband.messaging.rpc import RpcServer, error_of, failure_of
 from rainband.nimbus import event_log
@@ -59,6 +62,7 @@ from rainband.records.requests import (
     Upload,
 )
 from rainband.records.states import GetStates, PassStates
+from rainband.records.statistics import ClusterSummary
 from rainband.topology.plan import Plan
 
 log = logging.getLogger("rainband.nimbus")
@@ -325,6 +329,8 @@ class NimbusService:
                 return self._history.answer(request, self.clock.wall())
             response = self._nimbus.handle(request, now, self.clock.wall())
             self._log(request, response, self._nimbus, now)
+            if isinstance(response, ClusterSummary) and self.config["nimbus.state"] != "memory":
+                response = msgspec.structs.replace(response, disk=disk_space(expand_home(self.config["state.dir"])))
             if isinstance(request, StateCopied) and self._elsewhere():  # a submit would wait for that in the pause
                 for digest in request.digests.values():
                     self._copy(digest)

@@ -111,6 +111,21 @@ class CheckpointSummary(Record, frozen=True):
     dropped: str = ""
 
 
+class CheckpointStatistics(Record, frozen=True):
+    """The checkpoints of a topology. `completed` and `dropped` count since this Nimbus leads.
+
+    `age_s` is the age of the `last` one, or the uptime of the topology before the first. `total_bytes` is about the
+    size of all files that it needs.
+    """
+
+    interval_s: float
+    age_s: float
+    completed: int = 0
+    dropped: int = 0
+    last: CheckpointSummary | None = None
+    total_bytes: int = 0
+
+
 class Checkpoint(Record, frozen=True):
     """The whole state of a topology at one moment. `at` is wall time, for people.
 

@@ -226,6 +226,13 @@ class WorkerHeartbeat(Record, frozen=True):
     failure: str = ""  # why it has halted: one line, and the traceback if there is one
 
 
+class DiskSpace(Record, frozen=True):
+    """The file system of a daemon's state directory."""
+
+    free_bytes: int
+    total_bytes: int
+
+
 class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):
     """A supervisor and its workers. `known` maps topology ids to the (epoch, version) of the assignment applied.
 
@@ -249,6 +256,7 @@ class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):
     leader: tuple[str, int] = ("", 0)
     load_results: dict[str, LoadResult] | None = None
     resources: dict[str, float] | None = {}  # None: whatever is asked for, in a cluster for tests
+    disk: DiskSpace | None = None
 
 
 class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):

@@ -5,8 +5,9 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Any
 
+from rainband.records.checkpoints import CheckpointStatistics
 from rainband.records.health import Health
-from rainband.records.heartbeats import ErrorRecord, EventClock, StateSize, StreamCount, WorkerHeartbeat
+from rainband.records.heartbeats import DiskSpace, ErrorRecord, EventClock, StateSize, StreamCount, WorkerHeartbeat
 from rainband.records.placement import Assignment, TopologyStatus
 from rainband.records.probes import Probe
 from rainband.records.record import Record
@@ -118,6 +119,7 @@ class EdgeStatistics(Record, frozen=True):
     tuples_per_s: float = 0.0
     blocked: float = 0.0
     queued: Latency = Latency()
+    queued_totals: dict[int, int] = {}  # the histogram of all those times since the submit
 
 
 class ComponentStatistics(Record, frozen=True):
@@ -173,6 +175,8 @@ class ComponentStatistics(Record, frozen=True):
     replays_late_for: tuple[str, ...] = ()  # where its dead letters may be late: bolts that wait for event time
     is_sql: bool = False  # part of a query, whose lateness is the delay of its watermark
     degraded: str = ""  # why one of its tasks works worse than it should
+    latency_totals: dict[int, int] = {}  # the histogram of all its latencies since the submit
+    histogram_totals: dict[str, dict[int, int]] = {}  # the buckets of `histograms`
 
 
 class Cause(StrEnum):
@@ -271,6 +275,7 @@ class Statistics(Record, frozen=True, tag="statistics"):
     probe: Probe | None = None  # the latest, with topology.probe.interval.secs
     partial: bool = False  # Nimbus has just started, and the totals lack the hosts that have not reported yet
     failure: str = ""  # why the topology has failed: one line, and the traceback if there is one
+    checkpoints: CheckpointStatistics | None = None  # None without state
 
 
 class Errors(Record, frozen=True, tag="errors"):
@@ -299,6 +304,7 @@ class SupervisorSummary(Record, frozen=True):
     resources: dict[str, float] = {}
     reserved: dict[str, float] = {}
     draining: bool = False  # it gets no new workers, and is drained once no slot is `used`
+    disk: DiskSpace | None = None
 
 
 class ClusterSummary(Record, frozen=True, tag="cluster"):
@@ -316,3 +322,4 @@ class ClusterSummary(Record, frozen=True, tag="cluster"):
     python: str = ""
     settings: dict[str, Any] = {}
     leading_s: float = 0.0
+    disk: DiskSpace | None = None  # of the leader

@@ -31,6 +31,7 @@ from rainband.config.sources import expand_home
 from rainband.errors import RainbandError, StoreError
 from rainband.host import directories
 from rainband.host.control import ControlServer
+from rainband.host.disk_space import disk_space
 from rainband.host.heartbeat_budget import PositionTurns
 from rainband.host.messages import ToWorker
 from rainband.host.sent_files import have_sent
@@ -113,6 +114,7 @@ class Supervisor:
         self.network: ZmqNetwork | None = None
         self.network_trouble = ""
         self.memory_left: int | None = None
+        self.disk_space = disk_space(disk.state)
         self.resources = offered(config[OFFERED] or {})
         self.packages = {name: importlib.metadata.version(name) for name in PACKAGES} | {"rainband": VERSION}
         self.control = ControlServer()
@@ -344,6 +346,7 @@ class Supervisor:
         for controller in self.controllers.values():
             controller.check_worker(now)
         self.memory_left = memory_left() if self.disk.memory.assignments else None
+        self.disk_space = disk_space(self.disk.state)
         needed = self.core.needed(have_sent(self.disk.topologies))
         self.cleanup.clean(needed, now, self.wall(), self.core.copying)
         if self.network is not None:
@@ -393,6 +396,7 @@ class Supervisor:
             public_key=self.keys.public.decode() if self.keys is not None else "",
             stopping=stopping,
             resources=self.resources,
+            disk=self.disk_space,
             answers=answers,
             load_results=self.load_checker.results(),
         )

@@ -42,13 +42,16 @@ class Look:
         self._text = ""
 
     def live_text(self) -> str:
-        """The statistics without the raw counts of each worker. `tasks`, `edges` and `streams` have their sums."""
+        """The statistics without the raw counts of each worker, and without the histograms since the submit."""
         if not self._text:
             workers = [
                 msgspec.structs.replace(worker, tasks=(), edges=(), streams=(), links=())
                 for worker in self.statistics.workers
             ]
-            self._text = to_json(msgspec.structs.replace(self.statistics, workers=tuple(workers)))
+            now, replace = self.statistics, msgspec.structs.replace
+            parts = {name: replace(one, latency_totals={}, histogram_totals={}) for name, one in now.components.items()}
+            edges = [replace(edge, queued_totals={}) for edge in now.edges]
+            self._text = to_json(replace(now, workers=tuple(workers), components=parts, edges=tuple(edges)))
         return self._text
 
 
@@ -140,7 +143,7 @@ class ClusterView:
         for topology in self.summaries():
             with contextlib.suppress(Refused):
                 found.append(self.look(topology.name).statistics)
-        return exposition(self.cluster(), found)
+        return exposition(self.cluster(), found, self.clock.wall())
 
     def graph(self, name: str) -> TopologyGraph:
         """The components and subscriptions, as submitted."""

@@ -3,79 +3,71 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
+from rainband.metrics.histogram import added, bucket_of, value_of
+from rainband.records.checkpoints import CheckpointStatistics
 from rainband.records.health import Verdict
-from rainband.records.statistics import ClusterSummary, ComponentStatistics, Latency, Statistics
+from rainband.records.heartbeats import DiskSpace, EventClock, StateSize
+from rainband.records.statistics import ClusterSummary, ComponentStatistics, Latency, Statistics, TaskStatistics
+from rainband.ui.metric_names import METRICS
 
-# name: (kind, description)
-METRICS = {
-    "supervisors": ("gauge", "Supervisors that report, and those that are lost"),
-    "slots": ("gauge", "Used and free slots of the supervisors that report"),
-    "topology_workers_running": ("gauge", "Running workers"),
-    "topology_workers_wanted": ("gauge", "Workers that the topology asks for"),
-    "topology_uptime_seconds": ("gauge", "Time since it was submitted"),
-    "topology_emitted_total": ("counter", "Tracked rows that spouts emitted"),
-    "topology_acked_total": ("counter", "Rows whose whole tree was acked"),
-    "topology_failed_total": ("counter", "Trees that failed or timed out"),
-    "topology_replayed_total": ("counter", "Rows that were emitted again"),
-    "topology_dead_letters_total": ("counter", "Rows that became dead letters"),
-    "topology_late_total": ("counter", "Rows that came too late for their window, join or order"),
-    "topology_evicted_total": ("counter", "Stored dead letters and late rows that made room for newer ones"),
-    "topology_health": ("gauge", "1 for the current verdict: healthy, degraded or failing"),
-    "topology_finding": ("gauge", "1 for each reason why the topology is not healthy"),
-    "topology_lost_total": ("counter", "Rows whose spout died and does not read them again"),
-    "topology_errors_total": ("counter", "Errors of user code"),
-    "topology_restarts_total": ("counter", "Restarts of workers"),
-    "topology_pending": ("gauge", "Rows that are neither acked nor failed yet"),
-    "topology_lag": ("gauge", "Rows that wait in the source"),
-    "topology_latency_p50_seconds": ("gauge", "From emit to the last ack: half of the rows took at most this long"),
-    "topology_latency_p99_seconds": ("gauge", "From emit to the last ack: 99 % of the rows took at most this long"),
-    "topology_limit": ("gauge", "1 for the current limit of the topology"),
-    "component_emitted_total": ("counter", "Tuples that the component emitted"),
-    "component_executed_total": ("counter", "Tuples that the bolt executed, or calls of next_tuple"),
-    "component_failed_total": ("counter", "Tuples that the component failed"),
-    "component_errors_total": ("counter", "Errors that the component raised"),
-    "component_dead_letters_total": ("counter", "Rows that the component gave up"),
-    "component_late_total": ("counter", "Rows that came too late for the component"),
-    "component_lateness_needed_seconds": ("gauge", "The lateness_s that would have kept its late rows"),
-    "component_queued": ("gauge", "Tuples that wait for a call"),
-    "component_busy_ratio": ("gauge", "Share of the time in calls of user code"),
-    "component_blocked_ratio": ("gauge", "Share of the time held back by targets without room"),
-    "component_latency_p50_seconds": ("gauge", "Of calls of a bolt, or trees of a spout: half took at most this long"),
-    "component_latency_p99_seconds": ("gauge", "Of calls of a bolt, or trees of a spout: 99 % took at most this long"),
-    "user_total": ("counter", "Counters of user code"),
-    "user_value": ("gauge", "Gauges of user code, by task"),
-    "edge_tuples_total": ("counter", "Tuples sent along a subscription"),
-    "edge_blocked_ratio": ("gauge", "Share of the time for which the source waited for the target"),
-    "probe_latency_seconds": ("gauge", "How long the marker of the last probe took on this path"),
-    "probe_stuck": ("gauge", "1 if the marker of the last probe did not come to the end of this path"),
-    "worker_memory_bytes": ("gauge", "Resident memory of the worker"),
-    "worker_cpu_seconds_total": ("counter", "Processor time of the worker's process"),
-}  # fmt: skip
 OF_TOPOLOGY = (
     "workers_running", "workers_wanted", "emitted", "acked", "failed", "replayed", "dead_letters", "lost", "errors",
-    "restarts", "pending", "late", "evicted",
+    "restarts", "pending", "late", "evicted", "slots_missing", "timed_out", "retrying",
 )  # fmt: skip
-OF_COMPONENT = ("emitted", "executed", "failed", "errors", "queued", "dead_letters", "late")
+OF_COMPONENT = (
+    "emitted", "executed", "failed", "errors", "queued", "dead_letters", "late", "tasks", "acked", "retrying",
+)  # fmt: skip
+OF_TASK = ("emitted", "executed", "pending", "queued")
 RATIOS = ("busy", "blocked")
 ESCAPED = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
+STEPS = [float(f"{step}e{power}") for power in range(-6, 10) for step in (1, 2.5, 5)]
+# Histograms can be summed only if their bounds are the same, so these do not depend on what was observed.
+SECONDS = [bound for bound in STEPS if 1e-5 <= bound <= 500]
+ANY_NUMBERS = [0.0, *STEPS, 1e10]
 
-Sample = tuple[str, Mapping[str, str], float]
+
+class Observed(NamedTuple):
+    """The `buckets` of a histogram (rainband/metrics/histogram.py), and the upper `bounds` to expose it with."""
+
+    buckets: Mapping[int, int]
+    bounds: Sequence[float] = SECONDS
 
 
-def exposition(cluster: ClusterSummary, topologies: Iterable[Statistics]) -> str:
-    """The text for a scrape. The samples of one metric follow its description."""
+Labels = Mapping[str, str]
+Sample = tuple[str, Labels, float | Observed]
+
+
+def exposition(cluster: ClusterSummary, topologies: Iterable[Statistics], wall: float) -> str:
+    """The text for a scrape at `wall`. The samples of one metric follow its description."""
     lines: dict[str, list[str]] = {name: [] for name in METRICS}
-    samples = [*of_cluster(cluster), *(sample for topology in topologies for sample in to_expose(topology))]
+    samples = [*of_cluster(cluster), *(sample for topology in topologies for sample in to_expose(topology, wall))]
     for name, labels, value in samples:
         named = ",".join([f'{label}="{text.translate(ESCAPED)}"' for label, text in labels.items()])
-        lines[name].append(f"rainband_{name}{{{named}}} {written(value)}")
+        if isinstance(value, Observed):
+            lines[name] += histogram_lines(f"rainband_{name}", named, value)
+        else:
+            lines[name].append(f"rainband_{name}{{{named}}} {written(value)}")
     parts = []
     for name, (kind, text) in METRICS.items():
         if lines[name]:
             parts += [f"# HELP rainband_{name} {text}", f"# TYPE rainband_{name} {kind}", *lines[name]]
     return "\n".join(parts) + "\n"
+
+
+def histogram_lines(name: str, labels: str, observed: Observed) -> Iterator[str]:
+    """A bound includes the whole bucket that it lies in, so that a value equal to it is always counted."""
+    left, count = sorted(observed.buckets.items(), reverse=True), 0
+    for bound in (*observed.bounds, math.inf):
+        last = bucket_of(bound)
+        while left and left[-1][0] <= last:
+            count += left.pop()[1]
+        yield f'{name}_bucket{{{labels},le="{written(bound)}"}} {count}'
+    total = math.fsum(value_of(bucket) * times for bucket, times in observed.buckets.items())
+    yield f"{name}_sum{{{labels}}} {written(total)}"
+    yield f"{name}_count{{{labels}}} {count}"
 
 
 def written(value: float) -> str:
@@ -93,14 +85,28 @@ def of_cluster(cluster: ClusterSummary) -> Iterator[Sample]:
     yield "supervisors", {"state": "lost"}, len(cluster.supervisors) - len(alive)
     yield "slots", {"state": "used"}, used
     yield "slots", {"state": "free"}, sum(len(supervisor.ports) for supervisor in alive) - used
+    yield from of_disk(cluster.disk, {"daemon": "nimbus", "name": cluster.leader})
+    for one in alive:
+        yield from of_disk(one.disk, {"daemon": "supervisor", "name": one.supervisor})
+        for name, amount in one.resources.items():
+            labels = {"supervisor": one.supervisor, "resource": name}
+            yield "supervisor_resources", {**labels, "state": "offered"}, amount
+            yield "supervisor_resources", {**labels, "state": "reserved"}, one.reserved.get(name, 0.0)
 
 
-def to_expose(now: Statistics) -> Iterator[Sample]:
-    """The metrics of one topology, without counters that may be too low. Prometheus would take that for a reset."""
-    return (sample for sample in of_topology(now) if not (now.partial and METRICS[sample[0]][0] == "counter"))
+def of_disk(disk: DiskSpace | None, labels: Labels) -> Iterator[Sample]:
+    """Nothing for a daemon of an earlier release, which does not measure it."""
+    if disk is not None:
+        yield "disk_free_bytes", labels, disk.free_bytes
+        yield "disk_size_bytes", labels, disk.total_bytes
 
 
-def of_topology(now: Statistics) -> Iterator[Sample]:
+def to_expose(now: Statistics, wall: float) -> Iterator[Sample]:
+    """The metrics of one topology, without counts that may be too low. Prometheus would take that for a reset."""
+    return (sample for sample in of_topology(now, wall) if not now.partial or METRICS[sample[0]][0] == "gauge")
+
+
+def of_topology(now: Statistics, wall: float) -> Iterator[Sample]:
     """The metrics of one topology."""
     labels = {"topology": now.name}
     yield "topology_uptime_seconds", labels, now.uptime_s
@@ -109,6 +115,11 @@ def of_topology(now: Statistics) -> Iterator[Sample]:
     if now.lag is not None:
         yield "topology_lag", labels, now.lag
     yield from latencies("topology", labels, now.latency)
+    spouts = [component for component in now.components.values() if component.kind == "spout"]
+    yield "topology_latency_seconds", labels, Observed(added(spout.latency_totals for spout in spouts))
+    yield "topology_status", {**labels, "status": now.status.value}, 1
+    if now.checkpoints is not None:
+        yield from of_checkpoints(now.checkpoints, labels)
     for verdict in Verdict:
         yield "topology_health", {**labels, "verdict": verdict.value}, int(verdict is now.health.verdict)
     for finding in now.health.findings:
@@ -116,11 +127,14 @@ def of_topology(now: Statistics) -> Iterator[Sample]:
     found = now.diagnosis
     yield "topology_limit", {**labels, "cause": found.cause.value, "component": found.component}, 1
     for component in now.components.values():
-        yield from of_component(component, {**labels, "component": component.component})
+        yield from of_component(component, {**labels, "component": component.component}, wall)
+    for task in now.tasks:
+        yield from of_task(task, {**labels, "component": task.component, "task": str(task.task)})
     for edge in now.edges:
         ends = {**labels, "source": edge.source, "stream": edge.stream, "target": edge.target}
         yield "edge_tuples_total", ends, edge.tuples
         yield "edge_blocked_ratio", ends, edge.blocked
+        yield "edge_queued_seconds", ends, Observed(edge.queued_totals)
     for path in now.probe.paths if now.probe is not None else ():
         way = {**labels, "path": " -> ".join(path.components)}
         yield "probe_stuck", way, int(path.stuck is not None)
@@ -130,9 +144,30 @@ def of_topology(now: Statistics) -> Iterator[Sample]:
         place = {**labels, "worker": f"{worker.host}:{worker.port}"}
         yield "worker_memory_bytes", place, worker.rss_bytes
         yield "worker_cpu_seconds_total", place, worker.cpu_s
+        yield "worker_restarts", place, worker.restarts
+        if worker.memory_left_bytes is not None:
+            yield "worker_host_memory_left_bytes", place, worker.memory_left_bytes
+    for load in now.worker_loads:
+        place = {**labels, "worker": f"{load.host}:{load.port}"}
+        yield "worker_loop_ratio", place, load.loop
+        yield "worker_starved_ratio", place, load.starved
 
 
-def of_component(component: ComponentStatistics, labels: Mapping[str, str]) -> Iterator[Sample]:
+def of_checkpoints(checkpoints: CheckpointStatistics, labels: Labels) -> Iterator[Sample]:
+    """The checkpoints of a topology with state."""
+    yield "checkpoints_completed_total", labels, checkpoints.completed
+    yield "checkpoints_dropped_total", labels, checkpoints.dropped
+    yield "checkpoint_age_seconds", labels, checkpoints.age_s
+    yield "checkpoint_interval_seconds", labels, checkpoints.interval_s
+    if (last := checkpoints.last) is not None:
+        yield "checkpoint_number", labels, last.number
+        yield "checkpoint_duration_seconds", labels, last.took_s
+        yield "checkpoint_written_bytes", labels, last.bytes
+        yield "checkpoint_size_bytes", labels, checkpoints.total_bytes
+        yield "checkpoint_tuples_in_flight", labels, last.under_way
+
+
+def of_component(component: ComponentStatistics, labels: Labels, wall: float) -> Iterator[Sample]:
     """The metrics of one component, including the user's own."""
     for field in OF_COMPONENT:
         yield named("component", field), labels, getattr(component, field)
@@ -141,11 +176,43 @@ def of_component(component: ComponentStatistics, labels: Mapping[str, str]) -> I
     for field in RATIOS:
         yield f"component_{field}_ratio", labels, getattr(component, field)
     yield from latencies("component", labels, component.latency)
+    yield "component_latency_seconds", labels, Observed(component.latency_totals)
+    if component.lag is not None:
+        yield "component_lag", labels, component.lag
+    if component.event_clock is not None:
+        yield from of_watermark(component.event_clock, labels, wall)
+    for field in StateSize.__struct_fields__ if component.state is not None else ():
+        yield f"component_state_{field}", labels, getattr(component.state, field)
+    for name, buckets in component.histogram_totals.items():
+        yield "user_observed", {**labels, "name": name}, Observed(buckets, ANY_NUMBERS)
     for name, count in component.counters.items():
         yield "user_total", {**labels, "name": name}, count
     for name, by_task in component.gauges.items():
         for task, value in by_task.items():
             yield "user_value", {**labels, "name": name, "task": str(task)}, value
+
+
+def of_watermark(watermark: EventClock, labels: Labels, wall: float) -> Iterator[Sample]:
+    """Nothing before the first row that has a time, and after the end of the input."""
+    if watermark.clock is not None and math.isfinite(watermark.clock):
+        yield "component_watermark_seconds", labels, watermark.clock
+        yield "component_watermark_lag_seconds", labels, wall - watermark.clock
+        yield "component_watermark_still_seconds", labels, watermark.still_s
+
+
+def of_task(task: TaskStatistics, labels: Labels) -> Iterator[Sample]:
+    """The metrics of one task. Its most frequent key is users' data, and stays out."""
+    for field in OF_TASK:
+        yield named("task", field), labels, getattr(task, field)
+    for field in RATIOS:
+        yield f"task_{field}_ratio", labels, getattr(task, field)
+    if task.latency.count:
+        yield "task_latency_p99_seconds", labels, task.latency.p99_s
+    if task.hot_keys:
+        yield "task_hot_key_ratio", labels, max(task.hot_keys.values())
+    if task.state is not None:
+        yield "task_state_keys", labels, task.state.keys
+        yield "task_state_bytes", labels, task.state.bytes
 
 
 def named(part: str, field: str) -> str:
@@ -154,7 +221,7 @@ def named(part: str, field: str) -> str:
     return name if name in METRICS else f"{name}_total"
 
 
-def latencies(part: str, labels: Mapping[str, str], latency: Latency) -> Iterator[Sample]:
+def latencies(part: str, labels: Labels, latency: Latency) -> Iterator[Sample]:
     """The latencies of the last seconds, if there are any."""
     if latency.count:
         yield f"{part}_latency_p50_seconds", labels, latency.p50_s

@@ -24,8 +24,8 @@ from rainband.packaging.bundle import load_topology
 from rainband.ui import prometheus
 from rainband.ui.access import JSON
 from rainband.ui.endpoints import EVENTS
+from rainband.ui.metric_names import METRICS
 from rainband.ui.openapi import DESCRIBED, DOCUMENT
-from rainband.ui.prometheus import METRICS
 from rainband.ui.server import PageServer
 
 MONITORING = Path(prometheus.__file__).with_name("monitoring")
@@ -147,6 +147,8 @@ def test_a_real_prometheus_scrapes_the_numbers(page: PageServer, tmp_path: Path)
     lint = subprocess.run([promtool, "check", "metrics"], input=text, capture_output=True, text=True, timeout=60)
     assert (lint.returncode, lint.stdout + lint.stderr) == (0, "")
     subprocess.run([promtool, "check", "rules", str(MONITORING / "alerts.yml")], check=True, timeout=60)
+    assert 'rainband_disk_free_bytes{daemon="nimbus"' in text
+    assert 'rainband_disk_free_bytes{daemon="supervisor"' in text
     for metric in re.findall(r"rainband_\w+", "".join([path.read_text() for path in MONITORING.iterdir()])):
         assert metric.removeprefix("rainband_") in METRICS
     target = page.address.removeprefix("http://")

@@ -2,7 +2,14 @@ groups:
   - name: rainband
     rules:
       - alert: RainbandNoNimbus
-        expr: up{job="rainband"} == 0
+        # A target that had these metrics is down, or has vanished, or no target has them at all.
+        expr: >-
+          (up == 0 and on (job, instance) last_over_time(rainband_slots[1d]))
+          or on (job) (
+            group by (job, namespace) (last_over_time(rainband_slots[1h]))
+            unless group by (job, namespace) (rainband_slots)
+          )
+          or on () absent(rainband_slots)
         for: 1m
         labels: {severity: page}
         annotations:
@@ -58,3 +65,26 @@ groups:
         labels: {severity: warn}
         annotations:
           summary: "No marker gets through {{ $labels.path }}: see rainband probe {{ $labels.topology }}"
+      - alert: RainbandCheckpointOld
+        # An idle topology makes no checkpoints, so rows must be waiting for one.
+        expr: >-
+          rainband_checkpoint_age_seconds > 300 + 2 * rainband_checkpoint_interval_seconds
+          and max_over_time(rainband_topology_pending[2m]) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.topology }} completes no checkpoints: see rainband checkpoints {{ $labels.topology }}"
+      - alert: RainbandDiskFilling
+        expr: >-
+          predict_linear(rainband_disk_free_bytes[1h], 6 * 3600) < 0
+          and rainband_disk_free_bytes / rainband_disk_size_bytes < 0.4
+        for: 15m
+        labels: {severity: warn}
+        annotations:
+          summary: "At this rate, the disk of {{ $labels.daemon }} {{ $labels.name }} is full within six hours"
+      - alert: RainbandDiskAlmostFull
+        expr: rainband_disk_free_bytes / rainband_disk_size_bytes < 0.05
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "The disk of {{ $labels.daemon }} {{ $labels.name }} has less than 5 % left"

@@ -113,7 +113,8 @@ def test_it_names_a_worker_that_is_gone(cluster):
 
 def test_regular_probes_are_a_metric_that_follows_an_outage(cluster, monkeypatch):
     def metrics(now):
-        return {name: value for name, labels, value in of_topology(now) if labels.get("path") == "rows -> pass -> last"}
+        samples = of_topology(now, 0.0)
+        return {name: value for name, labels, value in samples if labels.get("path") == "rows -> pass -> last"}
 
     monkeypatch.setattr(Store, "is_down", True)
     config = {"topology.probe.interval.secs": 1, "topology.probe.timeout.secs": 2}

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import pytest
+
+from rainband import LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
+from rainband.records.heartbeats import DiskSpace
 from rainband.records.statistics import ClusterSummary, ComponentStatistics, Latency, Statistics, SupervisorSummary
 from rainband.ui.prometheus import exposition
+
+CLUSTER = ClusterSummary("n", ("n",), ())
 
 
 def test_samples_of_one_metric_stand_together_under_what_it_says() -> None:
     count = ComponentStatistics("count", executed=7, counters={'a "b"\\c': 2}, gauges={"open": {3: float("nan")}})
     now = Statistics("wc", acked=5, latency=Latency(9, 0.5, 0.9), components={"count": count})
     host = SupervisorSummary("s", "h", (1, 2, 3), (1,), True)
-    text = exposition(ClusterSummary("n", ("n",), (host,)), [now, Statistics("other")])
+    text = exposition(ClusterSummary("n", ("n",), (host,)), [now, Statistics("other")], 0.0)
     assert '# TYPE rainband_slots gauge\nrainband_slots{state="used"} 1\nrainband_slots{state="free"} 2\n' in text
     acked = 'rainband_topology_acked_total{topology="wc"} 5\nrainband_topology_acked_total{topology="other"} 0\n'
     assert acked in text
@@ -20,8 +26,82 @@ def test_samples_of_one_metric_stand_together_under_what_it_says() -> None:
 
 
 def test_totals_that_lack_a_host_are_left_out() -> None:
-    text = exposition(ClusterSummary("n", ("n",), ()), [Statistics("new", partial=True), Statistics("old", acked=7)])
+    text = exposition(CLUSTER, [Statistics("new", partial=True), Statistics("old", acked=7)], 0.0)
+    assert 'rainband_topology_latency_seconds_count{topology="new"}' not in text
     assert [line for line in text.splitlines() if line.startswith("rainband_topology_acked_total")] == [
         'rainband_topology_acked_total{topology="old"} 7'
     ]
     assert 'rainband_topology_workers_running{topology="new"} 0' in text
+
+
+def samples(text):
+    lines = [line.removeprefix("rainband_").rpartition(" ") for line in text.splitlines() if line[0] != "#"]
+    assert len({name for name, _, _ in lines}) == len(lines)
+    return {name: float(value) for name, _, value in lines}
+
+
+class Orders(ReliableSpout):
+    outputs = ("price", "at")
+    event_time = "at"
+
+    def open(self, context):
+        self.sent = 0
+
+    def next_tuple(self):
+        if self.sent < 4:
+            self.emit([(0, 5, 5, 700)[self.sent], 100 + self.sent], message_id=self.sent)
+            self.sent += 1
+
+    def position(self):
+        return self.sent
+
+    def seek(self, position):
+        self.sent = position
+
+
+class Bill(StatefulBolt):
+    total = State(0)
+
+    def prepare(self, context):
+        self.prices = context.histogram("price")
+
+    def execute(self, tup):
+        self.total += 1
+        self.prices.observe(tup["price"])
+
+
+def test_a_topology_with_state_shows_checkpoints_event_time_and_histograms_that_survive_a_kill() -> None:
+    builder = TopologyBuilder("shop", config={"topology.workers": 2})
+    builder.set_spout("orders", Orders())
+    builder.set_bolt("bill", Bill(), 2).fields_grouping("orders", ["price"])
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(builder.create_topology())
+        cluster.advance(4)
+        before = samples(exposition(CLUSTER, [running.statistics()], 200.0))
+        listed = running.checkpoints()
+        cluster.kill_worker()
+        running.wait_running(30)
+        cluster.advance(2)
+        after = samples(exposition(CLUSTER, [running.statistics()], 200.0))
+    shop, bill = '{topology="shop"}', '{topology="shop",component="bill"'
+    assert before[f"checkpoints_completed_total{shop}"] == len(listed) > 0
+    assert before[f"checkpoint_number{shop}"] == listed[-1].number
+    assert (before[f"checkpoints_dropped_total{shop}"], after[f"checkpoints_dropped_total{shop}"]) == (0, 1)
+    watermark = before[f"component_watermark_seconds{bill}}}"]
+    assert before[f"component_watermark_lag_seconds{bill}}}"] == 200 - watermark >= 97
+    for found in (before, after):
+        assert found[f"component_state_keys{bill}}}"] == 3
+        assert found[f"topology_latency_seconds_count{shop}"] == 4
+        bounds = ("0.0", "2.5", "5.0", "500.0", "1000.0", "+Inf")
+        assert [found[f'user_observed_bucket{bill},name="price",le="{le}"}}'] for le in bounds] == [1, 1, 3, 3, 4, 4]
+        assert found[f'user_observed_sum{bill},name="price"}}'] == pytest.approx(710, rel=0.02)
+
+
+def test_the_disks_of_nimbus_and_of_living_supervisors_are_there() -> None:
+    alive = SupervisorSummary("a", "h", (), (), True, disk=DiskSpace(3, 10))
+    lost = SupervisorSummary("b", "h", (), (), False, disk=DiskSpace(4, 10))
+    found = samples(exposition(ClusterSummary("n", ("n",), (alive, lost), disk=DiskSpace(5, 10)), [], 0.0))
+    assert {name: value for name, value in found.items() if name.startswith("disk_free")} == {
+        'disk_free_bytes{daemon="nimbus",name="n"}': 5,
+        'disk_free_bytes{daemon="supervisor",name="a"}': 3,
+    }
