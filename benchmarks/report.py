@@ -30,6 +30,7 @@ RUN = {
     "flink": "sql-changes-flink",
     "changes": "sql-changes",
     "subqueries": "sql-subqueries",
+    "transactions": "sql-transactions",
     "beam": "beam",
     "enrich": "enrich",
     "disk": "large-state --keys 2000000",
