@@ -111,9 +111,16 @@ def nimbus_command(
     config = daemon_config(config_file, settings, nimbus_port=port, nimbus_state=shared, state_dir=directory)
     log_to_stderr(verbose, config)
     stop_with(parent)
+    from rainband.client.schedule import saving_on_schedule
     from rainband.nimbus import service
+    from rainband.nimbus.storage import EVERYWHERE
 
-    service.run(config)
+    def schedule(nimbus: service.NimbusService) -> contextlib.AbstractContextManager[None]:
+        host, _, own_port = nimbus.address.rpartition(":")
+        address = f"{('[::1]' if ':' in host else '127.0.0.1') if host in EVERYWHERE else host}:{own_port}"
+        return saving_on_schedule(nimbus.scheduled_plans, address, config)
+
+    service.run(config, schedule)
 
 
 @click.command("supervisor")

@@ -14,7 +14,7 @@ from rainband.errors import UsageError
 @click.command("keygen")
 @click.argument("directory", type=click.Path(file_okay=False, path_type=Path))
 @click.option(
-    "--replaces", type=click.Path(exists=True, file_okay=False, path_type=Path), metavar="DIRECTORY",
+    "--replaces", type=click.Path(file_okay=False, path_type=Path), metavar="DIRECTORY",
     help="Also write zookeeper.auth, with the credentials for ZooKeeper that the old key there has given.",
 )  # fmt: skip
 @options.json_option

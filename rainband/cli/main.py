@@ -45,6 +45,8 @@ COMMANDS = {
     "state": ("state", "Show the state that a bolt has for a key, or for all keys."),
     "checkpoints": ("savepoints", "Show the latest checkpoints of a topology."),
     "savepoint": ("savepoints", "Write the whole state of a topology to a file."),
+    "backup": ("backups", "Write all topologies of the cluster, with their code and state, to a file."),
+    "restore": ("backups", "Start the topologies of a backup on a new cluster."),
     "kill": ("topologies", "Stop a topology and remove it."),
     "drpc": ("drpc", "Serve the functions that topologies compute, over HTTP."),
     "drpc-client": ("drpc", "Call such a function, and print its result."),

@@ -11,7 +11,7 @@ import os
 import secrets
 import zipfile
 import zlib
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -90,28 +90,40 @@ def take_over_state(
 
 def write_savepoint(path: Path, savepoint: Checkpoint, control: Control, keep_paused: Callable[[], object]) -> None:
     """Download the files of a savepoint into one file. Calls `keep_paused` after each piece. Raises StoreError."""
+    with new_archive(path, "savepoint") as archive:
+        add_blobs(archive, savepoint.blobs, control, keep_paused)
+        archive.writestr(RECORD, msgspec.msgpack.encode(savepoint))
+
+
+@contextlib.contextmanager
+def new_archive(path: Path, what: str) -> Iterator[zipfile.ZipFile]:
+    """A zip that appears at `path` when the block ends well. Raises StoreError, which calls the file `what`."""
     part = path.with_name(path.name + PART)
     try:
         with open(part, "wb") as file:
             with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
-                for digest in sorted(savepoint.blobs):
-                    with archive.open(digest, "w", force_zip64=True) as entry:
-                        found = hashlib.sha256()
-                        for piece in download(control, digest):
-                            entry.write(piece)
-                            found.update(piece)
-                            keep_paused()
-                    if found.hexdigest() != digest:
-                        raise StoreError(f"Nimbus has sent the state file {digest[:12]} damaged", "Try again")
-                archive.writestr(RECORD, msgspec.msgpack.encode(savepoint))
+                yield archive
             file.flush()
             os.fsync(file.fileno())
         os.replace(part, path)
         sync_directory(path.parent)
     except OSError as error:
-        raise StoreError(f"cannot write the savepoint {path}: {error.strerror or error}") from None
+        raise StoreError(f"cannot write the {what} {path}: {error.strerror or error}") from None
     finally:
         part.unlink(missing_ok=True)
+
+
+def add_blobs(archive: zipfile.ZipFile, digests: Set[str], control: Control, each_piece: Callable[[], object]) -> None:
+    """Download the blobs that the archive does not have yet. Raises StoreError."""
+    for digest in sorted(digests - {*archive.namelist()}):
+        with archive.open(digest, "w", force_zip64=True) as entry:
+            found = hashlib.sha256()
+            for piece in download(control, digest):
+                entry.write(piece)
+                found.update(piece)
+                each_piece()
+        if found.hexdigest() != digest:
+            raise StoreError(f"Nimbus has sent the state file {digest[:12]} damaged", "Try again")
 
 
 def sync_directory(path: Path) -> None:
@@ -123,12 +135,12 @@ def sync_directory(path: Path) -> None:
         os.close(descriptor)
 
 
-def check_path(path: Path | str) -> Path:
+def check_path(path: Path | str, kind: str = "savepoint") -> Path:
     """Raises UsageError if no file can be written there. Call it before the topology is paused."""
     found = Path(path)
     if found.is_dir() or not found.parent.is_dir():
         what = "is a directory" if found.is_dir() else "is in a directory that does not exist"
-        raise UsageError(f"cannot write the savepoint {found}: it {what}", "Name a file in a directory that exists")
+        raise UsageError(f"cannot write the {kind} {found}: it {what}", "Name a file in a directory that exists")
     return found
 
 
@@ -153,11 +165,11 @@ def read_savepoint(path: Path | str) -> Checkpoint:
     return savepoint
 
 
-def upload_savepoint(path: Path | str, savepoint: Checkpoint, control: Control) -> None:
-    """Upload those files of a savepoint that Nimbus does not have. Raises StoreError if one is damaged."""
+def upload_blobs(path: Path | str, digests: Set[str], control: Control) -> None:
+    """Upload those blobs of an archive that Nimbus does not have. Raises StoreError if one is damaged."""
     try:
         with zipfile.ZipFile(path) as archive:
-            for digest in sorted(savepoint.blobs):
+            for digest in sorted(digests):
                 if not is_uploaded(control, digest):
                     data = archive.read(digest)
                     if hashlib.sha256(data).hexdigest() != digest:
@@ -176,5 +188,5 @@ def upload_start_savepoint(control: Control, path: Path | str | None, replace: b
         what = "a topology cannot start from a savepoint and from the topology that it replaces"
         raise UsageError(what, "Use either start_from or replace")
     savepoint = read_savepoint(path)
-    upload_savepoint(path, savepoint, control)
+    upload_blobs(path, savepoint.blobs, control)
     return msgspec.structs.replace(savepoint, sent_by=())  # the file is the second copy

@@ -102,6 +102,9 @@ def _options() -> Iterator[Option]:
     yield _seconds("topology.checkpoint.interval.secs", 1.0, "time between two checkpoints of state")
     yield _seconds("topology.event.hold.secs", None, "how long one tuple may hold back event time")
     yield Option("topology.state.url", "str", None, "where all hosts store state, e.g. s3://BUCKET/PATH")
+    yield Option("topology.savepoint.url", "str", None, "folder or s3://BUCKET/PATH for savepoints on a schedule")
+    yield _seconds("topology.savepoint.interval.secs", 3600.0, "time between two scheduled savepoints")
+    yield _whole("topology.savepoint.kept", 24, 1, 100_000, "how many scheduled savepoints are kept")
     yield Option("topology.requirements", "strs", (), "packages that supervisors install for it, as lines for pip")
     drpc = "the DRPC servers whose requests it answers"
     yield Option("topology.drpc.servers", "strs", ("127.0.0.1:3774",), drpc)

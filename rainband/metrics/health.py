@@ -47,10 +47,11 @@ def with_health(
     overdue_s: float = 0.0,
     write_error: str = "",
     terms: Terms = USUAL_TERMS,
+    unsaved: Sequence[Finding] = (),
 ) -> Statistics:
     """Add the verdict. `overdue_s` is the age of the last checkpoint, if the next should long have come.
 
-    `write_error` says who fails to store checkpoints, and why.
+    `write_error` says who fails to store checkpoints, and why. `unsaved` are the findings on scheduled savepoints.
     """
     findings = [*of_failure(now), *proofs.of_reports(now), *of_workers(now, lately, has_state)]
     for name, component in now.components.items():
@@ -75,6 +76,7 @@ def with_health(
         if not any(explains(known, found) for known in findings):
             findings.append(found)
     findings = findings or ([] if now.drained else list(proofs.of_backlog(now, lately)))
+    findings += unsaved
     if not findings:
         return now
     # Trees fail at the spout because of what is wrong below it, so that comes first.

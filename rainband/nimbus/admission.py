@@ -52,6 +52,7 @@ def admit_topology(name: str, data: bytes, config: Mapping[str, object]) -> Plan
 
 
 def problems_of(plan: Plan) -> Iterator[str]:
+    """The problems of the whole plan, its settings and its components."""
     if len(plan.components) > COMPONENTS_MAX:
         yield f"{len(plan.components)} components are more than {COMPONENTS_MAX}"
         return
@@ -61,6 +62,8 @@ def problems_of(plan: Plan) -> Iterator[str]:
         yield f"more than {TASKS_MAX} tasks"
     yield from config_problems(plan.config, "topology", TOPOLOGY)
     yield from autoscale_problems(plan.config)
+    if isinstance(url := plan.config.get("topology.savepoint.url"), str) and url[:1] not in "/" and "://" not in url:
+        yield f"topology.savepoint.url must be a URL or an absolute path at Nimbus, not {url[:80]!r}"
     for name, component in plan.components.items():
         yield from component_problems(plan, name, component)
 

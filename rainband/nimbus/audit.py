@@ -8,6 +8,7 @@ from pathlib import Path
 from rainband.clock import Clock
 from rainband.errors import NotLeader
 from rainband.host.audit_file import append_entry, time_of
+from rainband.records.backups import GetBackup
 from rainband.records.drains import Drain
 from rainband.records.letters import AskLetters, ReplayLetters
 from rainband.records.questions import AskTuples, GetAnswers, SetLogLevel
@@ -22,6 +23,7 @@ from rainband.records.requests import (
     Rebalance,
     Request,
     Response,
+    Restore,
     Submit,
     TakeSavepoint,
 )
@@ -63,6 +65,8 @@ class OrderLog:
             return  # the client goes on to the leader
         order, token, details = described
         name = request.supervisor if isinstance(request, Drain) else request.name
+        if order == "dead-letters":  # an open page asks for them again and again
+            token = f"{request.by} {self._clock.now() // 60}"
         if token:
             if (order, name, token, answer) in self._seen:
                 return
@@ -81,6 +85,10 @@ def describe(request: Order) -> tuple[str, str, dict[str, object]] | None:
     The details have neither settings nor conditions, which may contain passwords or users' data.
     """
     match request:
+        case GetBackup():
+            return "backup", "", {}
+        case Restore():
+            return "restore", request.token, {"from_savepoint": request.start_from is not None}
         case Submit(rollback_to=version) if version:
             return "rollback", request.token, {"to": version, "with_state": request.with_state}
         case Submit():
@@ -105,7 +113,7 @@ def describe(request: Order) -> tuple[str, str, dict[str, object]] | None:
         case GetAnswers(question=AskTuples() as tap):
             return "tap", tap.token, {"component": tap.component}
         case GetAnswers(question=AskLetters(after="") as letters):
-            return "dead-letters", letters.token, {"component": letters.component}
+            return "dead-letters", "", {"component": letters.component}
         case GetAnswers(question=ReplayLetters() as replay):
             return "replay", replay.replay, {"component": replay.component}
     return None

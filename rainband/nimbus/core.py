@@ -20,6 +20,7 @@ from rainband.cluster.store import Put, Store
 from rainband.config.settings import Config
 from rainband.errors import NotUploaded, RainbandError, Refused, StoreError, TopologyExists, TopologyUnreadable
 from rainband.nimbus import admission, assignments, ending, rescaling, savepoints, versions, views
+from rainband.nimbus.backups import Backups, is_scheduled
 from rainband.nimbus.bundle_store import BundleStore
 from rainband.nimbus.checkpoints import TopologyCheckpoints
 from rainband.nimbus.drains import Drains, leaving, read_drained
@@ -63,6 +64,7 @@ from rainband.records.requests import (
     Rebalance,
     Request,
     Response,
+    Restore,
     Savepoint,
     StateCopied,
     Submit,
@@ -128,9 +130,12 @@ class NimbusCore:
         write = partial(store.write, self.epoch)
         self._drains = Drains(drained, topologies, write)
         self.worker_questions = WorkerQuestions()
+        self._backups = Backups(topologies, require_bundle, now)
         self._watched_at = now
         self._handlers: dict[type, Callable[..., Response]] = {
             Submit: self._submit,
+            Restore: self._submit,
+            **self._backups.handlers(),
             CheckLoad: self._check_load,
             CopyEarly: self._copy_early,
             GetVersions: lambda request, now, wall: versions.versions_of(topologies.find(request.name).entry),
@@ -147,13 +152,15 @@ class NimbusCore:
             **Questions(
                 topologies, self.worker_questions, store,
                 lambda: (address, *[known for known in self.members if known != address]),
-                self.config.plain(),
+                self.config.plain(), self._backups,
             ).handlers(),
         }
 
     def handle(self, request: Request, now: float, wall: float) -> Response:
         """Execute one request. A refused request returns a Failure, and has changed nothing."""
         try:
+            if (saving := self._backups.in_the_way_of(request)) is not None:
+                self._waits.end(saving, now)
             return self._handlers[type(request)](request, now, wall)
         except RainbandError as error:
             return Failure(error.code, error.message, error.fix)
@@ -234,6 +241,10 @@ class NimbusCore:
         """What the next Nimbus needs to count on, by topology id."""
         return {topology_id: known.statistics.saved() for topology_id, known in self._topologies.by_id.items()}
 
+    def scheduled_plans(self) -> list[Plan]:
+        """The plans of the topologies that want savepoints on a schedule. Any thread may call this."""
+        return [known.entry.plan for known in self._topologies.by_id.copy().values() if is_scheduled(known.entry.plan)]
+
     def paused(self, seconds: float) -> None:
         """Extend all leases by the time for which this process was stopped."""
         self._registry.liveness.pause(seconds)
@@ -266,11 +277,13 @@ class NimbusCore:
         plan = admission.admit_topology(request.name, request.plan, request.config)
         # Check everything before the first write, so that a refused submit has changed nothing.
         start = versions.start_of(request, before)
-        self._check_can_start(plan, start)
+        self._check_can_start(plan, start, is_restored=isinstance(request, Restore))
         number = self._counter + 1
         status = TopologyStatus.ACTIVE if request.active else TopologyStatus.INACTIVE
         topology_id = f"{request.name}-{number}-{int(wall)}"
         row = TopologyRow(request.name, topology_id, number, status, status, wall, token=request.token, start=start)
+        if isinstance(request, Restore):
+            row = versions.restored(row, request)
         self._capacity.check_new(TopologyEntry(row, plan))
         if before is not None:
             kept = self.config["nimbus.versions.kept"]
@@ -281,12 +294,12 @@ class NimbusCore:
         self._counter = number
         return views.submit_answer(added.entry, added.missing)
 
-    def _check_can_start(self, plan: Plan, start: Checkpoint | None) -> None:
+    def _check_can_start(self, plan: Plan, start: Checkpoint | None, is_restored: bool = False) -> None:
         if (plan.bundle or self._require_bundle) and not self._bundles.has(plan.bundle):
             what = f"the code bundle {plan.bundle[:12] or '(none)'} was not uploaded"
             raise NotUploaded(what, "Upload it, then submit")
         kept = [one.plan for entry in self._entries.values() if entry.name == plan.name for one in entry.row.earlier]
-        admission.check_versions(plan, self._registry.alive_heartbeats(), kept)
+        admission.check_versions(plan, self._registry.alive_heartbeats(), [plan.encode()] if is_restored else kept)
         if start is not None:
             StateMapping(start, plan).check_start()
             if not all(map(self._bundles.has, start.blobs)):

@@ -13,6 +13,7 @@ from rainband.metrics.diagnosis import waits_for_hosts
 from rainband.metrics.health import with_health
 from rainband.metrics.trends import LATELY_S
 from rainband.nimbus import views
+from rainband.nimbus.backups import Backups
 from rainband.nimbus.lifecycle import Phase
 from rainband.nimbus.terms import terms_of
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
@@ -47,6 +48,7 @@ class Questions:
         store: Store,
         nimbuses: Callable[[], tuple[str, ...]],
         settings: dict[str, Any],
+        backups: Backups,
     ) -> None:
         self._topologies = topologies
         self._registry = topologies.registry
@@ -54,6 +56,7 @@ class Questions:
         self._store = store
         self._nimbuses = nimbuses
         self._settings = settings
+        self._backups = backups
 
     def handlers(self) -> dict[type, Callable[..., Response]]:
         """The method for each kind of request."""
@@ -114,7 +117,8 @@ class Questions:
             statistics = msgspec.structs.replace(statistics, checkpoints=checkpoints)
             overdue_s = checkpoint_overdue_s(statistics, checkpoints)
         error, terms = self._write_error(known), terms_of(entry.plan)
-        return with_health(statistics, reports.lately(now), entry.plan.has_state, overdue_s, error, terms)
+        unsaved = self._backups.findings(entry, now, wall)
+        return with_health(statistics, reports.lately(now), entry.plan.has_state, overdue_s, error, terms, unsaved)
 
     def _write_error(self, known: KnownTopology) -> str:
         """Who keeps failing to store its checkpoints and why, or ''."""

@@ -6,7 +6,7 @@ import logging
 import signal
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
 
 import msgspec
@@ -72,15 +72,17 @@ SLOW_S = 1.0
 UNTICKED_S = 0.05
 
 
-def run(config: Config) -> None:
+def run(config: Config, beside: Callable[[NimbusService], AbstractContextManager[object]] = nullcontext) -> None:
     """Run the Nimbus that `config` describes until SIGTERM or SIGINT. After SIGINT it raises KeyboardInterrupt.
+
+    It serves inside the context that `beside` returns.
 
     Raises StateLocked, Refused (state directory, port in use, cluster id mismatch) or NotAllowed (exposed without keys,
     wrong credentials).
     """
     service = NimbusService(config)
     try:
-        with stop_on_signals(service) as received:
+        with stop_on_signals(service) as received, beside(service):
             service.serve()
     finally:
         service.close()
@@ -164,6 +166,11 @@ class NimbusService:
     @property
     def leads(self) -> bool:
         return self._nimbus is not None
+
+    def scheduled_plans(self) -> list[Plan]:
+        """The topologies of which this Nimbus must take savepoints, because it leads. Any thread may call this."""
+        nimbus = self._nimbus
+        return nimbus.scheduled_plans() if nimbus is not None else []
 
     def serve(self) -> None:
         """Answer requests until `stop`. Raises an error if it cannot continue."""

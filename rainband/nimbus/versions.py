@@ -11,7 +11,7 @@ from rainband.errors import Refused
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import KeptVersion, Version, Versions
-from rainband.records.requests import Submit
+from rainband.records.requests import Restore, Submit
 
 
 def versions_of(entry: TopologyEntry) -> Versions:
@@ -54,6 +54,11 @@ def following(old: TopologyEntry, row: TopologyRow, request: Submit, last: Check
         with_state=request.with_state,
         positions=kept_version(old, request.name, request.rollback_to).positions if request.with_state else {},
     )
+
+
+def restored(row: TopologyRow, request: Restore) -> TopologyRow:
+    """`row` with what only a backup knows."""
+    return replace(row, version=request.version, earlier=request.earlier, positions=request.positions)
 
 
 def taking_over(row: TopologyRow, reached: dict[int, bytes], carried: dict[int, bytes]) -> TopologyRow:

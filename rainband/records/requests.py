@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from typing import Union
 
+from rainband.records.backups import GetBackup, ScheduleReport, TopologyBackup
 from rainband.records.checkpoints import Checkpoint, CheckpointSummary, Selection
-from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, LoadChecked, Versions
+from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, KeptVersion, LoadChecked, Versions
 from rainband.records.drains import Drain, DrainProgress
 from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat
 from rainband.records.history import History
@@ -81,6 +82,14 @@ class Submit(Record, frozen=True, tag="submit"):
     dropped: tuple[str, ...] = ()
     renamed: dict[str, str] = {}
     by: Sender | None = None
+
+
+class Restore(Submit, frozen=True, tag="restore"):
+    """Submit a topology from a backup, with its `version`, the `earlier` ones, and the `positions` of its spouts."""
+
+    version: int = 1
+    earlier: tuple[KeptVersion, ...] = ()
+    positions: dict[int, bytes] = {}
 
 
 class Kill(Record, frozen=True, tag="kill"):
@@ -182,9 +191,9 @@ Request = Union[
     SupervisorHeartbeat, Upload, Download, Submit, Kill, Activate, Deactivate, Rebalance, Drain,
     ListTopologies, GetStatistics, GetErrors, GetTopology, GetAnswers, GetHistory,
     GetCluster, TakeSavepoint, StateCopied, GetCheckpoints, GetLogs, FoundLogs, CheckLoad, GetVersions, CopyEarly,
-    GetStates, PassStates,
+    GetStates, PassStates, GetBackup, Restore, ScheduleReport,
 ]
-Order = Submit | Kill | Activate | Deactivate | Rebalance | Drain | TakeSavepoint | GetAnswers
+Order = Submit | Kill | Activate | Deactivate | Rebalance | Drain | TakeSavepoint | GetAnswers | GetBackup
 """The requests that can change something or show users' data. Each says `by` whom it is, for the audit log."""
 
 
@@ -220,4 +229,5 @@ class Failure(Record, frozen=True, tag="failure"):
 Response = Union[
     Done, Failure, HeartbeatReply, Piece, Topologies, TopologySummary, Statistics, Errors, Answers, History,
     ClusterSummary, Savepoint, Checkpoints, Logs, LoadChecked, Versions, DrainProgress, CopiedEarly, States,
+    TopologyBackup,
 ]

@@ -11,6 +11,7 @@ from kit.sinks import write_values
 from rainband import UsageError
 from rainband.checkpoints.storage import RemoteStateFiles
 from rainband.cluster.remote_bundles import RemoteBundles
+from rainband.cluster.savepoint_folder import SavepointFolder
 from rainband.errors import StoreError
 from rainband.sinks import FileSink
 from rainband.sources import FileSpout
@@ -61,3 +62,16 @@ def test_file_spout_conforms(s3):
     check_source(FileSpout("s3://results/in/*/*.jsonl", follow=True), [["4"], ["5"]])
     with pytest.raises(UsageError, match="no file matches"):
         FileSpout("s3://resutls/in/*.csv")
+
+
+def test_scheduled_savepoints_are_stored_in_a_bucket(s3, tmp_path):
+    folder, file = SavepointFolder("s3://results/savepoints", "shop"), tmp_path / "file"
+    assert folder.times() == []
+    for at in (1000.5, 2000.5):
+        file.write_text(str(at))
+        folder.put(file, at)
+    folder.delete(1000.5)
+    assert [folder.get(at, tmp_path / "spare").read_text() for at in folder.times()] == ["2000.5"]
+    with pytest.raises(StoreError, match="s3://typo/shop"):
+        SavepointFolder("s3://typo", "shop").put(file, 1.0)
+    assert not s3.exists("typo")

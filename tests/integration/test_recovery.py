@@ -3,14 +3,18 @@
 import contextlib
 import getpass
 import json
+import os
+import shutil
 import sqlite3
 from pathlib import Path
 
 import pytest
 
+from kit import zookeeper
 from kit.chaos import Arena, alive, wait
 from rainband import Client
 from rainband.cli.main import run
+from rainband.client.savepoints import read_savepoint
 from rainband.config.settings import Config
 from rainband.errors import NotAllowed
 from rainband.messaging.keys import KEY_FILE, cluster_keys
@@ -62,3 +66,56 @@ def test_the_key_is_changed_as_the_manual_says(tmp_path):
         assert rainband(arena, "deactivate", "totals") == 0
         assert orders(arena) == [(getpass.getuser(), "submit"), (getpass.getuser(), "deactivate")]
     assert credentials(Config({"nimbus.zookeeper.auth.file": str(new / "zookeeper.auth")})) == for_zookeeper
+
+
+@pytest.fixture(params=["sqlite", "zookeeper"] if os.environ.get("RAINBAND_LONG") else ["sqlite"])
+def new_store(request, tmp_path_factory):
+    if request.param == "sqlite":
+        yield "sqlite"
+        return
+    zookeeper.require()
+    with zookeeper.ensemble(tmp_path_factory.mktemp("zookeeper")) as ensemble:
+        yield ensemble.url("/restored")
+
+
+def test_a_cluster_that_has_lost_all_its_disks_is_restored(tmp_path, new_store, capsys):
+    backup, savepoints = tmp_path / "cluster.backup", tmp_path / "savepoints"
+    schedule = [f"-ctopology.savepoint.{one}" for one in (f"url={savepoints}", "interval.secs=1", "kept=2")]
+
+    def stored():
+        return sorted(savepoints.glob("totals/*.savepoint"))
+
+    def findings():
+        return [one.text for one in running.statistics().health.findings if one.kind == "no_savepoint"]
+
+    (tmp_path / "limit").write_text("0")
+    with Arena(tmp_path / "old", slots=2) as arena:
+        assert rainband(arena, "submit", CODE, *schedule, "--", tmp_path) == 0
+        running = arena.client.topology("totals")
+        read_up_to(tmp_path, 100)
+        assert rainband(arena, "backup", backup) == 0
+        read_up_to(tmp_path, 200)
+        before = stored()
+        wait(lambda: len(now := stored()) == 2 and not {*now} & {*before}, 90)
+        # The folder becomes unusable, so the rows from here on are in no savepoint.
+        savepoints.rename(tmp_path / "moved")
+        savepoints.symlink_to(backup)
+        assert "has failed" in wait(findings, 60)[0]
+        read_up_to(tmp_path, 300)
+    shutil.rmtree(tmp_path / "old")
+    savepoints.unlink()
+    (tmp_path / "moved").rename(savepoints)
+    (tmp_path / "read").unlink()
+    assert read_savepoint(stored()[-1]).parts
+    (savepoints / "totals" / "2999-01-01T00-00-00.000000Z.savepoint").write_text("damaged")
+
+    with Arena(tmp_path / "new", slots=2, keys=True, extra={"nimbus": {"nimbus.state": new_store}}) as arena:
+        assert rainband(arena, "backup", backup) != 0  # a timer must not replace it by an empty one
+        for _ in range(2):
+            assert rainband(arena, "restore", backup) == 0
+        read_up_to(tmp_path, 400)
+        assert (getpass.getuser(), "restore") in orders(arena)
+    assert (tmp_path / "read").read_text().split()[0] == "200"
+    printed = capsys.readouterr()
+    assert "totals is there already" in printed.out
+    assert "totals cannot use a scheduled savepoint" in printed.err

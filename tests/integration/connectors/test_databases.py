@@ -1,6 +1,8 @@
 """PostgresChanges and SqlSpout against PostgreSQL."""
 
+import os
 import sys
+from pathlib import Path
 from random import Random
 
 import psycopg
@@ -11,10 +13,12 @@ from servers.daemon import PASSWORD
 from servers.postgres import LogicalPostgres
 
 from kit import waiting
+from kit.chaos import Arena, wait
 from kit.connectors import check_failing, check_query, piped, read_bounded, reading, serving, survive, until
 from kit.notes import Note, notes
 from kit.sinks import writing
 from rainband import LocalCluster, TopologyBuilder, UsageError
+from rainband.cli.main import run
 from rainband.sinks import MqttSink, SqlSink
 from rainband.sources import FileSpout, PostgresChanges, SqlSpout
 from rainband.sources.postgres import catalog
@@ -321,6 +325,33 @@ def test_the_slot_follows_commits_only_and_an_older_position_is_refused(db):
         db.run(statement)
         with pytest.raises(UsageError, match=why), reading(spout, position):
             pass
+
+
+@pytest.mark.skipif(not os.environ.get("RAINBAND_LONG"), reason="starts a cluster; set RAINBAND_LONG=1")
+def test_a_restore_fails_until_it_starts_over_with_a_new_snapshot(db, tmp_path, capsys):
+    def rainband(command, *words):
+        assert run([command, "--nimbus", arena.address, *map(str, words)]) == 0
+
+    def wait_copied(*ids):
+        wait(lambda: db.run("SELECT id FROM copy ORDER BY id") == [(one,) for one in ids], 90)
+
+    db.add([(1, "a")])
+    with Arena(tmp_path / "cluster", slots=1) as arena:
+        rainband("submit", Path(__file__).parents[1] / "project" / "mirror.py", "--", db.url)
+        wait_copied(1)
+        rainband("backup", tmp_path / "backup")
+        saved = db.run("SELECT pg_current_wal_lsn() - '0/0'")[0][0]
+        db.add([(2, "b")])
+        wait(lambda: db.slot() > saved, 90)
+        rainband("kill", "mirror", "--yes", "-w", 0)
+        rainband("restore", tmp_path / "backup")
+        assert "`notes` of mirror needs a new snapshot" in capsys.readouterr().err
+        running = arena.client.topology("mirror")
+        wait(lambda: (health := running.statistics().health).verdict == "failing" and "are gone" in str(health), 90)
+        rainband("kill", "mirror", "--yes", "-w", 0)
+        db.run("TRUNCATE copy")
+        rainband("restore", tmp_path / "backup", "--start-over", "mirror")
+        wait_copied(1, 2)
 
 
 def test_mistakes(db):

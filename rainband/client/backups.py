@@ -1,0 +1,206 @@
+"""Backs up the topologies of a running cluster, and restores them on another one.
+
+A backup is a zip with one record for each topology, and the blobs that these name. A scheduled savepoint is a backup of
+one topology that is also a savepoint. A restore submits the topologies, so it does not matter where Nimbus stores them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+import tempfile
+import zipfile
+import zlib
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from rainband.client.blobs import Control, expect, is_uploaded
+from rainband.client.running import sleep
+from rainband.client.savepoints import RECORD, add_blobs, new_archive, take_savepoint, upload_blobs
+from rainband.clock import SystemClock
+from rainband.cluster.savepoint_folder import SavepointFolder
+from rainband.errors import RainbandError, Refused, SavepointOutdated, StoreError, TopologyNotFound, UsageError
+from rainband.records.backups import GetBackup, TopologyBackup
+from rainband.records.placement import TopologyStatus
+from rainband.records.requests import GetTopology, Restore, TakeSavepoint
+from rainband.records.statistics import TopologySummary
+from rainband.topology.plan import Plan
+
+TOPOLOGIES = "backup.msgpack"
+BUSY = (TopologyStatus.SAVING, TopologyStatus.REBALANCING, TopologyStatus.REPLACING)
+BUSY_S = 120.0
+BUSY_POLL_S = 0.5
+KEEP_BLOBS_S = 5.0
+CONSUMERS = ("RabbitSpout", "MqttSpout", "WebhookSpout", "SocketSpout", "WebSocketSpout")
+
+
+def with_savepoint(control: Control, name: str, token: str) -> TopologyBackup:
+    """The backup of a topology that has state and runs. Its spouts pause only until Nimbus has the savepoint."""
+    try:
+        savepoint = take_savepoint(control, name, token, None, sleep)
+        found = expect(control.call(GetBackup(name)), TopologyBackup)
+    finally:
+        with contextlib.suppress(RainbandError):
+            control.call(TakeSavepoint(name, token, done=True))
+    if savepoint.taken_from != found.topology_id:
+        raise SavepointOutdated(f"{name} was replaced during its savepoint", "Try again")
+    return replace(found, savepoint=savepoint, lacks_state=False)
+
+
+def blobs_of(topology: TopologyBackup) -> set[str]:
+    state = topology.savepoint.blobs if topology.savepoint is not None else ()
+    earlier = [digest for kept in topology.earlier for digest in kept.blobs]
+    return {Plan.decode(topology.plan).bundle, *state, *earlier} - {""}
+
+
+def download_blobs(archive: zipfile.ZipFile, topology: TopologyBackup, control: Control) -> None:
+    """Nimbus deletes the files of a savepoint that nobody asks for, so ask for all of them now and then."""
+    digests, clock = blobs_of(topology), SystemClock()
+    asked_at = clock.now()
+
+    def keep_blobs() -> None:
+        nonlocal asked_at
+        if clock.now() > asked_at + KEEP_BLOBS_S:
+            for digest in digests:
+                is_uploaded(control, digest)
+            asked_at = clock.now()
+
+    add_blobs(archive, digests, control, keep_blobs)
+
+
+def write_scheduled(path: Path, topology: TopologyBackup, control: Control) -> None:
+    """Write a savepoint that also has the code. It leaves out the earlier versions, each of which has a whole state."""
+    topology = replace(topology, earlier=())
+    with new_archive(path, "savepoint") as archive:
+        download_blobs(archive, topology, control)
+        archive.writestr(RECORD, msgspec.msgpack.encode(topology.savepoint))
+        archive.writestr(TOPOLOGIES, msgspec.msgpack.encode([topology]))
+
+
+def write_backup(path: Path, names: Sequence[str], control: Control, with_state: bool) -> dict[str, str]:
+    """Returns, for each topology in the backup, why it lacks the state that was asked for, or ''."""
+    topologies, problems = [], {}
+    with new_archive(path, "backup") as archive:
+        for name in names:
+            try:
+                found, problems[name] = _backup_of(control, name, with_state)
+            except TopologyNotFound:
+                continue
+            whole = [kept for kept in found.earlier if all(is_uploaded(control, digest) for digest in kept.blobs)]
+            topologies.append(replace(found, earlier=tuple(whole)))
+            download_blobs(archive, topologies[-1], control)
+        archive.writestr(TOPOLOGIES, msgspec.msgpack.encode(topologies))
+    return problems
+
+
+def _backup_of(control: Control, name: str, with_state: bool) -> tuple[TopologyBackup, str]:
+    for _ in range(int(BUSY_S / BUSY_POLL_S)):
+        summary = expect(control.call(GetTopology(name)), TopologySummary)
+        if summary.status not in BUSY:
+            break
+        sleep(BUSY_POLL_S)
+    problem = ""
+    if with_state and summary.assignment is not None and Plan.decode(summary.plan).has_state:
+        try:
+            return with_savepoint(control, name, secrets.token_hex(16)), ""
+        except Refused as error:
+            problem = error.message
+    found = expect(control.call(GetBackup(name)), TopologyBackup)
+    return found, (problem or f"{name} has only just started") if with_state and found.lacks_state else ""
+
+
+def read_backup(path: Path) -> tuple[list[TopologyBackup], bool]:
+    """The topologies in a file, and whether it is a scheduled savepoint. Raises UsageError or StoreError."""
+    try:
+        with zipfile.ZipFile(path) as archive:
+            is_savepoint = RECORD in archive.namelist()
+            if is_savepoint and TOPOLOGIES not in archive.namelist():
+                raise UsageError(f"the savepoint {path} has no code", "Use: rainband submit TOPOLOGY.py --from FILE")
+            return msgspec.msgpack.decode(archive.read(TOPOLOGIES), type=list[TopologyBackup]), is_savepoint
+    except OSError as error:
+        raise UsageError(f"cannot read {path}: {error.strerror or error}") from None
+    except (zipfile.BadZipFile, KeyError, zlib.error, msgspec.DecodeError) as error:
+        raise StoreError(f"{path} is not a backup, or it is damaged: {error}", "Use another backup") from None
+
+
+def cannot_go_back(plan: Plan) -> Iterator[str]:
+    """A warning for each spout whose source no longer has what the old cluster read after the savepoint."""
+    for spout in [one for one in plan.components.values() if one.kind == "spout"]:
+        kind, where = spout.type_name.rpartition(":")[2], f"`{spout.id}` of {plan.name}"
+        if kind == "PostgresChanges" or "slot" in spout.reads:
+            fix = f"kill {plan.name}, empty the tables that it fills, and restore it with --start-over {plan.name}"
+            yield f"{where} needs a new snapshot if the old cluster has read on since then. In that case, {fix}"
+        elif plan.has_state and (kind in CONSUMERS or not spout.seeks):
+            yield f"{where} cannot go back. What the old cluster has read since then is missing from the state"
+
+
+@dataclass(frozen=True)
+class Restorer:
+    """Restores topologies from the backup at `path`. `warn` is told what is unusable or missing.
+
+    With `newest`, a newer scheduled savepoint is preferred. It is looked for at `url`, or else at that of the topology.
+    """
+
+    control: Control
+    path: Path
+    warn: Callable[[str], None]
+    newest: bool = True
+    url: str = ""
+
+    def restore(self, topology: TopologyBackup, *, start_over: bool = False, active: bool = True) -> TopologyBackup:
+        """Submit the topology. Returns the record from which it continues."""
+        if start_over:
+            topology = replace(topology, savepoint=None, positions={}, lacks_state=False)
+        found = self._upload_newer(topology) if self.newest and not start_over else None
+        if found is None:
+            if topology.lacks_state:
+                what = f"the backup lacks the state of {topology.name}, and no scheduled savepoint was found"
+                raise Refused(what, "Name their folder with --savepoints, or begin without state with --start-over")
+            found = topology
+            self._upload(self.path, found)
+        earlier = [kept for kept in topology.earlier if kept.version.number < found.version]
+        upload_blobs(self.path, {digest for kept in earlier for digest in kept.blobs} - {""}, self.control)
+        request = Restore(
+            found.name, found.plan, active=active and found.active, token=secrets.token_hex(16),
+            start_from=found.savepoint and replace(found.savepoint, sent_by=()),  # those hosts are gone
+            version=found.version, earlier=tuple(earlier), positions=found.positions,
+        )  # fmt: skip
+        self.control.call(request)
+        for line in () if start_over else cannot_go_back(Plan.decode(found.plan)):
+            self.warn(line)
+        return found
+
+    def _upload(self, path: Path, topology: TopologyBackup) -> None:
+        if topology.savepoint is not None and not topology.savepoint.is_readable:
+            raise UsageError(f"{path} is from a later version of rainband", "Restore it with that version")
+        upload_blobs(path, blobs_of(replace(topology, earlier=())), self.control)
+
+    def _upload_newer(self, topology: TopologyBackup) -> TopologyBackup | None:
+        """Upload the newest scheduled savepoint that is whole, if the backup has no newer state."""
+        plan = Plan.decode(topology.plan)
+        url = self.url or str(plan.config.get("topology.savepoint.url") or "")
+        if not url or not plan.has_state:
+            return None
+        with self._passed_over(topology), tempfile.TemporaryDirectory() as directory:
+            folder = SavepointFolder(url, topology.name)
+            if not (times := folder.times()):
+                raise StoreError(f"there is none in {folder.url}")
+            for at in [at for at in reversed(times) if topology.lacks_state or at > topology.at]:
+                with self._passed_over(topology):
+                    path = folder.get(at, Path(directory, "downloaded.savepoint"))
+                    for found in read_backup(path)[0]:
+                        if found.name == topology.name:
+                            self._upload(path, found)
+                            return found
+        return None
+
+    @contextlib.contextmanager
+    def _passed_over(self, topology: TopologyBackup) -> Iterator[None]:
+        try:
+            yield
+        except (StoreError, UsageError) as error:
+            self.warn(f"{topology.name} cannot use a scheduled savepoint: {error.message}")

@@ -1,0 +1,98 @@
+"""The scheduled savepoints of one topology, in a folder or a bucket. Each file is named by its time."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from rainband.buckets import has_buckets, make_folders
+from rainband.errors import RainbandError, StoreError, without_passwords
+from rainband.extras import missing_extra
+
+NAME = "%Y-%m-%dT%H-%M-%S.%fZ.savepoint"
+PART = "upload.part"
+
+
+class SavepointFolder:
+    """The folder `topology` below `url`. A plain path needs no fsspec. All methods may wait, and raise StoreError."""
+
+    def __init__(self, url: str, topology: str) -> None:
+        self.url = f"{url.rstrip('/')}/{topology}"
+        self._files: Any = None
+        self._root = self.url
+        if "://" in url:
+            try:
+                from fsspec.core import url_to_fs
+            except ImportError:
+                raise missing_extra("topology.savepoint.url", "fsspec", "bundles") from None
+            with self._trouble("cannot use"):
+                self._files, self._root = url_to_fs(self.url)
+
+    def times(self) -> list[float]:
+        """The wall times of the savepoints, oldest first. Other files are ignored."""
+        paths: list[str] = []
+        with self._trouble("cannot list"), contextlib.suppress(FileNotFoundError):
+            if self._files is None:
+                paths = os.listdir(self._root)
+            else:
+                self._files.invalidate_cache()
+                paths = self._files.ls(self._root, detail=False)
+        found = []
+        for path in paths:
+            with contextlib.suppress(ValueError):
+                found.append(datetime.strptime(path.rpartition("/")[2], NAME).replace(tzinfo=UTC).timestamp())
+        return sorted(found)
+
+    def put(self, file: Path, at: float) -> None:
+        """Copy a savepoint there. It gets its name only when it is complete."""
+        part = f"{self._root}/{PART}"
+        with self._trouble("cannot write to"):
+            if self._files is None:
+                os.makedirs(self._root, exist_ok=True)
+                shutil.copyfile(file, part)
+                _sync(part)
+                os.replace(part, self._path(at))
+                _sync(self._root)
+            elif has_buckets(self._files):
+                self._files.put_file(str(file), self._path(at))
+            else:
+                make_folders(self._files, self._root)
+                self._files.put_file(str(file), part)
+                self._files.mv(part, self._path(at))
+
+    def get(self, at: float, spare: Path) -> Path:
+        """A local file with that savepoint. One from a bucket is downloaded to `spare`."""
+        if self._files is None:
+            return Path(self._path(at))
+        with self._trouble("cannot read from"):
+            self._files.get_file(self._path(at), str(spare))
+        return spare
+
+    def delete(self, at: float) -> None:
+        with self._trouble("cannot delete from"), contextlib.suppress(FileNotFoundError):
+            (os.unlink if self._files is None else self._files.rm_file)(self._path(at))
+
+    def _path(self, at: float) -> str:
+        return f"{self._root}/{datetime.fromtimestamp(at, UTC):{NAME}}"
+
+    @contextlib.contextmanager
+    def _trouble(self, what: str) -> Iterator[None]:
+        try:
+            yield
+        except RainbandError:
+            raise
+        except Exception as error:  # each driver raises its own errors
+            raise StoreError(without_passwords(f"{what} {self.url}: {type(error).__name__}: {error}")[:500]) from error
+
+
+def _sync(path: str) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

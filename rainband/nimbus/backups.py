@@ -1,0 +1,82 @@
+"""The part of Nimbus in backups and scheduled savepoints. Clients take and store both (`client/backups.py`). Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from rainband.config.settings import Config
+from rainband.errors import TopologyNotFound
+from rainband.metrics.diagnosis import sentence
+from rainband.metrics.proofs import degraded
+from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.lifecycle import Phase
+from rainband.nimbus.topologies import KnownTopologies, KnownTopology
+from rainband.records.backups import SCHEDULED, GetBackup, ScheduleReport, TopologyBackup
+from rainband.records.deploys import CopyEarly
+from rainband.records.health import Finding
+from rainband.records.placement import TopologyStatus
+from rainband.records.requests import Activate, Deactivate, Done, Rebalance, Request, Response, TakeSavepoint
+from rainband.topology.plan import Plan
+
+GRACE_S = 60.0
+
+
+def is_scheduled(plan: Plan) -> bool:
+    """Whether savepoints of it are taken on a schedule."""
+    return bool(plan.config.get("topology.savepoint.url")) and plan.has_state
+
+
+class Backups:
+    """`has_schedule` is False in a cluster of one process, where nobody takes scheduled savepoints."""
+
+    def __init__(self, topologies: KnownTopologies, has_schedule: bool, now: float) -> None:
+        self._topologies = topologies
+        self._has_schedule = has_schedule
+        self._began = now
+        self._reports: dict[str, ScheduleReport] = {}  # by name, so that they last through deploys
+
+    def handlers(self) -> dict[type, Callable[..., Response]]:
+        return {GetBackup: self._backup, ScheduleReport: self._hear}
+
+    def _backup(self, request: GetBackup, now: float, wall: float) -> Response:
+        known = self._topologies.find(request.name)
+        entry, row = known.entry, known.entry.row
+        if entry.phase is Phase.KILLING:
+            raise TopologyNotFound(f"{entry.name} is being killed")
+        lacks_state = entry.plan.has_state and entry.assignment is not None
+        positions = {} if entry.plan.has_state else known.positions
+        start = None if lacks_state or positions else row.start
+        is_active = row.resume is TopologyStatus.ACTIVE
+        return TopologyBackup(
+            row.name, row.topology_id, wall, entry.plan.encode(), is_active, row.version, row.earlier, positions, start,
+            lacks_state,
+        )  # fmt: skip
+
+    def _hear(self, report: ScheduleReport, now: float, wall: float) -> Response:
+        names = {entry.name for entry in self._topologies.entries.values()}
+        self._reports = {name: one for name, one in {**self._reports, report.name: report}.items() if name in names}
+        return Done()
+
+    def findings(self, entry: TopologyEntry, now: float, wall: float) -> list[Finding]:
+        """What is wrong with the scheduled savepoints of a topology."""
+        if not self._has_schedule or not is_scheduled(entry.plan):
+            return []
+        report = self._reports.get(entry.name)
+        if report is not None and report.problem:
+            text = sentence(f"The last scheduled savepoint has failed: {report.problem}")
+            return [degraded("no_savepoint", text, "Remove the cause. It is tried again within five minutes.")]
+        submitted_at = min([entry.row.submitted_at, *[kept.version.started_at for kept in entry.row.earlier]])
+        age_s = min(wall - submitted_at, now - self._began if report is None else wall - report.saved_at)
+        if age_s <= 2 * Config(entry.plan.config)["topology.savepoint.interval.secs"] + GRACE_S:
+            return []
+        text = f"A scheduled savepoint is overdue: none was stored for {age_s / 60:,.0f} minutes."
+        return [degraded("no_savepoint", text, "All workers must run, and Nimbus must reach topology.savepoint.url.")]
+
+    def in_the_way_of(self, request: Request) -> KnownTopology | None:
+        """The topology whose scheduled savepoint would make Nimbus refuse a user's order."""
+        if not isinstance(request, Activate | Deactivate | Rebalance | CopyEarly | TakeSavepoint):
+            return None
+        if isinstance(request, TakeSavepoint) and (request.done or request.token.startswith(SCHEDULED)):
+            return None
+        known = self._topologies.find(request.name)
+        return known if known.entry.phase is Phase.SAVING and known.entry.row.saving.startswith(SCHEDULED) else None

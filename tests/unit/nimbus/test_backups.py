@@ -1,0 +1,122 @@
+"""Backups and scheduled savepoints, against the core of Nimbus."""
+
+import hashlib
+
+import msgspec
+import pytest
+
+from kit.clusters import WALL, beat, heartbeat, word_count
+from rainband import State, StatefulBolt, TopologyBuilder
+from rainband.client.backups import Restorer, read_backup, write_backup
+from rainband.client.blobs import upload
+from rainband.cluster.blobs import MemoryBlobs
+from rainband.cluster.memory_store import MemoryStore
+from rainband.cluster.savepoint_folder import SavepointFolder
+from rainband.errors import InvalidTopology, Refused, SavepointOutdated
+from rainband.messaging.rpc import error_of
+from rainband.nimbus.core import NimbusCore
+from rainband.records.backups import SCHEDULED, ScheduleReport
+from rainband.records.deploys import GetVersions
+from rainband.records.requests import Deactivate, Failure, GetStatistics, GetTopology, Submit, TakeSavepoint
+from rainband.sources import IterableSpout
+
+
+class Nimbus:
+    def __init__(self):
+        self.core, self.now = NimbusCore(MemoryStore(), MemoryBlobs(), {}, 0.0), 0.0
+        self.call(heartbeat())
+
+    def call(self, request):
+        answer = self.core.handle(request, self.now, WALL + self.now)
+        if isinstance(answer, Failure):
+            raise error_of(answer)
+        return answer
+
+    def submit(self, plan, code=b"code", **more):
+        upload(self, digest := hashlib.sha256(code).hexdigest(), code, None)
+        return self.call(Submit(plan.name, msgspec.structs.replace(plan, bundle=digest).encode(), **more)).topology_id
+
+
+class Count(StatefulBolt):
+    times = State(0)
+
+    def execute(self, tup):
+        self.times += 1
+
+
+def counting(url):
+    builder = TopologyBuilder("wc", config={"topology.savepoint.url": url, "topology.savepoint.interval.secs": 600})
+    builder.set_spout("words", IterableSpout(["rain"], outputs=["word"]))
+    builder.set_bolt("count", Count()).fields_grouping("words", ["word"])
+    return builder.create_topology().plan
+
+
+def test_a_topology_without_state_keeps_its_positions_versions_and_status(tmp_path):
+    old, new, path = Nimbus(), Nimbus(), tmp_path / "backup"
+    old.submit(word_count())
+    topology_id = old.submit(word_count(), b"new code", replace=True, wait_s=0.0, active=False)
+    old.call(heartbeat("a", beat(topology_id, positions={5: b"\x07"})))
+    assert write_backup(path, ["wc", "gone"], old, True) == {"wc": ""}
+    Restorer(new, path, pytest.fail).restore(read_backup(path)[0][0])
+    summary, versions = new.call(GetTopology("wc")), new.call(GetVersions("wc"))
+    assert (summary.status, summary.assignment.positions) == ("INACTIVE", {5: b"\x07"})
+    assert (versions.running.number, versions.earlier) == (2, old.call(GetVersions("wc")).earlier)
+    new.call(Submit("wc", versions.earlier[0].plan, replace=True, rollback_to=1))  # its code is there
+
+
+def test_a_topology_whose_state_is_nowhere_starts_only_on_request(tmp_path):
+    old, new, path, warnings = Nimbus(), Nimbus(), tmp_path / "backup", []
+    old.submit(counting(str(tmp_path)))
+    write_backup(path, ["wc"], old, False)
+    restorer, topology = Restorer(new, path, warnings.append), read_backup(path)[0][0]
+    with pytest.raises(Refused, match="lacks the state of wc"):
+        restorer.restore(topology)
+    assert warnings == [f"wc cannot use a scheduled savepoint: there is none in {tmp_path}/wc"]
+    restorer.restore(topology, start_over=True)
+    assert new.call(GetTopology("wc")).status == "ACTIVE"
+
+
+def test_health_shows_a_savepoint_that_is_overdue_or_has_failed():
+    def finding():
+        return "".join(one.text for one in nimbus.call(GetStatistics("wc")).health.findings if "savepoint" in one.kind)
+
+    nimbus = Nimbus()
+    with pytest.raises(InvalidTopology, match="absolute path"):
+        nimbus.submit(counting("backups"))
+    nimbus.submit(counting("/backups"))
+    assert not finding()
+    nimbus.now = 1300.0
+    assert "overdue" in finding()
+    nimbus.call(ScheduleReport("wc", WALL + 1200))
+    assert not finding()
+    nimbus.call(ScheduleReport("wc", WALL + 1200, "the disk is full"))
+    assert "the disk is full" in finding()
+
+
+def test_only_a_scheduled_savepoint_gives_way_to_an_order():
+    nimbus = Nimbus()
+    nimbus.submit(counting("/backups"))
+    nimbus.call(scheduled := TakeSavepoint("wc", SCHEDULED + "1"))
+    nimbus.call(Deactivate("wc"))
+    with pytest.raises(SavepointOutdated):
+        nimbus.call(scheduled)
+    nimbus.call(TakeSavepoint("wc", SCHEDULED + "2"))
+    nimbus.call(TakeSavepoint("wc", "of a user"))
+    for request in (Deactivate("wc"), TakeSavepoint("wc", SCHEDULED + "2")):
+        with pytest.raises(Refused, match="is being saved"):
+            nimbus.call(request)
+
+
+@pytest.mark.parametrize("scheme", ["", "file://"])
+def test_a_folder_lists_only_its_savepoints(tmp_path, scheme):
+    if scheme:
+        pytest.importorskip("fsspec")
+    folder, file = SavepointFolder(f"{scheme}{tmp_path}/new/", "wc"), tmp_path / "file"
+    file.write_text("state")
+    assert folder.times() == []
+    folder.put(file, WALL + 0.1234567)
+    folder.put(file, WALL)
+    (tmp_path / "new" / "wc" / "by hand.savepoint").touch()
+    folder.delete(folder.times()[0])
+    assert [folder.get(at, tmp_path / "spare").read_text() for at in folder.times()] == ["state"]
+    assert folder.times() == [pytest.approx(WALL + 0.1234567, abs=1e-5)]
