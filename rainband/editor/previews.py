@@ -161,12 +161,13 @@ class Trial:
 
     def _as_deployed(self) -> Iterator[Progress]:
         """Samples end, and so allow queries that an endless stream does not. Plan each end of the flow for that too."""
-        for step in self.flow.steps.values() if self.has_endless else ():
+        for step in self.flow.steps.values() if self.has_endless or self.script.is_transactional else ():
             is_end = step.is_sink or all(map(self._is_stuck, step.readers))
             if is_end and step.inputs and not self._is_stuck(step):
                 yield step.name, None
                 try:
-                    self.memory.recall(key_of("endless", self.keys[step]), partial(self._plan_endless, step))
+                    key = key_of("endless", self.keys[step], self.script.is_transactional)
+                    self.memory.recall(key, partial(self._plan_endless, step))
                 except Exception as error:
                     problem = self._error(error, step.statements[-1], upstream([step]))
                     blamed = self._step_at(problem.line, problem.column) or step
@@ -187,6 +188,8 @@ class Trial:
                     script.views[statement.name.value.lower()] = view
             elif statement.step in needed:
                 script.execute(self._parsed(statement))
+        if script.is_transactional and script.sources and script.outputs:
+            script.check_consistency([self._parsed(one) for one in self.flow.statements if one.step in needed])
 
     def _parsed(self, statement: Statement) -> Node:
         """With its lines and columns in the whole text."""

@@ -24,7 +24,8 @@ class TransactionAssembly(Assembly):
         self.sinks: dict[str, SqlSink] = {}
         tables = {stream: table for table, stream in self.table_streams.items()}
         names = ", ".join([table.name for table in tables.values()])
-        self._describe(SPOUT, f"reads {names} through one slot, and pauses at commits", "state: its position")
+        reads = f"reads {names} through one slot, and pauses at commits for consistency = 'transaction'"
+        self._describe(SPOUT, reads, "state: its position")
         config = {
             "topology.max.spout.pending": max(self.parallelism, PENDING_ENDLESS),
             "topology.spout.wait.ms": min(map(poll_ms, tables.values())),

@@ -9,6 +9,7 @@ A join with a ticking clock would allow any expression, but would read all rows 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
@@ -105,6 +106,8 @@ def _plainly(value: Node) -> Node:
     def plain(part: Node) -> Node:
         if isinstance(part, exp.Select) and [one.arg_key for one in part.iter_expressions()] == ["expressions"]:
             return _plainly(part.expressions[0].unalias())  # as in (SELECT now())
+        if function_name(part) == "date_add" and has_now(part):
+            return exp.paren(exp.paren(_plainly(part.expressions[0])) + exp.paren(_plainly(part.expressions[1])))
         if not is_now(part):
             return part
         if function_name(part) == "ago":
@@ -174,11 +177,20 @@ class Solver:
             return self._without_term(value, inner, limit)
         if isinstance(value, exp.Mul) and (factor := _other(value, inner)).is_number:
             return [f"({limit} / {text(factor)})"]
+        if isinstance(value, exp.Div) and value.right.is_number:
+            return [f"({limit} * {text(value.right)})"]
+        if isinstance(value, exp.Neg) or function_name(value) == "abs":
+            return [limit, f"(-{limit})"]
         if isinstance(value, exp.Cast):
             return _before_cast(self.rows.type_of(inner), kind, limit)
         if isinstance(value, exp.AtTimeZone):
             return [limit] if value.args["zone"].name.upper() == "UTC" else []
         name = value.name.lower() if isinstance(value, exp.Extract) else function_name(value)
+        if name in ("date_part", "datepart") and value.expressions[0].is_string:
+            name = value.expressions[0].name.lower()
+        if name == "time_bucket" and value.expressions[1:] == [inner]:
+            width = f"({text(value.expressions[0])})"
+            return [f"time_bucket({width}, {limit}) + {step} * {width}" for step in (0, 1)]
         if name in EPOCH_MICROS and not is_number(own := self.rows.type_of(inner)):
             make, unit = "to_microseconds" if own == "INTERVAL" else "make_timestamp", EPOCH_MICROS[name]
             steps = (-1, 0, 1) if name == "epoch" else (0, unit)  # the one is rounded, and the others are cut off
@@ -213,6 +225,8 @@ def _before_cast(before: str, after: str, limit: str) -> list[str]:
         return [limit, f"{limit} + 1"]
     if after in ("TIMESTAMP", "TIMESTAMP WITH TIME ZONE", "DOUBLE"):
         return [limit]
+    if decimal := re.fullmatch(r"DECIMAL\(\d+,(\d+)\)", after):
+        return [f"{limit} + {step}e-{decimal[1]}" for step in (-0.5, 0.5)]
     return [f"{limit} + {step}" for step in (-0.5, 0, 0.5, 1)] if after in ("BIGINT", "INTEGER") else []
 
 

@@ -66,9 +66,14 @@ def _fault_of_source(table: Table, earlier: Sequence[Table]) -> UsageError | Non
             return UsageError(f"is in another database than {other.name}", fix)
         if name := _differs(table, other, SHARED):
             return UsageError(f"has another {name} than {other.name}, but both share one slot", "Give both the same")
-        if set(table.spout.reads_from()["table"]) & set(other.spout.reads_from()["table"]):
+        if _names_in_database(table) & _names_in_database(other):
             return UsageError(f"is the same table as {other.name}", "Declare it once, and make a VIEW of it")
     return None
+
+
+def _names_in_database(table: Table) -> set[str]:
+    """A table whose rows were pasted into the editor has no spout, and so no names."""
+    return set() if table.spout is None else set(table.spout.reads_from()["table"])
 
 
 def _fault_of_sink(table: Table, first: Table) -> UsageError | None:

@@ -16,9 +16,10 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
+from rainband.sql.planning.aging import comparisons_in
 from rainband.sql.planning.binder import Binder, aggregates_in
 from rainband.sql.planning.clauses import GROUPING_SETS, QUERIES, move_to_where, own_parts
-from rainband.sql.planning.ordering import limit_counts
+from rainband.sql.planning.ordering import limit_counts, only_skips, skipped_by
 from rainband.sql.planning.outer import Correlated
 from rainband.sql.planning.variables import hide_variables
 from rainband.sql.syntax import (
@@ -112,7 +113,7 @@ class Decorrelation:
                 raise NeedsAllRows(at(collation, problem), "Use lower() or strip_accents()")
         if isinstance(query, exp.Select) and query.args.get("from_") and (drops_empty or not is_one_group(query)):
             select, ties = self._without_ties(query)
-            if not self._uses_outer(select) and not any(tie.find(*QUERIES) for tie in ties):
+            if not self._uses_outer(select) and all(map(self._can_join_by, ties)):
                 if tied := self._by_conditions(select, ties) if is_row_by_row(select) else self._by_keys(select, ties):
                     return tied
         names = sorted(columns_in(query) & self.outer)
@@ -122,6 +123,11 @@ class Decorrelation:
 
     def _uses_outer(self, node: Node) -> bool:
         return not self.outer.isdisjoint(columns_in(node))
+
+    def _can_join_by(self, tie: Node) -> bool:
+        """Pairs of rows can age out only after an inner join, which the one with the domain is."""
+        tests = [test for test in comparisons_in([tie]) if self._uses_outer(test)]
+        return not tie.find(*QUERIES) and columns_in(*tests) <= self.outer
 
     def _key(self, place: int) -> str:
         return f"__inner{place}_{self.number}"
@@ -219,7 +225,7 @@ class Decorrelation:
     def _top(self, select: exp.Select, keys: Sequence[str]) -> exp.Select:
         """ORDER BY ... LIMIT for each value of the keys."""
         limit, offset = select.args.pop("limit", None), select.args.pop("offset", None)
-        if (counts := limit_counts(limit, offset)) is None:
+        if (counts := limit_counts(limit, offset)) is None and not only_skips(limit, offset):
             problem = "this subquery over an endless stream has no LIMIT that is a plain number"
             raise NeedsAllRows(at(limit or offset, problem), "Write ORDER BY ... LIMIT 3, for example")
         names = list(self.binder.columns(text(select)))
@@ -229,7 +235,8 @@ class Decorrelation:
         rank = exp.Window(this=exp.Anonymous(this="row_number"), partition_by=list(map(column, keys)), over="OVER")
         rank.set("order", exp.Order(expressions=order) if order else None)
         top = exp.select(*map(column, names)).from_(exp.Subquery(this=select), copy=False)
-        return top.qualify(rank <= sum(counts), *[rank > counts[1]] * bool(counts[1]), copy=False)
+        top = top.qualify(rank <= sum(counts), copy=False) if counts else top
+        return top.qualify(rank > skipped_by(offset), copy=False) if offset else top
 
     def _order(self, select: exp.Select, names: list[str]) -> list[Node]:
         """Its ORDER BY, as columns of its result. Those that it lacks are added."""

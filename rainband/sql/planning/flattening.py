@@ -8,6 +8,7 @@ from itertools import count
 import duckdb
 from sqlglot import exp
 
+from rainband.sql.planning.arrays import array_as_value
 from rainband.sql.planning.catalog import Catalog
 from rainband.sql.planning.clauses import QUERIES, move_to_where, name_positions_in_sets, own_parts
 from rainband.sql.planning.outer import correlated
@@ -25,9 +26,13 @@ class Flattening:
     def flatten(self, select: exp.Select, subqueries: Subqueries) -> None:
         """Changes `select`, and leaves in `subqueries` what is to be joined later. Raises NeedsAllRows."""
         ends = self.catalog.ends(select)
+        for query in self._subqueries_of(select):
+            if not ends and self._is_joined(query):
+                array_as_value(query)
         if select.args.get("from_"):
             if not ends:
                 move_to_where(select, lambda condition: any(map(self._is_joined, condition.find_all(*QUERIES))))
+                self._as_lateral(select)
                 limit_ranks(select, self.binder)
             self._replace_correlated(select, subqueries, ends)
             if not ends:
@@ -42,6 +47,18 @@ class Flattening:
                 subqueries.replace(query)
         if subqueries.values and not select.args.get("from_"):
             select.from_("(SELECT 1) AS __one", copy=False)
+
+    def _as_lateral(self, select: exp.Select) -> None:
+        """A subquery in the ON of a left join decides which rows are partners. So ON becomes their WHERE."""
+        for join in select.args.get("joins") or ():
+            on, item = join.args.get("on"), join.this
+            is_plain = isinstance(item, exp.Table | exp.Subquery) and (item.alias or isinstance(item.this, QUERIES))
+            is_left = join.side == "LEFT" and not join.method and join.kind in ("", "OUTER")
+            if is_left and is_plain and on and any(map(self._is_joined, on.find_all(*QUERIES))):
+                partners = exp.select("*").from_(item.copy()).where(on.copy())
+                alias = exp.TableAlias(this=item.args["alias"].this.copy()) if item.alias else None
+                join.set("this", exp.Subquery(this=partners, alias=alias))
+                join.set("on", exp.true())
 
     def _open_brackets(self, select: exp.Select) -> None:
         """A join in brackets becomes a subquery, which also has the columns of each table that `select` names."""

@@ -12,7 +12,7 @@ from rainband.sql.plan import DUE, TIME, Holding, Side
 from rainband.sql.planning.arguments import Arguments
 from rainband.sql.planning.binder import aggregates_in
 from rainband.sql.planning.clauses import Clauses
-from rainband.sql.planning.ranking import BY_POSITION, RANKS, highest, order_of, over_all_rows, top_rows
+from rainband.sql.planning.ranking import BY_POSITION, RANKS, highest, order_of, over_all_rows
 from rainband.sql.planning.relations import Relation, Schedule, compacting, released, staged
 from rainband.sql.planning.times import after_waiting
 from rainband.sql.planning.waiting import looks_back, over_earlier_rows
@@ -106,8 +106,10 @@ def only_sorts(query: Node) -> bool:
 def drop_sorting(query: Node) -> None:
     """Take out the ORDER BY of an endless query that `only_sorts`. Raises QueryRefused if another one relies on it."""
     for outer in _readers_of(query):
-        if outer.args.get("limit") and not outer.args.get("order"):
-            problem = "a LIMIT would depend on this ORDER BY, but an endless stream cannot be sorted"
+        is_limited = outer.args.get("limit")
+        if (is_limited or isinstance(outer.parent, exp.Array)) and not outer.args.get("order"):
+            what = "a LIMIT" if is_limited else "an ARRAY"
+            problem = f"{what} would depend on this ORDER BY, but an endless stream cannot be sorted"
             raise QueryRefused(at(query.args["order"], problem), "Write both in the same SELECT")
         values = [part for part in outer.iter_expressions() if part.arg_key not in ("from_", "joins")]
         if reader := next(filter(_reads_order, _calls_in(values)), None):
@@ -143,12 +145,14 @@ def _reads_order(call: Node) -> bool:
 def in_order(rows: Relation, order: list[Node], query: Node) -> Relation:
     """The rows sorted by `order`, within the LIMIT and OFFSET of `query`."""
     limit, offset = query.args.get("limit"), query.args.get("offset")
-    if order and not rows.ends and (counts := limit_counts(limit, offset)):
+    counts = limit_counts(limit, offset)
+    if order and not rows.ends and (counts or only_skips(limit, offset)):
         rows.now.check_not_compared()
         ordered = exp.Order(expressions=[one.copy() for one in order])
         call = exp.Window(this=exp.Anonymous(this="row_number"), order=ordered, over="OVER")
-        ranked = top_rows(rows, [], "__rank", call, sum(counts))
-        return ranked.where([exp.GT(this=column("__rank"), expression=exp.convert(counts[1]))]).keep(rows.columns)
+        ranked = over_all_rows(rows, [], {"__rank": call}, sum(counts) if counts else None)
+        skipped = exp.convert(skipped_by(offset))
+        return ranked.where([exp.GT(this=column("__rank"), expression=skipped)]).keep(rows.columns)
     check_unordered(query, rows)
     parts = [exp.Order(expressions=order) if order else None, limit, offset]
     clauses = " ".join([text(part) for part in parts if part is not None])
@@ -169,3 +173,12 @@ def limit_counts(limit: Node | None, offset: Node | None) -> tuple[int, int] | N
     count = limit.expression or limit.args.get("count") or exp.convert(1)  # FETCH FIRST ROW ONLY
     skipped = offset.expression if offset else exp.convert(0)
     return (int(count.to_py()), int(skipped.to_py())) if count.is_int and skipped.is_int else None
+
+
+def only_skips(limit: Node | None, offset: Node | None) -> bool:
+    """Whether there is an OFFSET with a plain number, and no LIMIT."""
+    return limit is None and offset is not None and bool(offset.expression.is_int)
+
+
+def skipped_by(offset: Node | None) -> int:
+    return int(offset.expression.to_py()) if offset else 0

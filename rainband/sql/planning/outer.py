@@ -10,7 +10,7 @@ import duckdb
 from sqlglot import exp
 
 from rainband.sql.planning.binder import Binder, is_aggregate
-from rainband.sql.syntax import NeedsAllRows, Node, at, column, columns_in, label, quote, spelling, text
+from rainband.sql.syntax import NeedsAllRows, Node, at, column, columns_in, quote, spelling, text
 
 
 @dataclass(frozen=True)
@@ -46,35 +46,41 @@ def correlated(query: Node, sources: Sequence[Node], aliases: Sequence[str], bin
             source.parent.set("joins", [*joins, *(source.parent.args.get("joins") or ())])
     while True:
         around = f"SELECT __rows.* FROM (SELECT {', '.join(nulls)}), LATERAL"
-        found = binder.unknown_column(around, query, "AS __rows")
+        found = _aggregate_of(outer, query) or binder.unknown_column(around, query, "AS __rows")
         if found is None:
             break
-        kind = _type_of(found, sources, aliases, binder) if isinstance(found, exp.Column) else None
+        value = Correlated(query, 0, outer, number).with_values(found)
+        kind = _type_of(value, sources, aliases, binder) if found is not query else None
         if kind is None:
             problem = "this subquery uses the query around it in a way that needs finite input"
-            raise NeedsAllRows(at(found, problem), "Name each outer column with its table, as in orders.id")
-        name = next((name for name, known in outer.items() if known == found), f"__outer{len(outer)}_{number}")
+            raise NeedsAllRows(at(value, problem), "Name each outer column with its table, as in orders.id")
+        name = next((name for name, known in outer.items() if known == value), f"__outer{len(outer)}_{number}")
         if name not in outer:
-            outer[name] = found.copy()
+            outer[name] = value
             nulls.append(f"NULL{kind} AS {quote(name)}")
         is_selected = found.arg_key == "expressions" and isinstance(found.parent, exp.Select)
         found.replace(column(name).as_(found.name, quoted=True) if is_selected else column(name))
-        _check_aggregates(query, outer)
-    return Correlated(query, len(binder.columns(f"{around} ({text(query)}) AS __rows")), outer, number)
+    used = {name: value for name, value in outer.items() if name in columns_in(query)}
+    return Correlated(query, len(binder.columns(f"{around} ({text(query)}) AS __rows")), used, number)
 
 
-def _type_of(value: exp.Column, sources: Sequence[Node], aliases: Sequence[str], binder: Binder) -> str | None:
+def _type_of(value: Node, sources: Sequence[Node], aliases: Sequence[str], binder: Binder) -> str | None:
     """A cast to it, which is "" for an alias. None if the value is not known there."""
     with suppress(duckdb.Error):
         (kind,) = binder.columns(f"SELECT {text(value)} {' '.join(map(text, sources))}").values()
         return f"::{kind}"
-    return "" if not value.table and spelling(value.name, aliases) else None
+    return "" if isinstance(value, exp.Column) and not value.table and spelling(value.name, aliases) else None
 
 
-def _check_aggregates(query: Node, outer: Mapping[str, Node]) -> None:
-    """An aggregate of outer columns alone belongs to the outer query."""
+def _aggregate_of(outer: Mapping[str, Node], query: Node) -> Node | None:
+    """An aggregate of outer columns alone belongs to the outer query, so it is an outer value itself.
+
+    That does not hold for one that a rewrite has made. Raises NeedsAllRows for those.
+    """
     for call in filter(is_aggregate, query.walk()):
         if set() < (used := columns_in(call)) <= outer.keys():
-            value = outer[min(used)]
-            problem = f"an aggregate of the outer column {label(value)} cannot be in a subquery over an endless stream"
-            raise NeedsAllRows(at(value, problem), "Compute the aggregate in a view, and use its column")
+            if any(name.startswith("__") for one in used for name in columns_in(outer[one])):
+                problem = "this subquery over an endless stream cannot give outer columns alone"
+                raise NeedsAllRows(at(query, problem), "Use them beside it, as in CASE WHEN EXISTS (...) THEN ... END")
+            return call
+    return None

@@ -90,7 +90,7 @@ class Planner:
         """
         query = query.copy()
         for part in list(query.find_all(*QUERIES, exp.Subquery)):
-            if only_sorts(part) and not self.catalog.ends(part):
+            if only_sorts(part) and not isinstance(part.parent, exp.Array) and not self.catalog.ends(part):
                 drop_sorting(part)
         self.has_groups = bool(query.find(exp.Group, exp.Window, exp.Distinct, exp.Join))
         with suppress(NeedsClock):
@@ -134,7 +134,7 @@ class Planner:
                 raise NeedsAllRows(at(node, problem), "Compute its expressions in a subquery first") from None
         if any(node.args.get(clause) for clause in ("order", "limit", "offset")):
             clauses = {clause: node.args.pop(clause, None) for clause in ("order", "limit", "offset")}
-            if clauses["order"] and clauses["limit"] and not self.catalog.ends(node):
+            if clauses["order"] and (clauses["limit"] or clauses["offset"]) and not self.catalog.ends(node):
                 return self.plan(exp.Select(expressions=[exp.Star()], **clauses).from_(exp.Subquery(this=node)))
             check_unordered(exp.Select(**clauses), self._final(node))
             raise NeedsAllRows(at(node, "this query sorts all rows"))

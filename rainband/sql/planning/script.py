@@ -186,9 +186,13 @@ class Script:
                 raise without_connector(inner.table, inner.create)
         if not self.outputs:
             raise QueryRefused(at(None, "there is nothing to run"), "Add a SELECT, or INSERT INTO table SELECT ...")
+        self.check_consistency(statements)
+        return self
+
+    def check_consistency(self, statements: Sequence[Node]) -> None:
+        """After these statements were read. Raises QueryRefused."""
         if self.is_transactional:
             check_consistency(statements, list(self.sources.values()), [output.table for output in self.outputs])
-        return self
 
     def _statement(self, statement: Node) -> None:
         if isinstance(statement, exp.Create) and statement.kind in ("TABLE", "VIEW"):

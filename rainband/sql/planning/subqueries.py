@@ -51,14 +51,20 @@ class Use(NamedTuple):
         if isinstance(test, exp.Any | exp.All) and (whole := test.parent) and type(whole) in OPPOSITES:
             is_all = isinstance(test, exp.All)
             return cls(whole, OPPOSITES[type(whole)] if is_all else type(whole), is_all)
-        if isinstance(test, exp.Any | exp.All) or (isinstance(test, exp.Array) and outer is query):
-            fix = "Write EXISTS (SELECT ... WHERE ...), or for a list (SELECT list(x ORDER BY y) FROM ...)"
+        if isinstance(test, exp.Any | exp.All):
+            fix = "Write EXISTS (SELECT ... WHERE ...)"
             raise NeedsAllRows(at(query, "this form of subquery needs finite input"), fix)
         return cls(outer)
 
     @property
     def is_test(self) -> bool:
         return self.compare is not None or isinstance(self.node, exp.Exists)
+
+    def as_needed(self, query: Node) -> Node:
+        """For EXISTS, without a LIMIT that cannot make it empty."""
+        if not isinstance(self.node, exp.Exists) or not _has_harmless_limit(query):
+            return query
+        return exp.Select(**{**query.copy().args, "limit": None, "order": None})
 
     def compared(self, value: Node, other: Node) -> Node:
         assert self.compare
@@ -90,7 +96,8 @@ class Subqueries:
 
     def replace(self, query: Node) -> None:
         """Raises NeedsAllRows for a form that no join stands for."""
-        use, rows = Use.of(query), _named(query)
+        use = Use.of(query)  # a top n stays, because running topologies have its state
+        rows = _named(query if query.args.get("order") else use.as_needed(query))
         if use.compare and len(self.binder.columns(text(query))) > 1:
             problem = "several columns of an endless stream cannot be compared here"
             raise NeedsAllRows(at(query, problem), "Write WHERE (a, b) [NOT] IN (SELECT ...), with no OR around it")
@@ -175,9 +182,8 @@ class Subqueries:
         """Its subquery with the outer values as they are now, its use, and any value that it is compared with."""
         name, *values = call.expressions
         found, use = self.correlated[name.name]
-        found = replace(found, outer=dict(zip(found.outer, values, strict=False)))
-        if use.is_test and not use.compare and _has_harmless_limit(found.query):
-            found = replace(found, query=exp.Select(**{**found.query.copy().args, "limit": None, "order": None}))
+        outer = dict(zip(found.outer, values, strict=False))
+        found = replace(found, query=use.as_needed(found.query), outer=outer)
         return found, use, values[len(found.outer) :]
 
     def _with_correlated(self, rows: Relation, name: str, call: Node, needed: set[str]) -> Relation:

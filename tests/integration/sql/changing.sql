@@ -44,3 +44,7 @@ SELECT a.id, x.* FROM a LEFT JOIN LATERAL (FROM b WHERE b.k = a.k AND b.v >= a.v
 SELECT k, (SELECT max(v) FROM d WHERE d.k = a.k) FROM a GROUP BY k HAVING count(*) >= (SELECT count(*) FROM b WHERE b.k = a.k);
 SELECT id FROM a WHERE EXISTS (
 SELECT 1 FROM b WHERE b.k = a.k AND NOT EXISTS (FROM s WHERE s.v = a.v AND s.k = b.k) UNION SELECT max(v) FROM s WHERE id = a.v HAVING count(*) = 0);
+SELECT id, ARRAY(SELECT v FROM b WHERE b.k = a.k ORDER BY id DESC), ARRAY(SELECT DISTINCT k FROM b ORDER BY k) FROM a;
+SELECT a.id, b.id FROM a LEFT JOIN b ON a.k = b.k AND b.v = (SELECT max(v) FROM b x WHERE x.k = a.k);
+SELECT k FROM a GROUP BY k HAVING EXISTS (FROM b WHERE b.k = a.k AND b.v < max(a.v) OFFSET 1) AND EXISTS (FROM b LIMIT 1);
+SELECT v FROM a UNION ALL SELECT id FROM a ORDER BY v OFFSET 2;

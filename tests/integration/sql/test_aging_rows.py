@@ -14,13 +14,14 @@ QUERIES = [
     "SELECT id FROM a WHERE t BETWEEN now() - INTERVAL 5 SECOND AND now() + INTERVAL 9 SECOND OR v IS NULL",
     """SELECT k, count(*), count(*) FILTER (t > now()), max(t) > now() - INTERVAL 5 SECOND FROM s
     WHERE t > now() - INTERVAL 20 SECOND GROUP BY k HAVING min(t) < now()""",
+    "SELECT id FROM a WHERE EXISTS (FROM b WHERE b.id = a.id AND b.t > now() - to_seconds(a.id))",
     """SELECT a.id, b.id FROM a LEFT JOIN b ON a.k = b.k AND b.t > now() - INTERVAL 10 SECOND AND a.t < now()
     JOIN s ON s.id = a.id AND greatest(a.t, s.t) + INTERVAL 20 SECOND > now()
     WHERE NOT EXISTS (FROM s WHERE s.v = a.v AND s.t > now())""",
 ]
 
 
-@pytest.mark.parametrize("seed", range(len(QUERIES) if os.environ.get("RAINBAND_LONG") else 2))
+@pytest.mark.parametrize("seed", range(len(QUERIES) if os.environ.get("RAINBAND_LONG") else 3))
 def test_rows_age_out_through_a_kill_and_a_deploy(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(kit.queries, "BEGIN", datetime(1970, 1, 1, tzinfo=UTC))  # where the virtual clock starts
     tables, query, results = Tables(tmp_path, Random(1)), QUERIES[seed], []

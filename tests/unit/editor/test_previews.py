@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sqlite3
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
@@ -182,3 +183,12 @@ def test_subqueries_windows_and_rows_that_age_out_over_a_table_with_a_key():
     steps = preview(text + "FROM old, before, minutes;", samples={"t": ROWS})
     assert [step.error for step in steps.values() if step.error] == []
     assert [sorted([n for (n,) in steps[name].rows]) for name in views] == [[2, 4], [0, 0, 1], [1, 6], [3]]
+
+
+def test_a_flow_of_whole_transactions_is_checked_as_in_a_deploy():
+    text = (Path(__file__).parents[3] / "examples/best_regions.sql").read_text()
+    samples = {"orders": [[1, 1, 5], [2, 2, 7], [1, 1, 6]], "buyers": [[1, "north"], [2, "south"]]}
+    best = preview(text, samples=samples)["best"]
+    assert (best.rows, best.error) == ([["south", 7], ["north", 6]], None)
+    steps = preview(text.replace("'postgres',", "'postgres', op_field = 'op',"), samples=samples)
+    assert "cannot hold: best is a log" in steps["best"].error.message

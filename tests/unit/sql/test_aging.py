@@ -30,6 +30,9 @@ CONDITIONS = [
     "extract(epoch FROM now() - t) * 1000 < 1500",
     "date_diff('day', t, now()) <= n AND date_diff('hour', now(), t) < 5",
     "year(now()) = year(t) AND now() AT TIME ZONE 'UTC' > '2023-02-01'",
+    "abs(epoch(now() - t)) / 3600 < n OR -date_part('epoch', now()) > -epoch(t) + 99999",
+    "extract(epoch FROM now())::NUMERIC * 1000 < epoch_ms(t) + 7",
+    "t >= time_bucket(INTERVAL 5 HOUR, date_add(now(), -INTERVAL 1 DAY))",
 ]
 
 

@@ -21,6 +21,7 @@ def test_one_spout_reads_and_one_sink_writes_all_tables():
     assert [name for name, each in components.items() if each.kind == "spout"] == ["transactions"]
     assert [name for name, each in components.items() if each.sink_key is not None] == ["transactions-writer"]
     assert Query(SCRIPT).explain().keys() == components.keys()
+    assert "consistency = 'transaction'" in Query(SCRIPT).explain()["transactions"][0]
 
 
 @pytest.mark.parametrize(
