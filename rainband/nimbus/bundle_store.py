@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Set
+from collections.abc import Callable, Collection, Set
 
 from rainband.checkpoints.assignments import selected
 from rainband.cluster.blobs import Blobs, check_range, read_bundle
@@ -71,12 +71,13 @@ class BundleStore:
         return selected(read_bundle(self._blobs, digest), selection)
 
     def to_ask_for(
-        self, supervisor: str, entries: Iterable[TopologyEntry], is_alive: Callable[[str], bool], now: float
+        self, supervisor: str, entries: Collection[TopologyEntry], is_alive: Callable[[str], bool], now: float
     ) -> tuple[str, ...]:
         """The missing bundles to request from this supervisor. All supervisors that run the topology take turns."""
         found = set()
+        missing = {digest for digest in {entry.plan.bundle for entry in entries} if not self.has(digest)}
         for entry in entries:
-            if not self.has(entry.plan.bundle):
+            if entry.plan.bundle in missing:
                 alive = sorted(filter(is_alive, entry.supervisors))
                 if alive and alive[int(now / SEND_TURN_S) % len(alive)] == supervisor:
                     found.add(entry.plan.bundle)

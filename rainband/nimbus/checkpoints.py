@@ -8,7 +8,7 @@ leader, the workers report the same parts to the new one.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 
 import msgspec
 
@@ -35,6 +35,8 @@ class TopologyCheckpoints:
     def __init__(self, last: Checkpoint | None = None) -> None:
         self.last = last
         self.parts: dict[Slot, CheckpointPart] = {}
+        self._reached: Counter[int] = Counter()  # how many of the `parts` have each number
+        self._slots: tuple[Assignment | None, list[Slot]] = None, []
         self.recent: deque[CheckpointSummary] = deque(maxlen=RECENT)
         self.tries = 0  # to store a complete checkpoint, since the last one that was stored
         self.refusal = ""
@@ -81,8 +83,18 @@ class TopologyCheckpoints:
         """Add the part that a worker has written. Returns the checkpoint that it completes, if that is new."""
         if part is None:
             return None
+        if (earlier := self.parts.get(slot)) is not None:
+            self._reached[earlier.number] -= 1
+            if not self._reached[earlier.number]:
+                del self._reached[earlier.number]
+        self._reached[part.number] += 1
         self.parts[slot] = part
-        slots = assignment.slots()
+        if self._slots[0] is not assignment:
+            self._slots = assignment, assignment.slots()
+        slots = self._slots[1]
+        # All but one report of each checkpoint end here, without a look at the other workers.
+        if part.number <= self.number or self._reached[part.number] < len(slots):
+            return None
         parts = [self.parts[slot] for slot in slots if slot in self.parts]
         # Parts with different numbers belong to different moments, so wait until all workers have reached the same one.
         if len(parts) < len(slots) or len({part.number for part in parts}) != 1:

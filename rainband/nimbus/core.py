@@ -172,12 +172,13 @@ class NimbusCore:
         """
         self._advance(now)
         self._waits.save(now)
-        for known in self._topologies.by_id.values():
+        for known in self._topologies.selections.probed:
             if (prober := known.statistics.prober).is_due(known.entry, now):
                 prober.look(known.entry, self.worker_questions, known.statistics.exhausted(), now)
-        # A bundle may belong to several topologies, so look at all of them before deleting one.
-        named = {digest for entry in self._entries.values() for digest in entry.bundles} | self._savepoints.blobs()
-        self._topologies.attempt("bundles", lambda: self._bundles.clean(named, now))
+        if now >= self._bundles.deadline():
+            # A bundle may belong to several topologies, so look at all of them before deleting one.
+            named = {digest for entry in self._entries.values() for digest in entry.bundles} | self._savepoints.blobs()
+            self._topologies.attempt("bundles", lambda: self._bundles.clean(named, now))
         notified = sorted(self._topologies.to_notify)
         self._topologies.to_notify.clear()
         return notified
@@ -214,11 +215,9 @@ class NimbusCore:
 
     def _silence(self, supervisor: str) -> None:
         """Forget the state of the workers of a dead supervisor."""
-        for entry in self._entries.values():
-            if supervisor in entry.supervisors:
-                statistics = self._topologies.by_id[entry.topology_id].statistics
-                statistics.silence({slot for slot in entry.slots if slot.supervisor == supervisor})
-                statistics.observe(entry)
+        for known in self._topologies.on(supervisor):
+            known.statistics.silence(known.entry.slots_by_supervisor[supervisor])
+            known.statistics.observe(known.entry)
 
     def _watch_launches(self, now: float) -> None:
         """Replace slots where no worker has started although the supervisor is alive, if there are enough others."""
@@ -470,15 +469,14 @@ class NimbusCore:
             self._replace_forgotten_workers(beat, wall)
         self._topologies.attempt("drain", partial(self._drains.hear, beat))
         self._check_known_assignments(beat)
-        for topology in self._topologies.by_id.values():
-            if beat.supervisor in topology.entry.supervisors:
-                self._hear_workers(beat, topology, restarted, now, wall)
-                self._autoscale(topology, now, wall)
+        for topology in self._topologies.on(beat.supervisor):
+            self._hear_workers(beat, topology, restarted, now, wall)
+            self._autoscale(topology, now, wall)
         if self._registry.changed:
             self._advance(now)  # so that this answer already contains the assignments for a new supervisor
         # This answer contains everything that a push would announce.
         self._topologies.to_notify.discard(beat.supervisor)
-        wanted = {i: entry for i, entry in sorted(self._entries.items()) if beat.supervisor in entry.supervisors}
+        wanted = dict(sorted([(one.entry.topology_id, one.entry) for one in self._topologies.on(beat.supervisor)]))
         changed = tuple([
             entry.assignment
             for topology_id, entry in wanted.items()
@@ -498,7 +496,7 @@ class NimbusCore:
         # be read must keep running.
         known = tuple(sorted([*wanted, *[i for i in beat.known if f"topology/{i}" in self.damaged]]))
         checks = self._load_checks.hear(beat, now)
-        ended = tuple(sorted(beat.known.keys() - self._entries.keys() - {*known}))
+        ended = tuple(sorted([i for i in beat.known.keys() - {*known} if i not in self._topologies.by_id]))
         cluster_id, copying = self._store.cluster_id, self._copies.sources()
         return HeartbeatReply(
             changed, known, self.epoch, cluster_id, lacking, done, state, checks, ended, copying, damaged, (*restoring,)
@@ -536,11 +534,11 @@ class NimbusCore:
     def _hear_workers(self, beat: SupervisorHeartbeat, known: KnownTopology, restarted: bool, now: float, wall: float
     ) -> None:
         entry, statistics = known.entry, known.statistics
-        own = {slot for slot in entry.slots if slot.supervisor == beat.supervisor}
+        own = entry.slots_by_supervisor.get(beat.supervisor, set())
         reported = set()
+        topology_id = entry.topology_id
         for worker in beat.workers:
-            slot = Slot(beat.supervisor, worker.port)
-            if worker.topology_id == entry.topology_id and slot in own:
+            if worker.topology_id == topology_id and (slot := Slot(beat.supervisor, worker.port)) in own:
                 statistics.hear(slot, worker, now)
                 self._savepoints.hear(worker, now)
                 known.reported_positions.update(worker.positions)

@@ -179,6 +179,7 @@ class Drains:
 
 def leaving(capacity: Capacity) -> list[TopologyEntry]:
     """The topologies on drained supervisors. Those without another slot come first: the rest can move closer."""
-    drained = set(capacity.drained)
+    if not (drained := set(capacity.drained)):
+        return []
     found = [e for e in capacity.entries.values() if e.supervisors & drained and e.row.status != TopologyStatus.KILLED]
     return sorted(found, key=lambda entry: (not entry.supervisors <= drained, len(entry.slots), entry.row.number))

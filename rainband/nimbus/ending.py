@@ -26,7 +26,7 @@ class EndOfInput:
     """Checks the newest heartbeats of all workers whenever some have arrived."""
 
     def __init__(self) -> None:
-        self._rest = QuiescenceProof(is_exhausted)
+        self.rest = QuiescenceProof(is_exhausted)
 
     def look(
         self, entry: TopologyEntry, beats: Mapping[Slot, WorkerHeartbeat], turns: Mapping[Slot, int]
@@ -34,7 +34,7 @@ class EndOfInput:
         """The level of the bolts to notify now, or None."""
         counts = [count for beat in beats.values() for count in beat.tasks]
         levels = [level_of(entry, count) for count in counts if count.awaits_end]
-        if not levels or entry.row.status is not TopologyStatus.ACTIVE or not self._rest.check(entry, beats, turns):
+        if not levels or entry.row.status is not TopologyStatus.ACTIVE or not self.rest.check(entry, beats, turns):
             return None
         level = max(levels)
         pending = any(beat.pending for beat in beats.values())

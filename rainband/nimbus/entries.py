@@ -107,7 +107,20 @@ class TopologyEntry:
     @cached_property
     def supervisors(self) -> frozenset[str]:
         """The supervisors of its slots."""
-        return frozenset(slot.supervisor for slot in self.slots)
+        return frozenset(self.slots_by_supervisor)
+
+    @cached_property
+    def slots_by_supervisor(self) -> dict[str, set[Slot]]:
+        """Its slots on each supervisor."""
+        found: dict[str, set[Slot]] = {}
+        for slot in self.slots:
+            found.setdefault(slot.supervisor, set()).add(slot)
+        return found
+
+    @cached_property
+    def spouts(self) -> frozenset[str]:
+        """The names of its spouts."""
+        return frozenset(name for name, component in self.plan.components.items() if component.kind == "spout")
 
     def resources_on(self, supervisor: str) -> dict[str, float]:
         """What its executors reserve there."""

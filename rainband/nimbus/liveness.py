@@ -9,7 +9,9 @@ gives each one full lease for its first heartbeat.
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Iterable
+from itertools import takewhile
 
 
 class Liveness:
@@ -18,12 +20,13 @@ class Liveness:
     def __init__(self, lease_s: float, expected: Iterable[str], now: float) -> None:
         self.began = now
         self.lease_s = lease_s
-        self._heard: dict[str, float] = dict.fromkeys(expected, now)
+        self._heard = OrderedDict.fromkeys(expected, now)  # oldest first, so that no request has to look at all
 
     def hear(self, supervisor: str, now: float) -> bool:
         """Record a heartbeat. Returns whether the supervisor was not alive before."""
         new = supervisor not in self._heard
         self._heard[supervisor] = now
+        self._heard.move_to_end(supervisor)
         return new
 
     def stop(self, supervisor: str) -> bool:
@@ -32,14 +35,14 @@ class Liveness:
 
     def expire(self, now: float) -> list[str]:
         """The supervisors whose lease has just expired, sorted. They are dead until their next heartbeat."""
-        dead = sorted(name for name, heard in self._heard.items() if now >= heard + self.lease_s)
+        dead = sorted(takewhile(lambda name: now >= self._heard[name] + self.lease_s, self._heard))
         for name in dead:
             del self._heard[name]
         return dead
 
     def pause(self, seconds: float) -> None:
         """Extend all leases, because this process was stopped for `seconds` and could not receive heartbeats."""
-        self._heard = {name: heard + seconds for name, heard in self._heard.items()}
+        self._heard = OrderedDict((name, heard + seconds) for name, heard in self._heard.items())
 
     def alive(self, supervisor: str) -> bool:
         return supervisor in self._heard
@@ -50,4 +53,4 @@ class Liveness:
 
     def deadline(self) -> float:
         """When the next lease expires without a heartbeat, or infinity if no supervisor is alive."""
-        return min(self._heard.values(), default=float("inf")) + self.lease_s
+        return next(iter(self._heard.values()), float("inf")) + self.lease_s

@@ -45,8 +45,7 @@ class QuiescenceProof:
         assignment = entry.assignment
         if assignment is None or not beats or beats.keys() != entry.slots:
             return self._begin(None)
-        spouts = {name for name, component in entry.plan.components.items() if component.kind == "spout"}
-        if not all(self._still(beat, assignment.version, spouts) for beat in beats.values()):
+        if not all(self.is_still(entry, beat) for beat in beats.values()):
             return self._begin(None)
         key = (assignment.version, sorted((slot, beat.incarnation) for slot, beat in beats.items()))
         if key != self._key:
@@ -59,6 +58,14 @@ class QuiescenceProof:
         self._take_turns(beats, turns, sent, received)
         cyclic = any(source.cyclic for component in entry.plan.components.values() for source in component.inputs)
         return not cyclic and self._rounds >= entry.plan.levels
+
+    def is_still(self, entry: TopologyEntry, beat: WorkerHeartbeat) -> bool:
+        """Whether this worker allows a proof."""
+        return entry.assignment is not None and self._still(beat, entry.assignment.version, entry.spouts)
+
+    def give_up(self) -> None:
+        """Forget the rounds so far, because a worker is missing or not still."""
+        self._begin(None)
 
     def _begin(self, key: object) -> bool:
         self._key = key
@@ -91,6 +98,12 @@ def is_quiet(beat: WorkerHeartbeat, version: int, spouts: Set[str]) -> bool:
     if beat.state is not WorkerState.RUNNING or beat.version < version or beat.pending:
         return False
     return beat.paused or all(count.finished for count in beat.tasks if count.component in spouts)
+
+
+def facts_of(beat: WorkerHeartbeat) -> tuple[object, ...]:
+    """All in a heartbeat on which a proof depends, and whether bolts wait for one."""
+    spouts = beat.pending, beat.paused, beat.exhausted, [(count.finished, count.awaits_end) for count in beat.tasks]
+    return beat.incarnation, beat.state, beat.version, beat.idle, beat.links, spouts
 
 
 def sent_by(slot: Slot, beats: Mapping[Slot, WorkerHeartbeat], addresses: Mapping[Slot, str]) -> Sent | None:

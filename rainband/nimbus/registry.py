@@ -35,6 +35,7 @@ class SupervisorRegistry:
         self._newest: dict[str, SupervisorHeartbeat] = {}
         self._first: dict[str, float] = {}
         self._last: dict[str, float] = {}
+        self._oldest = liveness.began  # no time in `_last` is earlier
         self._avoided: dict[Slot, float] = {}
         self._replaced: dict[str, tuple[int, ...]] = {}
         self._ever: set[str] = set()
@@ -118,9 +119,11 @@ class SupervisorRegistry:
             del self._avoided[slot]
         self.changed |= bool(over)
         self.changed |= bool(dead)
-        for name in [name for name, last in self._last.items() if now > last + REMEMBER_DEAD_S]:
-            if not self.liveness.alive(name):
-                self._forget(name)
+        if self._oldest + REMEMBER_DEAD_S < now:
+            for name in [name for name, last in self._last.items() if now > last + REMEMBER_DEAD_S]:
+                if not self.liveness.alive(name):
+                    self._forget(name)
+            self._oldest = min(self._last.values(), default=now)
         return dead
 
     def _forget(self, name: str) -> None:

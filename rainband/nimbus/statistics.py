@@ -28,7 +28,7 @@ from rainband.nimbus.given_up import with_tallies
 from rainband.nimbus.numbers import Numbers
 from rainband.nimbus.past import Past, edges_with, streams_with
 from rainband.nimbus.prober import Prober
-from rainband.nimbus.quiescence import QuiescenceProof
+from rainband.nimbus.quiescence import QuiescenceProof, facts_of
 from rainband.nimbus.recent_reports import RecentReports
 from rainband.nimbus.rescaling import renumbered
 from rainband.nimbus.terms import terms_of
@@ -56,16 +56,13 @@ class AbandonedSlot:
 @dataclass(slots=True)
 class NewestHeartbeat:
     """The newest report of a slot. `present`: the supervisor's last heartbeat contained it. `turn` grows with each
-    report.
-
-    `shown` is the report without its large parts, which `Statistics` contains in readable form. It came `at` this time.
+    report. It came `at` this time.
     """
 
     beat: WorkerHeartbeat
     present: bool
     turn: int
     recent: RecentReports
-    shown: WorkerHeartbeat
     at: float = 0.0
 
 
@@ -96,6 +93,8 @@ class TopologyStatistics:
         self._rest = QuiescenceProof()
         self.shortage = ""  # of the last try to place it
         self._quiet = False
+        self._active: Slot | None = None
+        self._decided: TopologyEntry | None = None  # for which `observe` has nothing to do, until a report has news
         self._given_up_before: dict[str, int] = {}
         self._heard_at = -inf  # of the last report
         self._forget_at = -inf  # what its predecessor has given up
@@ -145,6 +144,8 @@ class TopologyStatistics:
         alive, and the other one's report was the late one.
         """
         self._heard_at = now
+        if self._decided is not None and self._may_change_conclusions(slot, beat):
+            self._decided = None
         left = self._left.pop(slot, None)
         if self._retired.get(slot) != beat.incarnation:
             self._again.discard(slot)
@@ -159,11 +160,12 @@ class TopologyStatistics:
             self._again.add(slot)
             return
         self._has_checkpoints = self._has_checkpoints or beat.part is not None
-        self._errors.add(beat.errors)
-        beat = msgspec.structs.replace(beat, errors=())
+        if beat.errors:
+            self._errors.add(beat.errors)
+            beat = msgspec.structs.replace(beat, errors=())
         last = self._heard.get(slot)
         if last is not None and is_repeated(beat, last.beat):
-            last.beat, last.shown, last.present = beat, without_histograms(beat), True
+            last.beat, last.present = beat, True
             self._seeking.update(beat.positions if beat.part is None else ())
             if now >= last.at + STUCK_S:
                 last.recent.stand_still()
@@ -184,7 +186,7 @@ class TopologyStatistics:
                 # The process has gone back to a checkpoint. It counts from zero, and emits its pending rows again.
                 self._past.add(without_pending(last.beat))
                 continues = False
-            else:
+            elif [count.task for count in beat.tasks] != [count.task for count in last.beat.tasks]:
                 # The process no longer reports tasks that have left it, so keep their counts here.
                 staying = {count.task for count in beat.tasks}
                 self._past.add_tasks(count for count in last.beat.tasks if count.task not in staying)
@@ -193,7 +195,7 @@ class TopologyStatistics:
             recent.hear(beat)
         else:
             recent = RecentReports(beat)
-        self._heard[slot] = NewestHeartbeat(beat, True, self._turn, recent, without_histograms(beat), now)
+        self._heard[slot] = NewestHeartbeat(beat, True, self._turn, recent, now)
         self._seeking.update(beat.positions if beat.part is None else beat.part.positions)
 
     def silent_s(self, now: float) -> dict[str, float]:
@@ -218,6 +220,7 @@ class TopologyStatistics:
         for slot in slots:
             if slot in self._heard:
                 self._heard[slot].present = False
+                self._decided = None
 
     def keep_only(self, slots: Set[Slot]) -> None:
         """Forget all other slots, which the topology has left, but keep their sums."""
@@ -235,11 +238,37 @@ class TopologyStatistics:
         return sorted(slot for slot, since in self._awaited.items() if now >= since + launch_s)
 
     def observe(self, entry: TopologyEntry) -> None:
-        """Update the conclusions after new reports have arrived."""
+        """Update the conclusions after new reports have arrived.
+
+        This follows each report, so it looks at all workers only while a topology comes to rest. Before that, one
+        worker that is still active decides. Afterwards, reports without news change nothing.
+        """
+        if entry is self._decided:
+            return
+        if self._active is None or self._active not in entry.slots or not self._is_active(entry, self._active):
+            self._active = next((slot for slot in entry.slots if self._is_active(entry, slot)), None)
+        if self._active is not None:
+            self._rest.give_up()
+            self._ending.rest.give_up()
+            self._quiet, self.end_level, self._decided = False, None, entry
+            return
         beats = {slot: beat for slot in entry.slots if (beat := self.beat(slot)) is not None}
         turns = {slot: self._heard[slot].turn for slot in beats}
         self._quiet = self._rest.check(entry, beats, turns)
         self.end_level = self._ending.look(entry, beats, turns)
+        awaits_end = any(count.awaits_end for beat in beats.values() for count in beat.tasks)
+        is_ending = awaits_end and entry.row.status is TopologyStatus.ACTIVE
+        self._decided = entry if self._quiet and not is_ending else None
+
+    def _may_change_conclusions(self, slot: Slot, beat: WorkerHeartbeat) -> bool:
+        if self._active is not None:
+            return slot == self._active
+        return (known := self.beat(slot)) is None or facts_of(known) != facts_of(beat)
+
+    def _is_active(self, entry: TopologyEntry, slot: Slot) -> bool:
+        """Whether this slot alone rules out both that the topology is quiet, and that its input has ended."""
+        beat = self.beat(slot)
+        return beat is None or not (self._rest.is_still(entry, beat) or self._ending.rest.is_still(entry, beat))
 
     def beat(self, slot: Slot) -> WorkerHeartbeat | None:
         """The newest report of a worker that its supervisor still has."""
@@ -363,7 +392,7 @@ class TopologyStatistics:
             slots_missing=missing,
             shortage=self.shortage if missing else "",
             restarts=self._restarts + sum(self._restarts_of(slot) for slot in self._heard),
-            workers=tuple([heard.shown for heard in present]),
+            workers=tuple([without_histograms(heard.beat) for heard in present]),
             counters=dict(sorted(counters.items())),
             streams=self._streams(),
             scaling=self.scaling,
@@ -438,12 +467,16 @@ def is_repeated(beat: WorkerHeartbeat, last: WorkerHeartbeat) -> bool:
 
     It writes its own observations into each copy, and the positions of spouts take turns in them.
     """
+    if beat.uptime_s != last.uptime_s:
+        return False
     added = {name: getattr(last, name) for name in ("memory_left_bytes", "blocked_by", "positions")}
     return msgspec.structs.replace(beat, **added) == last
 
 
 def without_pending(beat: WorkerHeartbeat) -> WorkerHeartbeat:
     """The report as if the pending rows had not been emitted yet."""
+    if not any(task.pending for task in beat.tasks):
+        return beat
     tasks = [msgspec.structs.replace(task, tracked=task.tracked - task.pending, pending=0) for task in beat.tasks]
     return msgspec.structs.replace(beat, tasks=tuple(tasks))
 

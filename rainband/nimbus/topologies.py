@@ -5,7 +5,7 @@ A decision is stored first, and only then changes the memory. If the write fails
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rainband.cluster.store import Change, Store
@@ -16,6 +16,7 @@ from rainband.nimbus.capacity import Capacity
 from rainband.nimbus.checkpoints import TopologyCheckpoints
 from rainband.nimbus.entries import TopologyEntry, changes
 from rainband.nimbus.event_log import EventLog
+from rainband.nimbus.prober import INTERVAL
 from rainband.nimbus.registry import SupervisorRegistry
 from rainband.nimbus.savepoints import Savepoints
 from rainband.nimbus.scheduler import Schedule
@@ -60,6 +61,15 @@ class Entries(Mapping[str, TopologyEntry]):
         return len(self._known)
 
 
+class Selections:
+    """The few topologies that need a look with every request. Made anew when an entry has changed."""
+
+    def __init__(self, topologies: Collection[KnownTopology]) -> None:
+        self.waiting = [known for known in topologies if known.entry.row.remaining_s is not None]
+        self.restored = [known for known in topologies if known.entry.row.start is not None]
+        self.probed = [known for known in topologies if known.entry.plan.config.get(INTERVAL) is not None]
+
+
 class KnownTopologies:
     """All topologies. Methods that take an entry also accept one that is only proposed, and not stored yet.
 
@@ -88,6 +98,23 @@ class KnownTopologies:
         self._damaged = damaged
         self._store = store
         self._each_error = each_error
+        self._by_supervisor: dict[str, list[KnownTopology]] | None = None  # made when it is needed
+        self._selections: Selections | None = None
+
+    @property
+    def selections(self) -> Selections:
+        if self._selections is None:
+            self._selections = Selections(self.by_id.values())
+        return self._selections
+
+    def on(self, supervisor: str) -> Sequence[KnownTopology]:
+        """The topologies that have a slot there."""
+        if self._by_supervisor is None:
+            self._by_supervisor = {}
+            for known in self.by_id.values():
+                for name in known.entry.supervisors:
+                    self._by_supervisor.setdefault(name, []).append(known)
+        return self._by_supervisor.get(supervisor, ())
 
     def find(self, name: str) -> KnownTopology:
         """The topology with this name or id. Raises TopologyNotFound or TopologyUnreadable."""
@@ -109,7 +136,7 @@ class KnownTopologies:
 
     def restoring_from(self, supervisor: str) -> dict[str, Checkpoint]:
         """By name, the savepoints with files from this supervisor after which no checkpoint is complete yet."""
-        starts = [(entry.name, self.last_checkpoint(entry)) for entry in self.entries.values() if entry.row.start]
+        starts = [(known.entry.name, self.last_checkpoint(known.entry)) for known in self.selections.restored]
         return {name: start for name, start in starts if start is not None and supervisor in start.sent_by}
 
     def tell_scaling(self, entry: TopologyEntry, text: str) -> None:
@@ -194,6 +221,9 @@ class KnownTopologies:
     def _update_memory(self, old: TopologyEntry | None, new: TopologyEntry | None) -> None:
         """Update the memory to match what was written."""
         self.news.moved(old, new)
+        self._selections = None
+        if old is None or new is None or self.by_id[new.topology_id].entry.supervisors != new.supervisors:
+            self._by_supervisor = None
         # Notify the supervisors that have lost tasks, and those that got some.
         for before, after in ((old, new), (new, old)):
             if before is not None and (after is None or before.assignment != after.assignment):

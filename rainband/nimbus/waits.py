@@ -95,7 +95,8 @@ class Waits:
             self._topologies.try_write(known.entry, known.entry.with_row(remaining_s=max(0.0, due - now)))
 
     def _waiting(self) -> list[tuple[str, float, KnownTopology]]:
-        return sorted([(i, known.due, known) for i, known in self._topologies.by_id.items() if known.due is not None])
+        waiting = self._topologies.selections.waiting
+        return sorted([(known.entry.topology_id, known.due, known) for known in waiting if known.due is not None])
 
     def _is_over(self, known: KnownTopology, now: float) -> bool:
         """Whether everything that the wait is for has happened, so that it need not last until it is due."""
