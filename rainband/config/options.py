@@ -165,6 +165,8 @@ def _daemon_options() -> Iterator[Option]:
     yield _seconds("supervisor.worker.start.timeout.secs", 120.0, "how long a new worker may take to report", DAEMON)
     stop = "time that a worker has to stop before it is killed"
     yield _seconds("supervisor.worker.shutdown.sleep.secs", 3.0, stop, DAEMON)
+    limit = "restart a worker that uses more memory than this, and more than its executors have reserved"
+    yield _whole("supervisor.worker.memory.mb", None, 32, 1 << 24, limit, "MB", DAEMON)
     formats = "format of the logs of daemons and workers; json is one object per line"
     yield Option("log.format", "str", "text", formats, DAEMON, choices=("text", "json"))
     yield Option("log.to.output", "bool", False, "workers' logs and audit logs also go to the daemon's output", DAEMON)

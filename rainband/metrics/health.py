@@ -139,6 +139,10 @@ def of_workers(now: Statistics, lately: Lately, has_state: bool) -> Iterator[Fin
             yield found("missing_workers", text, f"See: rainband stacks {now.name}")
         else:
             yield found("missing_workers", f"{running}.", see_errors if is_gone or now.restarts else "")
+    if over := next((worker for worker in now.workers if worker.over_memory), None):
+        text = f"The worker on {over.host}:{over.port} was restarted, because {over.over_memory}."
+        cure = "Look for a leak, reserve more with memory_mb, or raise supervisor.worker.memory.mb."
+        yield degraded("memory_limit", text, cure)
     if lately.lost:
         cure = "Give the spout position() and seek(), so that it reads them again."
         yield degraded("lost_rows", f"A worker died and lost {rows(lately.lost)}.", cure)

@@ -469,7 +469,7 @@ def is_repeated(beat: WorkerHeartbeat, last: WorkerHeartbeat) -> bool:
     """
     if beat.uptime_s != last.uptime_s:
         return False
-    added = {name: getattr(last, name) for name in ("memory_left_bytes", "blocked_by", "positions")}
+    added = {name: getattr(last, name) for name in ("memory_left_bytes", "blocked_by", "over_memory", "positions")}
     return msgspec.structs.replace(beat, **added) == last
 
 

@@ -224,6 +224,7 @@ class WorkerHeartbeat(Record, frozen=True):
     blocked_by: int = 0  # the task whose call blocks its loop, as its supervisor has found
     held_errors: tuple[HeldErrors, ...] = ()
     failure: str = ""  # why it has halted: one line, and the traceback if there is one
+    over_memory: str = ""  # why its supervisor has lately restarted a worker here for its memory
 
 
 class DiskSpace(Record, frozen=True):

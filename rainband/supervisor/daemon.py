@@ -93,6 +93,7 @@ class Supervisor:
         self.worker_timeout_s = float(config["supervisor.worker.timeout.secs"])
         self.lease_s = float(config["nimbus.supervisor.timeout.secs"])
         self.beat_s = float(config["worker.heartbeat.frequency.secs"])
+        self.memory_mb: int | None = config["supervisor.worker.memory.mb"]
         self.log_format: str = config["log.format"]
         self.environment = processes.environment(passed=config["supervisor.worker.env"])
         self.incarnation = random_id()

@@ -157,7 +157,7 @@ class WorkerExited:
 
 @dataclass(frozen=True, slots=True)
 class WorkerStalled:
-    """The worker is considered dead (see worker_liveness)."""
+    """The worker is considered dead (see worker_liveness), or has exceeded its memory."""
 
     pid: int
     reason: str
@@ -376,7 +376,8 @@ def _unblocked(slot: SlotState, event: PortFree, now: float, limits: SlotTimeout
 
 
 def _ready(slot: SlotState, event: WorkerReady, now: float, limits: SlotTimeouts) -> SlotStep:
-    return replace(slot, state=SlotPhase.RUNNING, due=math.inf, cause=""), ()
+    # A report may still arrive after the kill, whose reason must stay.
+    return replace(slot, state=SlotPhase.RUNNING, due=math.inf, cause=slot.cause if slot.killed else ""), ()
 
 
 def with_more_time(slot: SlotState, now: float, limits: SlotTimeouts) -> SlotState:

@@ -32,6 +32,7 @@ from rainband.records.questions import Answer, AskStacks, Question, StacksText
 from rainband.supervisor import environments, ports, processes, slot
 from rainband.supervisor.disk import SupervisorDisk, WorkerRecord
 from rainband.supervisor.localizer import localized
+from rainband.supervisor.memory_limit import MemoryLimit
 from rainband.supervisor.oom_kills import KILLED_FOR_MEMORY, OomKills
 from rainband.supervisor.processes import ProcessExit, WatchedProcess
 from rainband.supervisor.slot import SlotPhase, SlotState, SlotTimeouts
@@ -49,6 +50,7 @@ STACKS_DUMP_S = 0.3
 STACKS_DUMP_MAX_S = 3.0  # on a busy machine the signal may wait for a processor
 STACKS_CHARS_MAX = 8000
 IDLE_BEATS_TOLD = 4  # idle heartbeats in a row to forward at once, because Nimbus needs several to be sure
+OVER_MEMORY_S = 300.0  # for how long Nimbus is told that a worker was restarted for its memory
 ORPHAN_LOOKS = 40
 ORPHAN_LOOK_S = 0.05
 SYSTEM = "__system"
@@ -67,6 +69,7 @@ class SupervisorServices(Protocol):
     keys_file: Path | None
     secrets: Path | None
     log_format: str
+    memory_mb: int | None
 
     def localize(self, topology_id: str) -> None: ...
 
@@ -102,6 +105,15 @@ class StacksWanted:
     task: int = 0
 
 
+@dataclass(frozen=True, slots=True)
+class OverMemory:
+    """A worker of `topology` was killed `at` this time, because it had exceeded its memory."""
+
+    topology: str
+    reason: str
+    at: float
+
+
 class SlotController:
     """One slot. `changed` is set when Nimbus should get a heartbeat at once."""
 
@@ -117,6 +129,8 @@ class SlotController:
         self.unexplained: dict[int, tuple[float, ErrorRecord]] = {}  # ends by pid, which the worker may explain yet
         self.liveness: WorkerLiveness | None = None
         self.oom_kills: OomKills | None = None
+        self.memory_limit: MemoryLimit | None = None
+        self.over_memory: OverMemory | None = None
         self.progress: LoopProgress | None = None
         self.stacks: StacksWanted | None = None
         self.blocked_by = 0  # the task whose call keeps the worker's loop from its next pass
@@ -337,6 +351,7 @@ class SlotController:
     def check_worker(self, now: float) -> None:
         """Once a second, check whether the worker is dead, or only slow."""
         self._take_unexplained(now)
+        self._check_memory(now)
         if self.process is None or self.slot.state is not SlotPhase.RUNNING:
             return
         if self.liveness is None:
@@ -356,6 +371,22 @@ class SlotController:
             self.stacks.standstill = standstill
             self.stacks.task = self.progress.current_task[0] if self.progress is not None else 0
         if reason:
+            self.feed(slot.WorkerStalled(self.process.pid, reason), now)
+
+    def _check_memory(self, now: float) -> None:
+        """This also checks a worker that is starting, because loading a model or state may take all memory."""
+        if self.over_memory is not None and now >= self.over_memory.at + OVER_MEMORY_S:
+            self.over_memory = None
+        supervisor, topology = self.supervisor, self.slot.topology
+        if supervisor.memory_mb is None or self.process is None or topology is None or self.slot.killed:
+            return
+        assignment = supervisor.assignment(topology)
+        if assignment is None or self.slot.state is SlotPhase.STOPPING:
+            return
+        if self.memory_limit is None:
+            self.memory_limit = MemoryLimit(supervisor.memory_mb, Slot(supervisor.disk.memory.supervisor, self.port))
+        if reason := self.memory_limit.check(self.process.pid, supervisor.disk.home(topology), assignment):
+            self.over_memory = OverMemory(topology, reason, now)
             self.feed(slot.WorkerStalled(self.process.pid, reason), now)
 
     # What the worker reports
@@ -424,9 +455,10 @@ class SlotController:
                 topology, self.port, current.pid, 0, 0, WorkerState.CRASHED, host=self.supervisor.host
             )
         state = beat.state if beat.pid == current.pid else WorkerState.CRASHED
+        over = self.over_memory
         return msgspec.structs.replace(
             beat, state=state, errors=tuple(self.errors_sent), restarts=current.restarts, note=current.cause,
-            blocked_by=self.blocked_by,
+            blocked_by=self.blocked_by, over_memory=over.reason if over and over.topology == topology else "",
         )  # fmt: skip
 
     def report_delivered(self) -> None:

@@ -59,6 +59,11 @@ groups:
         labels: {severity: warn}
         annotations:
           summary: "{{ $labels.topology }} is slower than its source {{ $labels.component }}"
+      - alert: RainbandMemoryLimit
+        expr: rainband_topology_finding{kind="memory_limit"} == 1
+        labels: {severity: warn}
+        annotations:
+          summary: "A worker of {{ $labels.topology }} was restarted, because it exceeded its memory"
       - alert: RainbandProbeStuck
         expr: rainband_probe_stuck == 1
         for: 5m
