@@ -56,6 +56,8 @@ def engine_of(who: str, text: str, *, makes_folder: bool = True) -> Engine:
             raise
         raise missing_extra(who, driver, EXTRAS[driver]) from None
     if engine.name == "sqlite":
+        preparer = engine.dialect.identifier_preparer
+        preparer.reserved_words = preparer.reserved_words | {"nothing", "returning"}  # which SQLAlchemy does not quote
         sql.event.listen(engine, "checkout", partial(_check_same_file, url.database or ""))
     return engine
 

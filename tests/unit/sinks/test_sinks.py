@@ -246,6 +246,12 @@ def test_decimals_fit_every_column_of_sqlite(tmp_path: Path) -> None:
         assert list(connection.execute("SELECT * FROM prices")) == [("1.10", 110, 0.5)]
 
 
+def test_all_keywords_of_sqlite_can_be_names(tmp_path: Path) -> None:
+    run_bolt(SqlSink("nothing", url=f"sqlite:///{tmp_path}/shop.db"), [[1]], fields=["returning"])
+    with sqlite3.connect(tmp_path / "shop.db") as connection:
+        assert list(connection.execute('SELECT "returning" FROM "nothing"')) == [(1,)]
+
+
 def test_what_json_does_not_support_becomes_text_in_files(tmp_path: Path) -> None:
     """If `write` raised for such a row, its batch would be tried again for ever."""
     values = [{date(2026, 1, 2): 1}, [{(1, "a"): {None: 2}}], math.nan, {"b": {3, 4}}]
