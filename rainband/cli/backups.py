@@ -44,10 +44,12 @@ def backup_command(
     incomplete = check_path(file, "backup").with_name(f"{file.name}.incomplete")
     config = Config.layer(options.load_settings(config_file, settings))
     with contextlib.closing(options.control_of(config, seeds)) as control:
-        names = [one.name for one in expect(control.call(ListTopologies()), Topologies).topologies]
+        listed = expect(control.call(ListTopologies()), Topologies)
+        names = [one.name for one in listed.topologies]
         if not names and file.exists():  # after a disaster, a timer may run this before anybody has restored
             raise Refused(f"the cluster has no topologies, so {file} is not replaced", "Name a new file")
         problems = write_backup(incomplete, names, RetryingControl(control), not without_state)
+    problems |= {name: f"the stored row of {name} cannot be read" for name in listed.unreadable}
     if any(problems.values()):
         why = "; ".join(filter(None, problems.values()))
         raise Refused(f"the backup lacks some state: {why}", f"Everything else is in {incomplete}")

@@ -35,7 +35,6 @@ BUSY = (TopologyStatus.SAVING, TopologyStatus.REBALANCING, TopologyStatus.REPLAC
 BUSY_S = 120.0
 BUSY_POLL_S = 0.5
 KEEP_BLOBS_S = 5.0
-CONSUMERS = ("RabbitSpout", "MqttSpout", "WebhookSpout", "SocketSpout", "WebSocketSpout")
 
 
 def with_savepoint(control: Control, name: str, token: str) -> TopologyBackup:
@@ -134,7 +133,7 @@ def cannot_go_back(plan: Plan) -> Iterator[str]:
         if kind == "PostgresChanges" or "slot" in spout.reads:
             fix = f"kill {plan.name}, empty the tables that it fills, and restore it with --start-over {plan.name}"
             yield f"{where} needs a new snapshot if the old cluster has read on since then. In that case, {fix}"
-        elif plan.has_state and (kind in CONSUMERS or not spout.seeks):
+        elif plan.has_state and not spout.seeks:
             yield f"{where} cannot go back. What the old cluster has read since then is missing from the state"
 
 

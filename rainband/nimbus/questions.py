@@ -74,7 +74,8 @@ class Questions:
 
     def _list(self, request: ListTopologies, now: float, wall: float) -> Response:
         oldest_first = sorted(self._topologies.by_id.values(), key=lambda known: known.entry.row.number)
-        return Topologies(tuple([self._summary(known, now, wall) for known in oldest_first]))
+        summaries = tuple([self._summary(known, now, wall) for known in oldest_first])
+        return Topologies(summaries, self._topologies.unreadable())
 
     def _topology(self, request: GetTopology, now: float, wall: float) -> Response:
         known = self._topologies.find(request.name)

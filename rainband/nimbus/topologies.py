@@ -120,6 +120,10 @@ class KnownTopologies:
         """The topology with this name or id. Raises TopologyNotFound or TopologyUnreadable."""
         return self.by_id[views.find(self.entries, self._damaged, name).topology_id]
 
+    def unreadable(self) -> tuple[str, ...]:
+        """The ids of the topologies that were set aside."""
+        return tuple(sorted([key.partition("/")[2] for key in self._damaged if key.startswith("topology/")]))
+
     def last_checkpoint(self, entry: TopologyEntry) -> Checkpoint | None:
         """The newest checkpoint of a topology, or the savepoint from which it has started since."""
         known = self.by_id.get(entry.topology_id)

@@ -37,7 +37,10 @@ class TopologySummary(Record, frozen=True, tag="topology"):
 
 
 class Topologies(Record, frozen=True, tag="topologies"):
+    """`unreadable` has the ids of further topologies, whose stored rows cannot be read."""
+
     topologies: tuple[TopologySummary, ...] = ()
+    unreadable: tuple[str, ...] = ()
 
 
 class Latency(Record, frozen=True):
