@@ -9,6 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 
+from rainband.retry_after import asked_wait_s
+
+CAUSES_MAX = 5
 SIMILARITY_MIN = 0.7  # of a known name to the given one, as difflib measures it
 SIMILARITY_SHORT_MIN = 0.6  # for names of up to three letters, where one wrong letter makes more of a difference
 # People do not escape @ and / in passwords, so one ends at the last @. Digits before a path are a port.
@@ -139,6 +142,54 @@ class FailTuple(RainbandError):
         self.were_staged = were_staged
         self.tups = tuple(tups)
         self.reasons: Mapping[object, str] = tups if isinstance(tups, Mapping) else {}
+
+
+class RetryLater(RainbandError):
+    """User code raises it when a service asks to wait. The task pauses for `after_s`, and then repeats the same call.
+
+    That costs the row no retry. Without `after_s`, the pause doubles each time, from 0.25 s to 30 s.
+    """
+
+    code = "retry_later"
+    is_implied = False  # it stands for the error of an HTTP client
+    is_planned = False
+
+    def __init__(self, after_s: float | None = None, message: str = "") -> None:
+        """Raises UsageError unless `after_s` is None or a number of seconds, which may be the text of a header."""
+        try:
+            self.after_s = None if after_s is None else max(float(after_s), 0.0)
+            int(self.after_s or 0)  # which refuses nan and inf
+        except (TypeError, ValueError, OverflowError):
+            raise UsageError(f"RetryLater: after_s is {after_s!r:.80}", "Pass a number of seconds") from None
+        super().__init__(message or "try again " + (f"in {self.after_s:g} s" if self.after_s else "later"))
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return (type(self), (self.after_s, self.message))
+
+    @classmethod
+    def planned(cls, after_s: float) -> RetryLater:
+        """A wait that keeps to a limit before any service refuses. It is not reported, and slows nothing down."""
+        wait = cls(after_s)
+        wait.is_planned = True
+        return wait
+
+    @classmethod
+    def of(cls, error: BaseException | None, now: float = 0.0) -> RetryLater | None:
+        """The wait that an error, or one that it was raised `from`, asks for. None if it is an ordinary error.
+
+        An HTTP status of 429, or 503 with Retry-After, implies one. `now` is the time for a header with a date.
+        """
+        for _ in range(CAUSES_MAX):
+            if error is None or isinstance(error, RetryLater):
+                return error
+            if isinstance(error, FailTuple | FailTopology):
+                break
+            if (asked := asked_wait_s(error, now)) is not None:
+                wait = cls(asked)
+                wait.is_implied = True
+                return wait
+            error = error.exceptions[0] if isinstance(error, BaseExceptionGroup) else error.__cause__
+        return None
 
 
 class RowGivenUp(RainbandError):

@@ -18,7 +18,7 @@ PACKAGE = Path(__file__).resolve().parent.parent / "rainband"
 
 # Each line may import the lines above it; names on one line may import each other (no cycles all the same).
 LAYERS = (
-    ("errors", "build", "extras", "buckets", "models"),
+    ("retry_after", "errors", "build", "extras", "buckets", "models"),
     ("clock", "config", "records"),
     ("metrics", "logs"),
     ("groupings",),
@@ -53,6 +53,7 @@ LIBRARIES = {
 }
 # Stored state depends on the engine and the libraries agreeing on these.
 SHARED_RULES = {"rainband.groupings.bucket_keys", "rainband.messaging.values"}
+SHARED_RULES |= {"rainband.retry_after", "rainband.topology.limits"}  # a wait and a rate mean the same everywhere
 LAUNCHERS = {"beam/launching.py"}  # it reads settings, keys and requirements, as the command line does
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary
 
@@ -70,7 +71,7 @@ HOMES = {
     "kazoo": {"cluster"},
     "fsspec": {"checkpoints", "cluster", "sinks", "sources"},
     "pathspec": {"packaging"},
-    "sqlite3": {"checkpoints", "cluster", "demo"},  # demo: its bolts stand for a user's, with their own database
+    "sqlite3": {"checkpoints", "cluster", "demo", "tables"},  # demo: its bolts stand for a user's, with a database
     "psutil": {"supervisor", "storm", "editor"},
     "subprocess": {"supervisor", "storm", "editor"},
     "multiprocessing": {"supervisor"},

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping, Sequence
-from datetime import UTC
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
@@ -138,19 +137,6 @@ def token_headers(context: TopologyContext, secret: str, header: str) -> dict[st
     if not (token and token.isascii() and token.isprintable()):  # the client's own error would quote it
         raise UsageError(f"the secret {secret} is not a token", "Write one line of ASCII into it")
     return {header.lower(): token} if header else {"authorization": f"Bearer {token}"}
-
-
-def retry_after_s(header: str, now: float) -> float | None:
-    """The header has seconds or a date."""
-    from email.utils import parsedate_to_datetime
-
-    try:
-        if header.replace(".", "", 1).isdigit():
-            return float(header)
-        moment = parsedate_to_datetime(header)
-    except (ValueError, OverflowError):
-        return None
-    return max(0.0, moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() - now)
 
 
 def checked_names(who: str, argument: str, given: str | Sequence[str]) -> list[str]:

@@ -35,7 +35,7 @@ FAILURES = {"tuples_fail", "trees_fail", "dead_letters"}
 EXPLAINED_BY = {
     "tuples_fail": FAILURES,
     "trees_fail": FAILURES,
-    "old_rows": {"tuples_fail"},
+    "old_rows": {"tuples_fail", "rate_limited"},
     "standstill": {"old_rows", "source_down"},
 }
 
@@ -164,6 +164,9 @@ def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend, t
     if component.outage:
         kind, state = ("source_down", "is down") if is_spout else ("stuck", "is stuck")
         return failing(kind, sentence(f"`{name}` {state}: {component.outage}"), see_errors, name)
+    if component.refused:
+        text = sentence(f"`{name}` waits, because the service limits the rate: {component.refused}")
+        return degraded("rate_limited", text, "To avoid refused calls, give it a rate= that fits.", name)
     if component.raising:
         found = degraded if component.emitted_per_s else failing
         return found("source_down", f"`{name}` pauses, because its next_tuple raises errors.", see_errors, name)

@@ -92,7 +92,7 @@ def works_off_queue(now: Statistics, bolt: ComponentStatistics) -> bool:
     full = full_places(now)
     tasks = [task for task in now.tasks if task.component == bolt.component and task.queued]
     is_busy = any(task.busy >= HELD_BACK or (task.busy and (task.host, task.port) in full) for task in tasks)
-    return bolt.queued > bolt.retrying and (is_busy or bolt.call_age_s > 0)
+    return bolt.throttled or (bolt.queued > bolt.retrying and (is_busy or bolt.call_age_s > 0))
 
 
 def of_checkpoints(now: Statistics, lately: Lately, overdue_s: float) -> Iterator[Finding]:

@@ -107,6 +107,8 @@ def component_statistics(
         lag=int(sum(gauges[LAG].values())) if kind == "spout" and LAG in gauges else None,
         outage=without_passwords(next((total.outage for total in totals if total.outage), ""))[:OUTAGE_MAX],
         degraded=without_passwords(next((total.degraded for total in totals if total.degraded), ""))[:OUTAGE_MAX],
+        throttled=any(total.throttled for total in totals),
+        refused=without_passwords(next((total.refused for total in totals if total.refused), ""))[:OUTAGE_MAX],
         call_s=max((total.call_s for total in totals), default=0.0),
         row_age_s=max((total.row_age_s for total in totals), default=0.0),
         call_age_s=max((total.call_age_s for total in totals), default=0.0),

@@ -16,7 +16,7 @@ from rainband.records.heartbeats import EdgeCount, StreamCount, TaskCount, Worke
 MOMENTARY = (
     "task", "component", "pending", "retrying", "queued", "finished", "concurrency", "hot_keys", "gauges",
     "event_clock", "state", "raising", "late_by_s", "outage", "call_s", "row_age_s", "call_age_s", "longest_call_s",
-    "degraded",
+    "degraded", "throttled", "refused",
 )  # fmt: skip
 SUMS: dict[type, tuple[str, ...]] = {
     TaskCount: tuple([name for name in TaskCount.__struct_fields__ if name not in MOMENTARY]),
@@ -54,10 +54,11 @@ def without_histograms(beat: WorkerHeartbeat) -> WorkerHeartbeat:
     """The report without its large parts, which Statistics contains in readable form."""
     tasks = [
         msgspec.structs.replace(
-            count, latency={}, hot_keys={}, counters={}, gauges={}, histograms={}, outage="", degraded=""
+            count, latency={}, hot_keys={}, counters={}, gauges={}, histograms={}, outage="", degraded="",
+            throttled=False, refused="",
         )
         for count in beat.tasks
-    ]
+    ]  # fmt: skip
     edges = [msgspec.structs.replace(edge, queued={}) for edge in beat.edges]
     return msgspec.structs.replace(beat, tasks=tuple(tasks), edges=tuple(edges), held_errors=())
 

@@ -151,6 +151,8 @@ class TaskCount(Record, frozen=True):
     longest_call_s: float | None = None
     letters_replayed: int = 0
     degraded: str = ""  # what it has passed to `report_degraded`
+    throttled: bool = False  # its input waits for a rate limit
+    refused: str = ""  # the latest error with which a service has asked it to wait
 
 
 class LinkCount(Record, frozen=True):

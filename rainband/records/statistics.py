@@ -180,6 +180,8 @@ class ComponentStatistics(Record, frozen=True):
     degraded: str = ""  # why one of its tasks works worse than it should
     latency_totals: dict[int, int] = {}  # the histogram of all its latencies since the submit
     histogram_totals: dict[str, dict[int, int]] = {}  # the buckets of `histograms`
+    throttled: bool = False  # its input waits for a rate limit
+    refused: str = ""  # the latest error with which a service has asked it to wait
 
 
 class Cause(StrEnum):

@@ -10,8 +10,9 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from rainband import UsageError
-from rainband.connections.addresses import HTTP, Address, Server, checked_count, retry_after_s, token_headers
+from rainband.connections.addresses import HTTP, Address, Server, checked_count, token_headers
 from rainband.formats import Csv, Format, Json, Lines
+from rainband.retry_after import retry_after_s
 from rainband.sinks.messages import Message, MessageSink, Outcome, Sender, media_type
 
 ABOUT_ROWS = (400, 413, 422)

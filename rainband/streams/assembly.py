@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import PurePath
 from typing import Any, is_typeddict
 
@@ -12,12 +12,15 @@ from rainband import Bolt, InvalidTopology, Sink, Tuple
 from rainband.streams.bolts import AsyncSteps, BatchSteps, PlainSteps, Steps
 from rainband.streams.combining import PARTIAL_FIELDS, partials_of
 from rainband.streams.elements import PAIR, VALUE, fields_of, packed, plain
-from rainband.streams.functions import field_read_by, name_of, signature_of
+from rainband.streams.functions import field_read_by, is_async, name_of, signature_of
 from rainband.streams.program import Inlet, Node, Outlet, Program
+from rainband.streams.remembering import AsyncKept, Kept
 from rainband.streams.sides import SideSteps
 from rainband.streams.stages import Stage, has_state, readers_of, stages_of
 from rainband.streams.stateful import CombiningSteps, Join, Merging, PaneWindow
 from rainband.streams.steps import Address, Head, Read, Step, Write, unused
+from rainband.tables.answers import KeptAnswers
+from rainband.topology.limits import CallLimits, Cost, Rate
 from rainband.windows import Days, Months, Tumbling, Weeks
 
 DEFAULT = "default"
@@ -37,6 +40,8 @@ class Assembled:
     title: str = ""
     config: dict[str, object] = field(default_factory=dict)
     keyed_by: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    rate: Rate | None = None
+    cost: Cost | None = None
 
 
 class Assembly:
@@ -79,7 +84,10 @@ class Assembly:
         for step in self.steps:
             if isinstance(step, Write):
                 inputs = [self.publish(source, step.fields) for source in step.inputs]
-                yield Assembled(step.name, step.bolt, step.parallelism or 1, inputs, step.key, step.site)
+                if step.keep_answers is not None:
+                    raise InvalidTopology(f"to({step.name!r}) was given a bolt and keep_answers ({step.site})")
+                made = Assembled(step.name, step.bolt, step.parallelism or 1, inputs, step.key, step.site)
+                yield replace(made, rate=step.rate, cost=step.cost)
             elif not self.readers[step] and step.method not in ("to", "yes", "no", "branch"):
                 self.publish(step, ())
         inlets = {stage: dict(self.inlets(stage.first)) for stage in self.stages}
@@ -177,6 +185,8 @@ class Assembly:
         outlets = [outlet for step in stage.steps for outlet in self.outlets[step]]
         functions += [outlet.aggregate.function for outlet in outlets if outlet.aggregate is not None]
         bolt.program = Program(inlets, self.node_of(first, stage), functions)
+        if first.calls_service:
+            set_service_options(bolt, first)
         bolt.outputs = self.fields[stage.name]
         bolt.blocking = stage.blocking
         limits = [step.max_in_flight for step in stage.steps if step.max_in_flight is not None]
@@ -215,6 +225,18 @@ class Assembly:
         """Whether a window, a join or the like gets the results of a step."""
         waits = getattr(getattr(step, "bolt", None), "lateness_s", None) is not None
         return waits or (step.label, DEFAULT) in self.subscribed or any(map(self.leads_to_state, self.readers[step]))
+
+
+def set_service_options(bolt: Steps, step: Step) -> None:
+    """Give a bolt the options of its first step."""
+    bolt.waits_for_outages, bolt.step_cost = step.waits_for_outages, step.cost
+    if step.keep_answers is not None:
+        bolt.kept_answers = KeptAnswers(step.keep_answers, step.keep_mb, step.function)
+        if (function := bolt.program.first.function) is not None:
+            bolt.program.first.function = (AsyncKept if is_async(function) else Kept)(function, bolt.kept_answers)
+    if (limits := CallLimits.of(step.method, step.rate, step.cost)) is not None:
+        bolt.no_cost = (0,) * len(limits.rate)
+        vars(bolt)["__limits__"] = replace(limits, cost=bolt.cost_of)
 
 
 def keeps_last_update(reader: Step) -> bool:

@@ -2,31 +2,57 @@
 
 from __future__ import annotations
 
-import inspect
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
 from math import inf
 from typing import Any
 
-from rainband import Bolt, TopologyContext, Tuple
+from rainband import Bolt, RetryLater, TopologyContext, Tuple
 from rainband.streams.frames import Batches
 from rainband.streams.functions import hook_of, without_partial
-from rainband.streams.links import Chain
+from rainband.streams.links import Chain, FlatMap
 from rainband.streams.program import Program
+from rainband.streams.remembering import EarlierResults, KeptBatch, awaited, whole
+from rainband.tables.answers import KeptAnswers
 
 
 class Steps(Bolt):
     """The base of all bolts of streams. It calls `prepare` and `cleanup` of the functions that have them."""
 
     program: Program
+    kept_answers: KeptAnswers | None = None
+    step_cost: Callable[[Any], Any] | None = None
+    no_cost: tuple[int, ...] = ()
 
     def prepare(self, context: TopologyContext) -> Any:
-        self.chain = self.make_chain()
+        self.open_steps(context)
         for prepare in self.hooks("prepare"):
             prepare(context)
 
     def cleanup(self) -> Any:
         for cleanup in self.hooks("cleanup"):
             cleanup()
+        self.close_steps()
+
+    def open_steps(self, context: TopologyContext) -> None:
+        self.chain = self.make_chain()
+        self.earlier_results = EarlierResults(context)
+        if self.kept_answers is not None:
+            self.kept_answers.open(context)
+
+    def close_steps(self) -> None:
+        if self.kept_answers is not None:
+            self.kept_answers.close()
+
+    def cost_of(self, argument: Tuple | list[Tuple]) -> Any:
+        """What a call takes of the `rate` of its first step. An answer that is kept costs nothing."""
+        elements = list(map(self.chain.read, argument if isinstance(argument, list) else [argument]))
+        if self.kept_answers is not None:
+            elements = list(KeptBatch(self.kept_answers, elements).missing.values())
+        if not elements or self.step_cost is None:
+            return 1 if elements else self.no_cost
+        return self.step_cost(elements if isinstance(argument, list) else elements[0])
 
     def make_chain(self) -> Chain:
         return Chain(self.program, self.emit, self)
@@ -43,42 +69,52 @@ class Steps(Bolt):
 class PlainSteps(Steps):
     def prepare(self, context: TopologyContext) -> None:
         super().prepare(context)
-        self.take = self.chain.take
+        self.take: Callable[[Tuple], None] = self.chain.take
         self.chain.use_adders(context, lambda: -inf)
 
     def execute(self, tup: Tuple) -> None:
-        self.take(tup)
+        try:
+            self.take(tup)
+        except Exception as error:
+            if type(self) is PlainSteps and not isinstance(self.take, partial) and RetryLater.of(error) is not None:
+                self.record_results()
+            raise
 
-
-async def awaited(result: Awaitable[Any] | Any) -> Any:
-    """The result of a function, whether it is plain, async, or an async generator."""
-    if inspect.isasyncgen(result):
-        return [item async for item in result]
-    return await result if inspect.isawaitable(result) else result
+    def record_results(self) -> None:
+        """Only after the first refusal, because it slows the steps down."""
+        program = replace(self.program, first=self.earlier_results.wrapped(self.program.first))
+        self.chain = Chain(program, self.emit, self)
+        self.take = partial(self.earlier_results.run, self.chain.take)
 
 
 class AsyncSteps(Steps):
     async def prepare(self, context: TopologyContext) -> None:
-        self.chain = self.make_chain()
+        self.open_steps(context)
         for prepare in self.hooks("prepare"):
             await awaited(prepare(context))
 
     async def cleanup(self) -> None:
         for cleanup in self.hooks("cleanup"):
             await awaited(cleanup())
+        self.close_steps()
 
     async def execute(self, tup: Tuple) -> None:
         # Other calls use the chain whenever this one waits, so it is given this call's list each time.
         calls = self.chain.calls = []
         self.chain.take(tup)
-        for link, element in calls:
+        results = self.earlier_results.take(tup) if self.earlier_results.by_tuple else []
+        known = len(results)
+        for at, (link, element) in enumerate(calls):
             try:
-                result = await awaited(link.function(element))
+                if at >= known:
+                    result = await awaited(link.function(element))
+                    results.append(whole(result) if isinstance(link, FlatMap) else result)
             except Exception as error:
                 error.add_note(link.note)
+                self.earlier_results.keep(tup, results, known, error)
                 raise
             self.chain.calls = calls
-            link.go_on(element, result)
+            link.go_on(element, results[at])
 
 
 class BatchResults(Steps):
@@ -123,10 +159,23 @@ class BatchSteps(BatchResults):
             parts += self.push_results(part, self.call(part))
 
     def call(self, tups: Sequence[Tuple]) -> Any:
-        return self.function(self.batches.argument([self.chain.read(tup) for tup in tups]))
+        elements = [self.chain.read(tup) for tup in tups]
+        if self.kept_answers is None:
+            return self.function(self.batches.argument(elements))
+        return self.call_for_missing(KeptBatch(self.kept_answers, elements))
+
+    def call_for_missing(self, batch: KeptBatch) -> Any:
+        missing = list(batch.missing.values())
+        return self.completed(batch, self.function(self.batches.argument(missing)) if missing else [])
+
+    def completed(self, batch: KeptBatch, result: Any) -> Any:
+        return batch.completed(self.batches.results(result, len(batch.missing))[0])
 
 
 class AsyncBatchSteps(BatchSteps, AsyncSteps):
+    async def completed(self, batch: KeptBatch, result: Any) -> Any:
+        return super().completed(batch, await awaited(result))
+
     async def execute_batch(self, tups: Sequence[Tuple]) -> None:
         parts = [tups]
         for part in parts:

@@ -217,7 +217,9 @@ class StreamBuilder(TopologyBuilder):
         builder._components += components
         for made in bolts:
             parallelism = self._parallelism if made.parallelism is None else made.parallelism
-            inputs = builder.set_bolt(made.name, made.bolt, parallelism, config=made.config)
+            inputs = builder.set_bolt(
+                made.name, made.bolt, parallelism, config=made.config, rate=made.rate, cost=made.cost
+            )
             for component, stream in made.inputs:
                 if stream == TRUNCATIONS and isinstance(made.bolt, Lookup):
                     inputs.all_grouping(component, stream=stream)

@@ -10,19 +10,27 @@ from rainband.streams.bolts import Steps
 from rainband.streams.elements import Joined
 from rainband.streams.functions import function_of
 from rainband.streams.steps import Head, Placement, Read, Shape, Step
-from rainband.tables.bolt import EnrichBolt, check_arguments
+from rainband.tables.bolt import Asking, EnrichBolt, check_arguments, check_asking
 
 if TYPE_CHECKING:
     from rainband.streams.stream import Stream
 
 BATCHES: dict[str, object] = {"topology.batch.size": 4096}
+CALLS_PER_BATCH = 8  # with a rate, because no element of a batch goes on before its last call
 
 
-def enriching(stream: Stream[Any], table: Any, on: Any, cache_s: float, cache_rows: int, options: Placement) -> Head:
+class EnrichOptions(Placement, Asking, total=False):
+    pass
+
+
+def enriching(stream: Stream[Any], table: Any, on: Any, cache_s: float, cache_rows: int, given: EnrichOptions) -> Head:
     """The elements are grouped by key, so that they keep their order, and each key is in one cache."""
     key_of, shape, steps = function_of(on, "enrich"), stream.shape, stream.steps
+    options: dict[str, Any] = {name: value for name, value in given.items() if name not in Asking.__annotations__}
+    asking: Any = {name: value for name, value in given.items() if name not in options}
     try:
         check_arguments(table, on, cache_s, cache_rows)
+        check_asking(asking)
     except UsageError as error:
         raise InvalidTopology(f"enrich(): {error.message}", error.fix) from None
     if isinstance(on, str) and shape.fields and on not in shape.fields and not hasattr(shape.of, on):
@@ -31,10 +39,13 @@ def enriching(stream: Stream[Any], table: Any, on: Any, cache_s: float, cache_ro
     are_tuples = all(isinstance(step, Read) and (step.shape.like or step.is_validated) for step in steps)
     if not (are_tuples and isinstance(on, str) and (on in shape.fields or not shape.fields)):
         steps, on = stream.builder.add_step(Step("key_by", steps, shape, key_of)).steps, "key"
-    bolt = EnrichSteps(table, on, cache_s=cache_s, cache_rows=cache_rows)
+    bolt = EnrichSteps(table, on, cache_s=cache_s, cache_rows=cache_rows, **asking)
+    config = BATCHES
+    if asking.get("rate") and asking.get("size"):
+        config = {"topology.batch.size": min(4096, CALLS_PER_BATCH * asking["size"])}
     joined = Shape(Joined, Joined._fields, is_packed=shape.is_packed)
     options = {"name": stream.builder.unused_name("enrich"), **options}
-    return Head("enrich", steps, joined, bolt=bolt, key=(on,), config=BATCHES, blocking=True, **options)
+    return Head("enrich", steps, joined, bolt=bolt, key=(on,), config=config, blocking=True, **options)
 
 
 class EnrichSteps(Steps, EnrichBolt):

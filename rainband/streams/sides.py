@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from rainband import InvalidTopology, LatestBolt, Tuple
 from rainband.joins.latest import LatestOperator
-from rainband.streams.bolts import AsyncSteps, BatchResults, awaited
+from rainband.streams.bolts import AsyncSteps, BatchResults
 from rainband.streams.frames import Batches
 from rainband.streams.functions import function_of, is_async, needs_loop, signature_of
 from rainband.streams.links import Apply, Chain
 from rainband.streams.program import Node
+from rainband.streams.remembering import awaited
 from rainband.streams.steps import Head, Options, Shape, Step
 
 if TYPE_CHECKING:
@@ -60,6 +61,9 @@ def step_with_side(
     if not isinstance(side, Latest) or side.stream.builder is not stream.builder:
         fix = "Pass Latest(stream), with a stream of the same builder"
         raise InvalidTopology(f"{method}() was given side={side!r:.80}", fix)
+    if named := sorted(options.keys() & {"rate", "keep_answers"}):
+        fix = "Add the side's value to the elements in this step, and call the service in the next"
+        raise InvalidTopology(f"{method}() cannot have both side= and {named[0]}=", fix)
     signature = signature_of(f)
     try:
         if signature.parameters:

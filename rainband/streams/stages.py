@@ -43,6 +43,8 @@ class Stage:
 
     def can_run(self, step: Step) -> bool:
         """Whether the step fits this kind of bolt."""
+        if step.calls_service:
+            return False
         if isinstance(self.first, Head) and (step.is_async or step.blocking):
             return False
         if getattr(getattr(self.first, "bolt", None), "updates", None) == "latest":

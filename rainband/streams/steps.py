@@ -6,10 +6,13 @@ import sys
 from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass, field
 from itertools import chain, count
+from os import PathLike
 from typing import Any, Literal, TypedDict
 
 from rainband import Bolt
 from rainband.streams.functions import name_of, needs_loop
+from rainband.tables.answers import ANSWERS_MB
+from rainband.topology.limits import CallLimits, Cost, Rate
 
 Address = tuple[str, str]
 """A component and one of its streams."""
@@ -29,11 +32,20 @@ class Updates(Placement, total=False):
 
 
 class Calls(TypedDict, total=False):
-    """How a function without state is called. `max_in_flight` and `blocking` are those of a Bolt."""
+    """How a function without state is called. `max_in_flight`, `blocking` and `waits_for_outages` are those of a Bolt.
+
+    `rate` and `cost` are those of `set_bolt`, but `cost` gets the element, or the list of a batch. `keep_answers` is a
+    directory where up to `keep_mb` of results are kept by their element.
+    """
 
     parallelism: int
     max_in_flight: int
     blocking: bool
+    waits_for_outages: bool
+    rate: Rate
+    cost: Cost
+    keep_answers: str | PathLike[str]
+    keep_mb: float
 
 
 class Options(Calls, total=False):
@@ -80,6 +92,19 @@ class Step:
     max_in_flight: int | None = None
     blocking: bool = False
     site: str = field(default_factory=calling_site)
+    waits_for_outages: bool = True
+    rate: Rate | None = None
+    cost: Cost | None = None
+    keep_answers: str | PathLike[str] | None = None
+    keep_mb: float = ANSWERS_MB
+
+    def __post_init__(self) -> None:
+        CallLimits.of(f"{self.method}()", self.rate, self.cost)
+
+    @property
+    def calls_service(self) -> bool:
+        """Whether it has options that count its calls. Then it must be first in its bolt, with one call per tuple."""
+        return self.rate is not None or self.keep_answers is not None or not self.waits_for_outages
 
     @property
     def label(self) -> str:

@@ -10,12 +10,12 @@ from rainband import Bolt, InvalidTopology, Sink, StatefulBolt, Tuple
 from rainband.sinks import PrintSink
 from rainband.streams.bolts import AsyncBatchSteps, BatchSteps
 from rainband.streams.elements import Joined, fields_of
-from rainband.streams.enriching import enriching
+from rainband.streams.enriching import EnrichOptions, enriching
 from rainband.streams.frames import Batches, table_kind
 from rainband.streams.functions import argument_type, function_of, needs_loop, result_class
 from rainband.streams.keyed import KeyedStream
 from rainband.streams.sides import Latest, SideOptions, step_with_side
-from rainband.streams.steps import Address, BatchOptions, Calls, Head, Options, Placement, Read, Shape, Step, Write
+from rainband.streams.steps import Address, BatchOptions, Calls, Head, Options, Read, Shape, Step, Write
 from rainband.tables.cache import CACHE_ROWS, CACHE_S
 
 if TYPE_CHECKING:
@@ -36,6 +36,9 @@ class Stream(Generic[T]):
     A function may be `async`, or an object with `__call__` and `prepare(context)`. The options of a step are `name`,
     `parallelism`, and as for a Bolt, `max_in_flight` and `blocking`. With `side=Latest(...)`, the function of `map`,
     `flat_map`, `filter` or `map_batches` gets the newest element of another stream as its second argument.
+
+    For calls of a service: all tasks of a step make at most `rate` calls per second, and a call counts as
+    `cost(element)`. `keep_answers` is a directory where up to `keep_mb` of its results are kept for replays.
     """
 
     def __init__(self, builder: StreamBuilder, *steps: Step) -> None:
@@ -177,12 +180,15 @@ class Stream(Generic[T]):
         *,
         cache_s: float = CACHE_S,
         cache_rows: int = CACHE_ROWS,
-        **options: Unpack[Placement],
+        **options: Unpack[EnrichOptions],
     ) -> Stream[Joined[Any, T, Any]]:
         """Each element with the row that `table` has for its key, or with None. `on` is a field or a function.
 
         `table` is a SqlTable, a RedisTable, or a function from a list of keys to a dict of their rows. An answer is
         used for `cache_s`, and a task keeps those of `cache_rows` keys. While the table is unavailable, elements wait.
+
+        A call has at most `size` keys, and is halved if it fails or times out. That a key has no row is remembered for
+        `cache_miss_s`. `rate`, `cost` and `keep_answers` are as for other steps, and `cost` gets the list of keys.
 
         >>> def plans(users):
         ...     return {user: "premium" for user in users if user == "ann"}

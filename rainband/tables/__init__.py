@@ -8,7 +8,7 @@ the user's own. `cache` keeps the answers. `EnrichBolt`, `Stream.enrich` and SQL
 engine puts the whole batch back, which keeps the order and bounds the memory. Only `TableUnavailable` counts as an
 outage. A user's function does not say whose fault an error is, so it is asked again for keys that it has answered
 before. The cache is not state, because a row that was saved in a checkpoint would be older than one that is asked for
-again.
+again. `asking` splits a batch into the calls that a service takes, and `answers` keeps what was paid for on disk.
 """
 
 from rainband.tables.bolt import EnrichBolt

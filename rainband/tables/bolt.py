@@ -2,16 +2,47 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from copy import copy
 from functools import cached_property
 from operator import itemgetter
-from typing import Any
+from os import PathLike
+from typing import Any, TypedDict, Unpack
 
 from rainband import Operator, StatefulBolt, TopologyContext, Tuple, UsageError
+from rainband.tables.answers import ANSWERS_MB, KeptAnswers
+from rainband.tables.asking import Asker
 from rainband.tables.cache import CACHE_ROWS, CACHE_S, Cache, check_limits
 from rainband.tables.contract import ServerTable, TableUnavailable
 from rainband.tables.functions import FunctionTable
+from rainband.topology.limits import CallLimits, Cost, Rate
+
+
+class Asking(TypedDict, total=False):
+    """How a table is asked.
+
+    A call has at most `size` keys. That a key has no row is remembered for `cache_miss_s`, by default for `cache_s`.
+    `rate`, `cost`, `keep_answers` and `keep_mb` are those of a step, and `cost` gets the list of keys.
+    """
+
+    size: int
+    cache_miss_s: float
+    rate: Rate
+    cost: Cost
+    keep_answers: str | PathLike[str]
+    keep_mb: float
+    waits_for_outages: bool
+
+
+def check_asking(asking: Asking) -> None:
+    """Raises UsageError."""
+    if unknown := sorted(asking.keys() - Asking.__optional_keys__):
+        raise UsageError(f"there is no option {unknown[0]}", f"Choose from {', '.join(Asking.__annotations__)}")
+    size = asking.get("size")
+    if size is not None and (type(size) is not int or size < 1):
+        raise UsageError(f"size is {size!r:.80}", "Write the most keys that a call may have")
+    check_limits(0, 0, asking.get("cache_miss_s"))
+    CallLimits.of("it", asking.get("rate"), asking.get("cost"))
 
 
 def check_arguments(table: object, on: object, cache_s: object, cache_rows: object) -> None:
@@ -44,7 +75,29 @@ class EnrichOperator(Operator):
 
     @cached_property
     def cache(self) -> Cache:
-        return Cache(self.bolt._table, self.bolt.cache_s, self.bolt.cache_rows)
+        bolt = self.bolt
+        ask = self.asker if bolt._answers is None else self.ask_unless_kept
+        return Cache(ask, bolt.cache_s, bolt.cache_rows, bolt._asking.get("cache_miss_s"))
+
+    @cached_property
+    def asker(self) -> Asker:
+        bolt, asking = self.bolt, self.bolt._asking
+        limits = CallLimits.of("it", asking.get("rate"), asking.get("cost"))
+        asker = Asker(bolt._table, asking.get("size"), limits, len(bolt._context.tasks()), self.scope.now)
+        asker.on_answers, asker.waits_for_outages = self.answered, bolt.waits_for_outages
+        return asker
+
+    def ask_unless_kept(self, keys: list[Any]) -> Mapping[Any, Any]:
+        answers, since = self.bolt._answers, self.scope.now() - self.bolt.cache_s
+        unasked = [key for key in keys if key not in self.asker.answers]
+        kept = {key: row for key in unasked for row in answers.find(answers.key_of(key), since)}
+        return {**kept, **self.asker([key for key in keys if key not in kept])}
+
+    def answered(self, rows: dict[Any, Any]) -> None:
+        self.bolt._context.report_progress()
+        if (answers := self.bolt._answers) is not None:
+            found = {key: row for key, row in rows.items() if row is not None and not isinstance(row, Exception)}
+            answers.keep({answers.key_of(key): row for key, row in found.items()}, self.scope.now())
 
     def receive_batch(self, tups: list[Tuple]) -> None:
         bolt, select = self.bolt, self.scope.select
@@ -74,6 +127,8 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
     `on` names the field or fields of the key, or is a function of the tuple. One query serves a batch of tuples, on a
     thread. An answer is used for `cache_s`, and each task keeps those of `cache_rows` keys at most. While the table is
     unavailable, tuples wait. A subclass may give these four as class attributes, and may define `match`.
+
+    A call that fails or times out is halved, and the size that has worked is remembered. `Asking` has more options.
     """
 
     outputs: Any = ("key", "left", "right")
@@ -83,6 +138,8 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
     on: Any = None
     cache_s: float = CACHE_S
     cache_rows: int = CACHE_ROWS
+    _asking: Asking = {}  # not as attributes, since a subclass may use `size` or `rate` for something else
+    _answers: KeptAnswers | None = None
 
     def __init__(
         self,
@@ -91,7 +148,14 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
         *,
         cache_s: float | None = None,
         cache_rows: int | None = None,
+        **asking: Unpack[Asking],
     ) -> None:
+        check_asking(asking)
+        self._asking = asking
+        if "waits_for_outages" in asking:
+            self.waits_for_outages = asking["waits_for_outages"]
+        if (directory := asking.get("keep_answers")) is not None:
+            self._answers = KeptAnswers(directory, asking.get("keep_mb", ANSWERS_MB), table or self.table)
         given = {"table": table, "on": on, "cache_s": cache_s, "cache_rows": cache_rows}
         vars(self).update({name: value for name, value in given.items() if value is not None})
 
@@ -110,10 +174,14 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
         # A table that is a class attribute would otherwise share its connection among the tasks of a worker.
         self._table = copy(self.table) if isinstance(self.table, ServerTable) else FunctionTable(self.table)
         self._table.prepare(context)
+        if self._answers is not None:
+            self._answers.open(context)
 
     def cleanup(self) -> None:
         """A subclass that has its own must call this one."""
         self._table.cleanup()
+        if self._answers is not None:
+            self._answers.close()
 
     def match(self, tup: Tuple, row: Any) -> None:
         """Define this, and `outputs`, to emit other fields. `row` is None if the table has none for the tuple's key."""

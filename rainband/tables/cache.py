@@ -11,21 +11,32 @@ from rainband import UsageError
 CACHE_S, CACHE_ROWS = 60.0, 100_000
 
 
-def check_limits(cache_s: object, cache_rows: object) -> None:
+def check_limits(cache_s: object, cache_rows: object, cache_miss_s: object = None) -> None:
     """Raises UsageError."""
-    if isinstance(cache_s, bool) or not isinstance(cache_s, int | float) or not cache_s >= 0:
-        raise UsageError(f"cache_s is {cache_s!r:.80}", "Write a number of seconds, or 0 to ask for every batch")
+    for name, seconds in (("cache_s", cache_s), ("cache_miss_s", 0 if cache_miss_s is None else cache_miss_s)):
+        if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not seconds >= 0:
+            raise UsageError(f"{name} is {seconds!r:.80}", "Write a number of seconds, or 0 to ask for every batch")
     if type(cache_rows) is not int or cache_rows < 0:
         raise UsageError(f"cache_rows is {cache_rows!r:.80}", f"Write a whole number, such as {CACHE_ROWS}")
 
 
 class Cache:
-    """An answer is used for `cache_s`. Beyond `cache_rows` keys, the one that was unused for longest is dropped."""
+    """A row is used for `cache_s`, and the lack of one for `miss_s`.
 
-    def __init__(self, ask: Callable[[list[Any]], Mapping[Any, Any]], cache_s: float, cache_rows: int) -> None:
+    Beyond `cache_rows` keys, the one that was unused for longest is dropped.
+    """
+
+    def __init__(
+        self,
+        ask: Callable[[list[Any]], Mapping[Any, Any]],
+        cache_s: float,
+        cache_rows: int,
+        miss_s: float | None = None,
+    ) -> None:
         self.ask = ask
         self.cache_s = cache_s
-        self.cache_rows = cache_rows if cache_s else 0
+        self.miss_s = cache_s if miss_s is None else miss_s
+        self.cache_rows = cache_rows if cache_s or miss_s else 0
         self.entries: OrderedDict[Any, tuple[float, Any]] = OrderedDict()
 
     def rows(self, keys: Iterable[Any], now: float) -> dict[Any, Any]:
@@ -45,7 +56,7 @@ class Cache:
             for key in missing:
                 row = rows[key] = answers.get(key)
                 if not isinstance(row, Exception):
-                    entries[key] = (until, row)
+                    entries[key] = (now + self.miss_s if row is None else until, row)
             for _ in range(len(entries) - self.cache_rows):
                 entries.popitem(last=False)
         return rows

@@ -12,7 +12,7 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
-from rainband import TopologyContext
+from rainband import RetryLater, TopologyContext
 from rainband.joins.key_types import KeyTypes
 from rainband.tables.contract import TableUnavailable
 
@@ -52,18 +52,23 @@ class FunctionTable:
 
     def __call__(self, keys: list[Any]) -> Mapping[Any, Any]:
         some = keys[:WITNESSES]
-        try:
-            rows = self._rows(keys)
-        except TableUnavailable:
-            raise
-        except Exception as error:
-            if any(map(self._answers, self.witnesses)) or not (self.witnesses or is_network(error)):
-                raise
-            raise TableUnavailable(f"{self.name} does not answer: {type(error).__name__}: {error}") from error
+        rows = self._rows(keys)
         if not self.key_types.have_met:
             self._compare(keys, rows)
         self.witnesses = list(dict.fromkeys([*some, *self.witnesses]))[:WITNESSES]
         return rows
+
+    def check_available(self, error: Exception, may_be_size: bool) -> None:
+        """Raises TableUnavailable if `error` is not the fault of the keys, or of their number."""
+        if any(map(self._answers, self.witnesses)) or not (self.witnesses or (is_network(error) and not may_be_size)):
+            return
+        raise TableUnavailable(f"{self.name} does not answer: {type(error).__name__}: {error}") from error
+
+    def answers_others(self, keys: list[Any]) -> bool:
+        """Whether it answers for a single other key, right after it was refused for these."""
+        with suppress(Exception):
+            return any(map(self._answers, self.witnesses[:1] or keys[1:][-1:]))
+        return False
 
     def _compare(self, keys: list[Any], rows: Mapping[Any, Any]) -> None:
         """Only a dict is searched, because another mapping may be a whole database. Keys with a row come first."""
@@ -75,10 +80,14 @@ class FunctionTable:
                 self.key_types.note(False, key)
 
     def _answers(self, key: Any) -> bool:
-        with suppress(Exception):
+        """Raises what asks to wait, since that says nothing about the key."""
+        try:
             self._rows([key])
-            return True
-        return False
+        except Exception as error:
+            if RetryLater.of(error) is not None:
+                raise
+            return False
+        return True
 
     def _rows(self, keys: list[Any]) -> Mapping[Any, Any]:
         rows = self._result(self.function(keys))

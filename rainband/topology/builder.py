@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from copy import copy
 from dataclasses import replace
 from typing import Any, Self
 
@@ -20,9 +21,20 @@ from rainband.errors import InvalidConfig, InvalidTopology
 from rainband.groupings import specs
 from rainband.groupings.specs import CustomGrouping, Grouping
 from rainband.topology import inspection, snapshot, streams
-from rainband.topology.components import Bolt, Component, MailboxBolt, ReliableSpout, Spout, StatefulBolt, overrides
+from rainband.topology.components import (
+    Bolt,
+    Component,
+    MailboxBolt,
+    ReliableSpout,
+    Sink,
+    Spout,
+    StatefulBolt,
+    operator_of,
+    overrides,
+)
 from rainband.topology.declared import Declaration, DeclaredComponent, Snapshot, Subscription
 from rainband.topology.graph import Topology, log, with_name
+from rainband.topology.limits import CallLimits, Cost, Rate
 from rainband.topology.plan import StreamPlan
 from rainband.topology.validate import TICK, warnings_of_risks
 
@@ -137,8 +149,21 @@ class TopologyBuilder:
         cpu: float | None = None,
         memory_mb: float | None = None,
         resources: Mapping[str, float] | None = None,
+        rate: Rate | None = None,
+        cost: Cost | None = None,
     ) -> BoltDeclarer:
-        """Add a copy of the bolt. Subscribe it to streams with the object returned. Raises as set_spout does."""
+        """Add a copy of the bolt. Subscribe it to streams with the object returned. Raises as set_spout does.
+
+        All its tasks together make at most `rate` calls per second. With `cost`, a function of the tuple or batch, a
+        call counts as that many. For several limits, give a tuple as `rate`, and let `cost` return one.
+        """
+        limits = CallLimits.of(f"bolt {component_id!r:.80}", rate, cost)
+        if limits is not None and isinstance(bolt, Bolt):
+            if isinstance(bolt, Sink) or operator_of(bolt) is not None:
+                what = f"bolt {component_id!r:.80} was given rate=, but is a sink, or a bolt with an operator"
+                raise InvalidTopology(what, "Call the service in a plain bolt. An EnrichBolt has a rate= of its own")
+            bolt = copy(bolt)
+            vars(bolt)["__limits__"] = limits
         config = _with_resources(f"bolt {component_id!r:.80}", config, cpu, memory_mb, resources)
         self._add(component_id, "bolt", Bolt, bolt, parallelism, tasks, config)
         return BoltDeclarer(self, len(self._components) - 1)

@@ -188,7 +188,8 @@ class Bolt(Component):
     """If True, `execute_batch` gets tuples of any event times, and dates each result: `emit(values, time=tup.time)`.
     Otherwise a batch ends where the time changes, if a later bolt can see that time."""
     waits_for_outages: bool = True
-    """In a topology with state, tries do not count while every row fails. If False, each counts for `max_retries`."""
+    """In a topology with state, tries do not count while every row fails. If False, each counts for `max_retries`,
+    and the error of an HTTP client does not mean `RetryLater`."""
 
     def prepare(self, context: TopologyContext) -> Returned:
         """Called once per task, before anything else. It cannot emit yet."""

@@ -110,6 +110,13 @@ class TopologyContext:
         """
         self.metrics.degraded = str(reason or "")
 
+    def report_progress(self) -> None:
+        """Say that a service has answered one of the many requests of a call, which will not repeat that request.
+
+        If a later one is refused, the call waits, but does not count as one that never succeeds.
+        """
+        self.metrics.progress += 1
+
     def dead_letter(
         self,
         values: Sequence[object],

@@ -31,6 +31,7 @@ from rainband.topology.components import (
     overrides,
 )
 from rainband.topology.context import TopologyContext
+from rainband.topology.limits import limits_of
 from rainband.topology.plan import ACKER, ComponentPlan, InputPlan, Plan
 from rainband.topology.stateful import FAILS, FAILS_WITHOUT_STATE
 from rainband.topology.tuples import Source
@@ -62,12 +63,13 @@ from rainband.worker.tasks.feeding import SpoutFeed
 from rainband.worker.tasks.instruments import Instruments
 from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.local_task import LocalBolt, LocalTask
-from rainband.worker.tasks.outage import Outages
+from rainband.worker.tasks.outage import OUTAGE_S_MAX, Outages
 from rainband.worker.tasks.replay import ReplayingSpout
 from rainband.worker.tasks.retries import RetryQueue
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.tasks.state_binding import Inputs, bind_transactions
 from rainband.worker.tasks.stateful import StatefulTask
+from rainband.worker.tasks.throttle import PATIENCE_IN_TESTS_S, Throttle
 from rainband.worker.tasks.transactions import TransactionEmitter
 from rainband.worker.trees.pending_limit import PendingLimit
 from rainband.worker.trees.tracker import TreeTracker
@@ -363,6 +365,9 @@ class Wiring:
         setup.gate.runners.append(bolt)
         local_task.runner = self.runners[local_task.task] = bolt
         context = local_task.context
+        bolt.wall, bolt.make_throttle = self.wall, partial(self.make_throttle, instance, context)
+        if limits_of(instance) is not None:
+            bolt.throttled()
         context._give_up = lambda message_id=None, **given: bolt.add_letter(Letter(**given))
         context._make_adder = partial(make_adder, bolt, instance)
         context._make_mailbox = partial(self.offloop.mailboxes.open, local_task, partial(BoltDelivery, local_task))
@@ -372,6 +377,13 @@ class Wiring:
             tick = bolt.interval_s
         local_task.tick_s = None if tick is None else float(tick)
         self.local_bolts[local_task.task] = local_task
+
+    def make_throttle(self, bolt: Bolt, context: TopologyContext) -> Throttle:
+        patience_s = PATIENCE_IN_TESTS_S if self.every_try_counts else OUTAGE_S_MAX
+        if bolt.waits_for_outages is False:
+            patience_s = 0.0
+        tasks = len(context.tasks())
+        return Throttle(limits_of(bolt), tasks, context.task_index, patience_s, context.metrics, self.run_queue.now)
 
     def add_mailbox_bolt(self, local_task: LocalTask, setup: TaskSetup, instruments: Instruments | None) -> BoltTask:
         instance = local_task.instance

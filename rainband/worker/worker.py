@@ -120,6 +120,7 @@ class Worker:
         self.timeouts = bool(self.config["topology.enable.message.timeouts"]) and not plan.has_state
         self.stalls = LoopStalls(self.timeout_s)
         self.positions_at = self.started
+        self.timeouts_reset_at = -float("inf")
         self.rotate_at = self.started + self.timeout_s
         self.counters: dict[str, int] = {}
         self.passes = 0
@@ -502,11 +503,10 @@ class Worker:
         """Do what is due at a certain time: pending limits, timeouts, ticks, positions, links. Returns the next time.
         """
         self.adjust_pending_limits(now)
-        if self.timeouts:
+        paused_until = self.wake_bolts(now)
+        has_waited = now < self.tracker.all_reset_at + self.timeout_s + self.stalls.within(now)
+        if self.timeouts and not has_waited:
             self.expire(now)
-        for bolt in self.wiring.bolts():
-            if now >= bolt.due_at:
-                self.run_queue.mark_ready(bolt)
         self.offloop.check_async_loop(now)
         for local_task in self.ticks:
             local_task.tick_if_due(now)
@@ -515,15 +515,29 @@ class Worker:
             self.positions_at = now + POSITIONS_S
             self.lifecycle.save_positions(spouts)
         # With state, nobody would replay the rows of a tree that an acker has forgotten.
-        if now >= self.rotate_at and not self.plan.has_state:
+        if now >= self.rotate_at and not self.plan.has_state and not has_waited:
             self.rotate_at = now + self.timeout_s
             for ledger in self.tracker.ledgers.values():
                 assert isinstance(ledger, Ledger)
                 self.count("trees_forgotten", ledger.rotate())
         self.loads.look(now)
-        deadline = self.links.tick(now)
+        deadline = min(self.links.tick(now), paused_until)
         self.links.flush(now, self.network)
         return min(now + TIMER_S, deadline, self.backlogs.look_at, *[bolt.tick_due for bolt in self.ticks])
+
+    def wake_bolts(self, now: float) -> float:
+        """Give a turn to the bolts whose time has come. Returns when the next pause ends."""
+        paused_until = float("inf")
+        for bolt in self.wiring.bolts():
+            is_waiting = bolt.paused_until > 0.0 and not bolt.idle
+            if is_waiting and self.timeouts and now >= self.timeouts_reset_at + self.timeout_s / 10:
+                self.timeouts_reset_at = now
+                self.tracker.reset_all_timeouts(list(self.outboxes.values()))
+            if bolt.paused_until > now:
+                paused_until = min(paused_until, bolt.paused_until)
+            elif now >= bolt.due_at or bolt.paused_until > 0.0:
+                self.run_queue.mark_ready(bolt)
+        return paused_until
 
     def adjust_pending_limits(self, now: float) -> None:
         """Raise the pending limits of spouts whose trees wait in no queue, because bolts hold them."""

@@ -7,7 +7,8 @@ from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
 from rainband import UsageError
-from rainband.connections.addresses import Address, Server, System, retry_after_s, token_headers
+from rainband.connections.addresses import Address, Server, System, token_headers
+from rainband.retry_after import retry_after_s
 from rainband.sources.contract import SourceContext
 from rainband.sources.feeds.reader import FeedSource
 

@@ -1,4 +1,4 @@
-"""Tells a broken Python function from bad rows. The engine cannot, since it sees a whole batch as one tuple."""
+"""Tells a broken Python function from bad rows and from a rate limit. The engine sees a batch as one tuple."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import wraps
 
 from rainband.sql.database import Function
+from rainband.sql.running.refused_calls import RefusedCalls
 
 BROKEN_ROWS = 10
 
@@ -21,16 +22,24 @@ class FunctionWatch:
         self.has_returned = False
         self.error: Exception | None = None
         self.raises = self.rows = 0
+        self.calls = calls = RefusedCalls(function.call)
 
         @wraps(function.call)
         def call(*values: object) -> object:
             try:
+                if calls.is_repeating:
+                    result = calls.repeat(values)
+                    self.has_returned |= calls.has_progressed
+                    return result
                 result = function.call(*values)
             except Exception as error:
+                if calls.is_refusal(values, error):
+                    raise
                 self.error = error
                 self.raises += 1
                 raise
             self.has_returned = True
+            calls.answered.append((values, result))
             return result
 
         self.function = replace(function, call=call)

@@ -12,7 +12,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from rainband import Operator, Scope, StatefulBolt, TopologyContext, Tuple, ValueRefused
+from rainband import Operator, RetryLater, Scope, StatefulBolt, TopologyContext, Tuple, ValueRefused
 from rainband.sql.database import Function, connect
 from rainband.sql.plan import (
     DEADLINE,
@@ -76,13 +76,29 @@ class RunOperator(Operator):
     def receive_batch(self, tups: list[Tuple]) -> None:
         failure = None
         try:
-            self.take(tups)
+            self.take_or_wait(tups)
         except Exception as error:
-            failure = error
+            failure = None if RetryLater.of(error) else error
             raise
         finally:
             if watches := self.bolt.watches:  # then it is retried without end, which must show
                 self.bolt.context.report_outage(next((watch.outage for watch in watches if watch.outage), failure))
+
+    def take_or_wait(self, tups: Sequence[Tuple]) -> None:
+        """Raises the refusal of a function, whatever DuckDB and the search for bad rows have made of it."""
+        watched = [watch.calls for watch in self.bolt.watches]
+        try:
+            self.take(tups)
+        finally:
+            for calls in watched:
+                if calls.has_progressed and any(one.refusal for one in watched):
+                    self.bolt.context.report_progress()
+                calls.has_progressed = False
+            refusals = list(filter(None, [calls.take_refusal() for calls in watched]))
+            for calls in watched:
+                calls.remember() if refusals else calls.forget()
+            if refusals:
+                raise refusals[0]
 
     def take(self, tups: Sequence[Tuple]) -> None:
         self.bolt.take(tups)

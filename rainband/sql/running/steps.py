@@ -64,6 +64,8 @@ class Step:
             good = without(table, list(known))
             return [fetch(statement.run({INPUT: good})) for statement in self.prepared], known
         except ROW_ERRORS:
+            if any(watch.calls.refusal for watch in self.watches):
+                raise
             attempt([])  # raises if no row is to blame
             self._try_sample(table, fetch)
             self.connection.register(INPUT, table)

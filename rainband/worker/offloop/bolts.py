@@ -8,7 +8,7 @@ from typing import Any
 from mypy_extensions import i64
 
 from rainband.acker.tree import Tree, anchor_of_all
-from rainband.errors import EmitRefused, FailTuple
+from rainband.errors import EmitRefused, FailTuple, RetryLater
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter
 from rainband.worker.letters.letter import Letter
@@ -65,6 +65,7 @@ class OffLoopBoltTask(RetryingTask):
         self.longest_call_s: float | None = None
         self.calls_end_with_ack = False  # so they also last while the bolt only keeps the tuple
         self.notifications = 0
+        self.is_refused = False  # set by its thread, which then returns the calls in its queue without making them
 
     @property
     def in_flight(self) -> int:
@@ -130,8 +131,13 @@ class OffLoopBoltTask(RetryingTask):
     def next_size(self) -> int:
         """How many tuples the next call may get, or 0 if no other call may start now."""
         in_flight = len(self.calls)
-        if in_flight >= self.ahead:
+        if in_flight >= self.ahead or self.is_refused:
             return 0
+        if self.throttle is not None:
+            # A call that queues for a thread would begin later than the throttle thinks.
+            window = 1 if self.thread else self.throttle.pace.window
+            if in_flight + 1 > window or self.paused_until > self.run_queue.now:
+                return 0
         if not self.batch_size or self.singles.left:
             return 1
         if self.thread and in_flight and self.input() < self.batch_wanted:
@@ -170,19 +176,47 @@ class OffLoopBoltTask(RetryingTask):
         if self.in_flight == 0:
             self.returned_at = self.run_queue.now
         self.calls_in_flight.calls += 1
-        execute = self.execute
+        execute = self.execute_on_thread if self.thread else self.execute
         callback, argument = ("execute_batch", tups) if self.batch_size else ("execute", tups[0])
         call = OffLoopCall(self, lambda: execute(argument), self.emitter.component, callback, tups)
-        call.retry = retry
+        call.count_for(self, argument)
+        call.retry = retry if call.refusals is None else call.refusals.retry
         if self.singles.left and retry is None:
             self.singles.left -= 1
             call.alone = True
         self.calls[call] = None
         self.runner.submit(call)
 
+    def watch_calls(self) -> None:
+        """Wrap nothing, because the loop tells the throttle when a call starts and returns."""
+
+    def execute_on_thread(self, argument: Any) -> Any:
+        if self.is_refused:
+            raise RetryLater.planned(0.0)
+        try:
+            return self.execute(argument)
+        except Exception as error:
+            self.is_refused = RetryLater.of(error) is not None
+            raise
+
+    def is_put_back(self, call: OffLoopCall, error: BaseException) -> bool:
+        """Whether the call has asked to wait. Then its emits are dropped, and its tuples are input again."""
+        refusals = self.must_wait(call.tups, error, call.refusals, call.number, len(self.calls))
+        if refusals is None:
+            return False
+        del self.calls[call]
+        self.calls_in_flight.calls -= 1
+        self.is_refused = self.is_refused and bool(self.calls)
+        self.singles.left += call.alone
+        refusals.retry = call.retry
+        self.put_back(refusals)
+        return True
+
     def call_returned(self, call: OffLoopCall) -> None:
         """Deliver the emits of a call that has returned, and ack or fail its tuples."""
         tups = call.tups
+        if tups and call.error is not None and self.is_put_back(call, call.error):
+            return
         self.unanchored.pop(call, None)
         self.longest_call_s = max(self.longest_call_s or 0.0, call.took_s)
         if self.has_transactions and call.error is not None:
@@ -196,6 +230,7 @@ class OffLoopBoltTask(RetryingTask):
         if tups:
             del self.calls[call]
             self.calls_in_flight.calls -= 1
+            self.is_refused = self.is_refused and bool(self.calls)
             self.execute_s += call.took_s
             self.call_s = call.took_s
             self.returned_at = self.run_queue.now
@@ -227,6 +262,8 @@ class OffLoopBoltTask(RetryingTask):
         again = 0
         if call.error is None:
             self.retries.succeeded(EXECUTE)
+            if self.throttle is not None:
+                self.throttle.succeeded(call.number, self.run_queue.now)
             if call.retry is not None:
                 self.retries.ended(call.retry)
             self.acked += len(tups)
@@ -237,7 +274,7 @@ class OffLoopBoltTask(RetryingTask):
         elif len(tups) > 1:
             self.try_singly(tups, call.error)
             again = len(tups)
-        elif not self.settle_failure(call.retry or FailedWork(tups[0], NO_KEY), EXECUTE, call.error):
+        elif not self.count_failure(call.retry or FailedWork(tups[0], NO_KEY), EXECUTE, call.error):
             again = 1
         if call.alone and call.began is not None and not self.has_transactions:
             self.tried_alone(call.error, call.began + call.took_s)

@@ -7,12 +7,15 @@ import inspect
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
 
 from rainband.topology.tuples import Tuple
+from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.dead_letters import Unsent
 from rainband.worker.tasks.retries import FailedWork
 from rainband.worker.tasks.return_check import check_returned
+from rainband.worker.tasks.throttle import Refusals
 
 
 class OffLoopCall:
@@ -46,13 +49,30 @@ class OffLoopCall:
         self.notes: list[Callable[[], None]] = []
         self.closed = False
         self.alone = False
+        self.number = 0
+        self.refusals: Refusals | None = None
         self.retry: FailedWork | None = None
         self.done: threading.Event | None = None
+
+    def count_for(self, task: BoltTask, argument: Any) -> None:
+        """Tell the task's throttle, if it has one. An error of the user's `cost` becomes that of the call."""
+        if task.throttle is None:
+            task.calls_begun += 1
+        else:
+            try:
+                self.refusals = task.begin_throttled(argument)
+            except Exception as error:
+                self.function = partial(_raise, error)
+        self.number = task.calls_begun
 
     def check(self, result: object) -> None:
         """Raises UsageError if the callback returned work that was never run, such as a coroutine."""
         if result is not None:
             check_returned(self.component, self.callback, result)
+
+
+def _raise(error: Exception) -> None:
+    raise error
 
 
 CURRENT_CALL: contextvars.ContextVar[OffLoopCall | None] = contextvars.ContextVar("rainband_call", default=None)

@@ -16,7 +16,7 @@ from typing import Any
 
 from rainband.checkpoints.files import SINK, encode_record
 from rainband.checkpoints.snapshot import Restoring, Snapshot
-from rainband.errors import FailTuple, UsageError, describe_error
+from rainband.errors import FailTuple, RetryLater, UsageError, describe_error
 from rainband.state.inputs import inputs_of
 from rainband.topology.batches import Batch
 from rainband.topology.tuples import Tuple
@@ -271,7 +271,8 @@ class SinkTask(TransactionTask):
         """Make the same call again later."""
         self.failures += 1
         self.last_error = describe_error(error)
-        self.again_at = self.run_queue.now + retry_delay_s(self.failures)
+        asked = RetryLater.of(error, self.wall())
+        self.again_at = self.run_queue.now + max(retry_delay_s(self.failures), (asked and asked.after_s) or 0.0)
         first = self.batches[0].tups[0] if self.batches else None
         if self.failures == 1:
             self.report_failed_try(error, first, True, False)

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from rainband.acker.tree import Tree, anchor_of_all
-from rainband.errors import Refused, describe_error
+from rainband.errors import Refused, RetryLater, describe_error
 from rainband.state.disk.cached_rows import CachedRows
 from rainband.state.rows import ABSENT
 from rainband.topology.tuples import Tuple
@@ -51,7 +51,7 @@ class BlockingStatefulTask(SideInputTask):
         self.is_cancelled = False
         self.waits_out: tuple[type[Exception], ...] = ()
         self.outage = ""
-        self.pause_s = self.paused_until = 0.0
+        self.pause_s = 0.0
         self.returned_at = 0.0
         self.longest_call_s: float | None = None
 
@@ -149,8 +149,12 @@ class BlockingStatefulTask(SideInputTask):
         self.own_trees = self.begin_own_trees(self.output_watermark()) if tups else []
         self.open = OffLoopCall(self, function, self.emitter.component, name, tups)
         self.open.retry = again
+        self.open.count_for(self, None if not tups else tups[0] if name == EXECUTE else tups)
         self.returned_at = self.run_queue.now  # a long pause before a call is not a long call
         return False
+
+    def watch_calls(self) -> None:
+        """Wrap nothing, because the loop tells the throttle when a call starts and returns."""
 
     # The end of a call
 
@@ -167,7 +171,10 @@ class BlockingStatefulTask(SideInputTask):
         done, is_settled = len(tups) or 1, True
         self.other_work += timer is not None
         is_out = isinstance(error, self.waits_out) and timer is None and not self.in_order
+        is_out = is_out and not isinstance(error, RetryLater)
         if error is None:
+            if self.throttle is not None:
+                self.throttle.succeeded(call.number, self.run_queue.now)
             self.outage, self.pause_s = "", 0.0
             self.retries.succeeded(callback)
             if again is not None:
@@ -183,7 +190,10 @@ class BlockingStatefulTask(SideInputTask):
                 self.pause(error, again)
                 done = 0
             elif len(tups) > 1:
-                self.try_singly(tups, error)
+                if (refusals := self.must_wait(tups, error, call.refusals)) is not None:
+                    self.put_back(refusals)
+                else:
+                    self.try_singly(tups, error)
                 done = 0
             else:
                 key = self.key_of(tups[0]) if timer is None else timer.key
@@ -197,7 +207,7 @@ class BlockingStatefulTask(SideInputTask):
             self.reach()
         self.due_at = self.paused_until if is_out else self.retries.next_at()
         if not self.idle:
-            self.wake()
+            self.run_queue.mark_ready(self)
 
     def pause(self, error: BaseException, again: FailedWork | None) -> None:
         if again is not None:  # its tuple becomes input again
@@ -206,7 +216,7 @@ class BlockingStatefulTask(SideInputTask):
             self.report_error(error, None)
         self.outage = describe_error(error)
         self.pause_s = min(PAUSE_MAX_S, max(PAUSE_MIN_S, 2 * self.pause_s))
-        self.paused_until = self.run_queue.now + self.pause_s
+        self.paused_until = max(self.paused_until, self.run_queue.now + self.pause_s)
 
     def end_transaction(self, call: OffLoopCall) -> BaseException | None:
         """Returns the error of the call, or that of its commit."""

@@ -79,7 +79,8 @@ def task_count(wiring: Wiring, task: int, now: float) -> TaskCount:
     if not (mask := wiring.errors.mask).names:
         return count
     hot_keys = mask.hot_keys(count.hot_keys, count.component)
-    return msgspec.structs.replace(count, hot_keys=hot_keys, outage=mask.text(count.outage))
+    outage, refused = mask.text(count.outage), mask.text(count.refused)
+    return msgspec.structs.replace(count, hot_keys=hot_keys, outage=outage, refused=refused)
 
 
 def stream_counts(wiring: Wiring) -> tuple[StreamCount, ...]:

@@ -8,13 +8,14 @@ spouts.py.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from mypy_extensions import i64, mypyc_attr
 
 from rainband.acker.tree import Tree, anchor_of_all
 from rainband.checkpoints.snapshot import Restoring, Snapshot
-from rainband.errors import EmitRefused, FailTuple, Refused, describe_error
+from rainband.errors import EmitRefused, FailTuple, Refused, RetryLater, describe_error
 from rainband.metrics.histogram import CallTimes, Histogram
 from rainband.metrics.keys import SAMPLE_S, HotKeys
 from rainband.topology.prefetching import prefetch
@@ -27,6 +28,7 @@ from rainband.worker.letters.letter import Letter
 from rainband.worker.tasks.return_check import check_returned
 from rainband.worker.tasks.single_tries import SingleTries
 from rainband.worker.tasks.status import TaskStatus
+from rainband.worker.tasks.throttle import Refusals, Throttle
 from rainband.worker.tasks.turns import PIECE_MAX, PIECES, SLOW_CALL_S, TURN_S, OnError, OnFailedTry, adapted_budget
 
 KEY_EVERY: Final = 9  # look at the key of every 9th tuple; an odd step, because input is often regular
@@ -44,6 +46,9 @@ class BoltTask(TaskRunner):
     `batch_wanted` is the size of a full batch, or 1 without batches. At the last turn, `seen` tuples were waiting for a
     fuller batch, the first of them since `since`. `call_s` is how long the last calls took. `ended`: on_end was called,
     and no row from a spout has arrived since.
+
+    It makes no call before `paused_until`. A pause that begins in a turn shuts the gate until the end of that turn,
+    because every loop that makes calls watches the gate anyway. `repeated` are the refusals of the call on the loop.
     """
 
     def __init__(self, emitter: Emitter) -> None:
@@ -80,6 +85,15 @@ class BoltTask(TaskRunner):
         self.ended = False
         self.on_error: OnError | None = None
         self.on_failed_try: OnFailedTry | None = None
+        self.make_throttle: Callable[[], Throttle] | None = None
+        self.wall: Callable[[], float] = setup.clock
+        self.throttle: Throttle | None = None
+        self.paused_until = 0.0
+        self.calls_begun: i64 = 0
+        self.repeated: Refusals | None = None
+        self.to_put_back: Refusals | None = None
+        self.is_in_turn = False
+        self.has_shut_gate = False
 
     def input(self) -> i64:
         """How many tuples have not been given to a call yet."""
@@ -93,6 +107,9 @@ class BoltTask(TaskRunner):
         """
         batch = self.batch
         start = self.position
+        throttle = self.throttle
+        if throttle is not None and throttle.waiting and start < len(batch):
+            size = throttle.size_at(batch, int(start), int(size))
         end = start + size
         if end > len(batch):
             end = len(batch)
@@ -135,7 +152,8 @@ class BoltTask(TaskRunner):
         This is for databases, where a commit of a few rows costs as much as one of many.
         """
         count = self.input()
-        if count < self.batch_wanted and self.singles.left == 0:
+        throttle = self.throttle
+        if count < self.batch_wanted and self.singles.left == 0 and (throttle is None or not throttle.waiting):
             now = self.run_queue.now
             self.since = min(self.since, now)
             if self.patience_s > 0.0:
@@ -184,6 +202,24 @@ class BoltTask(TaskRunner):
         self.position = 0
         self.inbox = []
         return rest
+
+    def take_turn(self, begin: float) -> float:
+        """Run, unless it pauses. Returns when the turn ended."""
+        if self.paused_until > self.run_queue.now:
+            return begin
+        self.paused_until = 0.0
+        self.is_in_turn = True
+        end = self.run(begin)
+        self.is_in_turn = False
+        if self.has_shut_gate:
+            self.has_shut_gate = False
+            self.gate.blocked -= 1
+            if self.gate.blocked == 0:
+                self.run_queue.resume(self.gate)
+            refusals, self.to_put_back = self.to_put_back, None
+            if refusals is not None:
+                self.put_back(refusals)
+        return end
 
     def run(self, begin: float) -> float:
         """Work for one turn. The next turn gets fewer calls if they are slow, and more if they are fast.
@@ -263,6 +299,88 @@ class BoltTask(TaskRunner):
 
     def execute_some(self, limit: i64) -> i64:
         raise NotImplementedError
+
+    # Rate limits: see throttle.py
+
+    def throttled(self) -> Throttle:
+        """Its throttle, which sees all calls from now on."""
+        throttle = self.throttle
+        if throttle is None:
+            make_throttle = self.make_throttle
+            assert make_throttle is not None
+            throttle = make_throttle()
+            self.throttle = throttle
+            self.watch_calls()
+        return throttle
+
+    def watch_calls(self) -> None:
+        """Wrap the user's callbacks only now, so that tasks without a throttle pay nothing for it."""
+        for name in ("execute", "execute_batch", "on_timer"):
+            callback = getattr(self, name, None)
+            if callback is not None:
+                setattr(self, name, partial(self.watched_call, callback))
+
+    def watched_call(self, callback: Any, *arguments: Any) -> Any:
+        argument = arguments[0] if len(arguments) == 1 else None
+        if isinstance(argument, Tuple) and getattr(self, "execute_batch", None) is not None:
+            argument = [argument]  # as the user's `execute_batch` gets it
+        self.repeated = None
+        self.repeated = self.begin_throttled(argument)
+        result = callback(*arguments)
+        self.throttled().succeeded(int(self.calls_begun), self.clock())
+        return result
+
+    def begin_throttled(self, argument: Any) -> Refusals | None:
+        """Count a call with a tuple, a batch, or None for a timer. Returns its refusals so far, if it is repeated."""
+        throttle, now = self.throttled(), self.clock()
+        self.calls_begun += 1
+        refusals = throttle.waiting.pop(id(argument[0] if isinstance(argument, list) else argument), None)
+        throttle.begin(argument, self.input() > 0, now)
+        if throttle.ready_at > now:
+            self.pause_until(throttle.ready_at)
+        return refusals
+
+    def pause_until(self, at: float) -> None:
+        self.paused_until = max(self.paused_until, at)
+        if not self.is_in_turn:
+            self.run_queue.mark_ready(self)  # so that the loop learns when to wake up
+        elif not self.has_shut_gate:
+            self.has_shut_gate = True
+            self.gate.blocked += 1
+
+    def must_wait(
+        self, tups: list[Tuple], error: BaseException, earlier: Refusals | None, number: int = -1, in_flight: int = 1
+    ) -> Refusals | None:
+        """If `error` asks to wait, pause, and return the refusals of this call. None if the call has failed."""
+        wait = RetryLater.of(error, self.wall())
+        if wait is None or self.make_throttle is None or self.target is None:
+            return None
+        throttle, now, newest = self.throttled(), self.clock(), int(self.calls_begun)
+        number = newest if number < 0 else number
+        refusals = earlier or throttle.refusals_of(tups, number)
+        refusals.tups = tups
+        waits = throttle.waits(refusals, error, wait, number, range(newest - in_flight + 1, newest + 1), now)
+        if waits or throttle.refused_until > now:
+            self.pause_until(throttle.ready_at)
+        return refusals if waits else None
+
+    def repeats_later(self, tups: list[Tuple], error: BaseException) -> bool:
+        """Whether a call on the loop has asked to wait. Then its tuples become input again at the end of the turn."""
+        still_open = [tup for tup in tups if tup._open]  # a ManualBolt may have acked some
+        self.to_put_back = self.must_wait(still_open, error, self.repeated) if still_open else None
+        return self.to_put_back is not None
+
+    def put_back(self, refusals: Refusals) -> None:
+        rest = self.batch[self.position :]
+        may_yield = refusals.is_suspect and self.may_reorder()
+        if may_yield and len(rest) < self.inbox_room:
+            rest += self.take_inbox()
+        self.batch = self.throttled().put_back(refusals, rest, may_yield)
+        self.position = 0
+
+    def may_reorder(self) -> bool:
+        """Whether other tuples may overtake a call that is refused again and again."""
+        return True
 
     def drop(self, tup: Tuple, error: BaseException) -> None:
         """Fail a tuple that is still open."""
@@ -504,7 +622,10 @@ class PlainBoltTask(BoltTask):
         """
         self.position = position
         self.acked += position - 1 - counted
-        self.reject(tup, error)
+        if self.repeats_later([tup], error):
+            self.executed -= 1
+        else:
+            self.reject(tup, error)
         return position
 
 
@@ -528,13 +649,22 @@ class BatchTask(BoltTask):
             singles.left -= 1
             tups = [self.batch[self.position]]
             self.position += 1
-            self.call(tups, True)
-            done += 1
+            done += 1 - self.call(tups, True)
         return done
 
     def call(self, tups: list[Tuple], alone: bool) -> i64:
         """Execute `tups`. Returns how many must be retried."""
         raise NotImplementedError
+
+    def call_raised(self, tups: list[Tuple], alone: bool, error: BaseException) -> int:
+        """Returns how many tuples must be retried."""
+        if self.repeats_later(tups, error):
+            self.singles.left += int(alone)
+            return len([tup for tup in tups if tup._open])
+        again = self.reject_batch(tups, error)
+        if alone:
+            self.tried_alone(error, self.clock())
+        return again
 
 
 class BatchBoltTask(BatchTask):
@@ -572,9 +702,7 @@ class BatchBoltTask(BatchTask):
             if alone:
                 self.tried_alone(None, self.clock())
         except BaseException as error:
-            again = self.reject_batch(tups, error)
-            if alone:
-                self.tried_alone(error, self.clock())
+            again = self.call_raised(tups, alone, error)
         emitter.active = False
         emitter.anchor = None
         if anchor is not None:
@@ -609,7 +737,10 @@ class ManualBoltTask(BoltTask):
                 if result is not None:
                     check_returned(emitter.component, "execute", result)
             except BaseException as error:
-                self.reject(tup, error)
+                if self.repeats_later([tup], error):
+                    self.executed -= 1
+                else:
+                    self.reject(tup, error)
         emitter.active = False
         return position - start
 
@@ -632,8 +763,6 @@ class ManualBatchTask(BatchTask):
             if alone:
                 self.tried_alone(None, self.clock())
         except BaseException as error:
-            again = self.reject_batch(tups, error)
-            if alone:
-                self.tried_alone(error, self.clock())
+            again = self.call_raised(tups, alone, error)
         emitter.active = False
         return again

@@ -144,6 +144,8 @@ class LocalBolt(LocalTask):
 
     def counts(self, now: float) -> dict[str, Any]:
         counts = self.runner.report(now)
+        if self.runner.throttle is not None:
+            counts |= self.runner.throttle.report(max(self.runner.queued, not self.runner.idle and 1), now)
         for name in ("executed", "acked"):
             counts[name] += self.context.metrics.more_executed
         return counts | {

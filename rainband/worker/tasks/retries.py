@@ -38,6 +38,8 @@ class FailedWork:
         self.key = key
         self.counted: i64 = 0
         self.failures: i64 = 0
+        self.is_held = False
+        self.refusals: Any = None  # if a service has asked it to wait
 
 
 class RetryQueue:
@@ -77,23 +79,27 @@ class RetryQueue:
                 return f"every call of {callback} fails: {self.last_errors[callback]}"
         return ""
 
-    def failed(self, entry: FailedWork, callback: str, error: str, now: float) -> bool:
+    def failed(self, entry: FailedWork, callback: str, error: str, now: float, must_count: bool = False) -> bool:
         """Schedule the next try. Returns False if there were enough tries, and the work is given up."""
         entry.failures += 1
-        if self.counts(callback, int(entry.counted == 0), error, now):
+        if must_count or self.counts(callback, int(entry.counted == 0), error, now):
             entry.counted += 1
             if entry.counted > self.max_retries:
-                if entry.failures > 1:  # otherwise it was never in the queue
+                if entry.is_held:
                     self.ended(entry)
                 return False
+        self.schedule(entry, now + retry_delay_s(int(entry.failures)))
+        return True
+
+    def schedule(self, entry: FailedWork, at: float) -> None:
         self.number += 1
-        heapq.heappush(self.heap, (now + retry_delay_s(int(entry.failures)), self.number, entry))
+        heapq.heappush(self.heap, (at, self.number, entry))
         if entry.key is not NO_KEY and entry.key not in self.behind:
             # From now on, later work of this key waits here.
             self.behind[entry.key] = deque()
-        if entry.failures == 1:
+        if not entry.is_held:
+            entry.is_held = True
             self.held += 1
-        return True
 
     def wait(self, key: object, work: object) -> None:
         """Let `work` wait behind earlier work of its key that is being retried."""

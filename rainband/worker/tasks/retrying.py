@@ -11,7 +11,7 @@ from typing import Any, Final
 from mypy_extensions import mypyc_attr
 
 from rainband.acker.tree import Tree
-from rainband.errors import EmitRefused, FailTopology, ValueRefused, describe_error
+from rainband.errors import EmitRefused, FailTopology, RetryLater, ValueRefused, describe_error
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.bulk import DEPTH, size_of
 from rainband.worker.flow.emitters import Emitter
@@ -60,8 +60,22 @@ class RetryingTask(BoltTask):
 
     def settle_failure(self, entry: FailedWork, callback: str, error: BaseException) -> bool:
         """Schedule a retry of work whose `callback` has raised and return False, or give it up and return True."""
+        work = entry.work
+        entry.refusals = self.must_wait([work] if isinstance(work, Tuple) else [], error, entry.refusals)
+        if entry.refusals is None:
+            return self.count_failure(entry, callback, error)
+        throttle = self.throttled()
+        # A suspect leaves a gap for other rows, however many suspects there are.
+        gap_s = throttle.pause_s * (len(self.retries.heap) + 1) if entry.refusals.is_suspect else 0.0
+        self.retries.schedule(entry, throttle.ready_at + gap_s)
+        return False
+
+    def count_failure(self, entry: FailedWork, callback: str, error: BaseException) -> bool:
+        """As `settle_failure`, for a call that does not wait for a rate limit."""
         reason = describe_error(error)
-        is_last = not self.retries.failed(entry, callback, reason, self.run_queue.now)
+        # The throttle has already decided that this refusal is no outage.
+        must_count = self.throttle is not None and RetryLater.of(error) is not None
+        is_last = not self.retries.failed(entry, callback, reason, self.run_queue.now, must_count)
         work = entry.work
         if entry.failures == 1:
             size = int(size_of(work._values, DEPTH)) if isinstance(work, Tuple) else 0

@@ -51,12 +51,15 @@ def run_each(run_queue: RunQueue, runners: list[TaskRunner], at: float, due_at: 
         runner.end_blocked(at)
         current_task[0] = runner.task
         run_queue.turn_at = at
-        at = runner.run(at)
+        at = runner.take_turn(at)
         if runner.idle:
             runner.ready = False
         elif runner.gate.blocked > 0:
             runner.gate.parked.append(runner)
             runner.begin_blocked(at)
+        elif runner.paused_until > run_queue.now:
+            runner.ready = False
+            due_at = min(due_at, runner.paused_until)
         elif runner.waiting:
             runner.ready = False
             due_at = min(due_at, runner.due_at)

@@ -144,6 +144,9 @@ class StatefulTask(TransactionTask):
         """
         return BROADCAST if tup._source.number in self.broadcasts else plain_key(TransactionTask.key_of(self, tup))
 
+    def may_reorder(self) -> bool:
+        return False
+
     def next_keys(self, limit: int) -> list[object]:
         """The keys of the tuples that come next, for state on disk to read ahead."""
         keys: list[object] = []

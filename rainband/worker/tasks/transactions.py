@@ -246,6 +246,9 @@ class TransactionTask(RetryingTask):
     def work_done(self) -> int:
         return int(self.acked + self.failed + self.other_work)
 
+    def may_reorder(self) -> bool:
+        return not self.key_fields
+
     def key_of(self, tup: Tuple) -> object:
         """The key of a tuple: one value, or a tuple of several. It is NO_KEY if its stream is not grouped by key."""
         positions = self.key_fields.get(tup._source.number)
@@ -307,7 +310,8 @@ class TransactionTask(RetryingTask):
             trees = self.call_with_batch(tups)
         except BaseException as error:
             emitter.drop()
-            self.try_singly(tups, error)
+            if not self.repeats_later(tups, error):
+                self.try_singly(tups, error)
             return 0
         self.retries.succeeded(EXECUTE)
         self.finish_tuples(tups, trees)

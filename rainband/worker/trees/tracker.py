@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from rainband.worker.trees.due_trees import DueTrees
 
 INDEX_SHIFT: Final = COUNTER_BITS + INCARNATION_BITS
+ALL_ROOTS: Final = 0  # in place of a root whose timeout is restarted
 
 
 class RootTask:
@@ -65,6 +66,7 @@ class TreeTracker:
         self.ledgers: dict[int, Ledger] = {}
         self.late_reports: i64 = 0
         self.last = RootTask(-1)
+        self.all_reset_at = -float("inf")
 
     def root_task(self, root: i64) -> RootTask:
         """The task of `root`. Trees come in long runs of one task, so the last answer is kept."""
@@ -284,8 +286,17 @@ class TreeTracker:
                 box.timeout_resets.append(root)
                 box.mark()
 
+    def reset_all_timeouts(self, outboxes: list[Outbox]) -> None:
+        """Restart the timeouts in all workers. Rows wait for a rate limit, also in the queues before that task."""
+        self.reset_root_timeout(ALL_ROOTS)
+        for box in outboxes:
+            box.timeout_resets.append(ALL_ROOTS)
+            box.mark()
+
     def reset_root_timeout(self, root: int) -> None:
         """Restart the timeout of `root` in the trees that this worker tracks."""
+        if root == ALL_ROOTS:
+            self.all_reset_at = self.run_queue.now
         spout = self.spouts.get(self.spout_task(root))
         if spout is not None:
             spout.emitter.pending.reset_timeout(root, self.run_queue.now)

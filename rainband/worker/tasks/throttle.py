@@ -1,0 +1,176 @@
+"""Decides when a task may call next, and whether a refused call waits or has failed. Pure: the caller passes `now`.
+
+    a call is refused                 the task pauses, and then repeats that call first
+    it is refused a third time        if the wait was only implied, other rows go first, to see whether they succeed
+    they do, and it is refused again  this try counts, like any other error
+    nothing succeeds for an hour      implied waits end, as an outage does
+
+Only tasks with `rate=`, and those that have been refused, have a throttle.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import Any
+
+from rainband.errors import RetryLater, describe_error
+from rainband.metrics.user import UserMetrics
+from rainband.topology.limits import CallLimits
+from rainband.topology.tuples import Tuple
+from rainband.worker.tasks.pace import Pace
+
+PAUSE_S, PAUSE_S_MAX = 0.25, 30.0  # if the service does not say how long
+REPEATS = 2
+CATCH_UP_S = 0.1  # how late the loop may wake up without losing calls
+LATELY_S = 60.0
+FAILING_S = 120.0  # longer than the minute by which most limits are counted
+BLAMED_MAX = 1000
+PATIENCE_IN_TESTS_S = 120.0
+
+
+class Refusals:
+    """What has happened to the call of `tups`. `first` and `last` are the numbers of its tries.
+
+    `count` is how often an implied wait was its answer. `retry` is its FailedWork, if it has failed before.
+    """
+
+    def __init__(self, tups: list[Tuple], number: int) -> None:
+        self.tups = tups
+        self.first = self.last = number
+        self.count = 0
+        self.retry: Any = None
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether the row may be the reason."""
+        return self.count > REPEATS
+
+
+class Throttle:
+    """Calls are numbered as they begin. `waiting` has those that are input again, by the id of their first tuple.
+
+    Implied waits end `patience_s` after the last success. It is 0 for a bolt that does not wait for outages.
+    """
+
+    def __init__(
+        self, limits: CallLimits | None, tasks: int, index: int, patience_s: float, metrics: UserMetrics, now: float
+    ) -> None:
+        self.limits = limits
+        self.tasks = tasks
+        self.index = index
+        self.patience_s = patience_s
+        self.metrics = metrics
+        self.progress = 0
+        self.pace = Pace()
+        self.next_at = self.refused_until = now
+        self.is_behind = False
+        self.waiting: dict[int, Refusals] = {}
+        self.blamed: dict[str, Refusals] = {}  # by their values, because a spout replays a row as a new tuple
+        self.succeeded_number = self.new_refusal_number = self.paused_number = -1
+        self.pauses = 0  # since the last success
+        self.pause_s = 0.0
+        self.refused_since = inf
+        self.reason = ""
+
+    @property
+    def ready_at(self) -> float:
+        return max(self.next_at, self.refused_until)
+
+    def begin(self, argument: Any, has_more: bool, now: float) -> None:
+        """Put off the next call for as long as this one uses up the limit. Raises the error of the user's `cost`."""
+        limits = self.limits
+        if limits is None:
+            seconds = 1 / self.pace.rate
+        elif argument is None and limits.cost is not None:  # a timer
+            seconds = 0.0
+        else:
+            # The first time each task waits a little longer, so that they take turns instead of calling together.
+            seconds = limits.seconds(argument) * (self.tasks + self.index)
+            self.index = 0
+        start = max(self.ready_at, now - CATCH_UP_S if self.is_behind else now)
+        self.next_at, self.is_behind = start + seconds, has_more
+
+    def succeeded(self, number: int, now: float) -> None:
+        self.succeeded_number = max(self.succeeded_number, number)
+        self.progress = self.metrics.progress
+        self.pauses, self.refused_since = 0, inf
+        self.pace.succeeded(now)
+
+    def waits(
+        self, refusals: Refusals, error: BaseException, wait: RetryLater, number: int, in_flight: range, now: float
+    ) -> bool:
+        """Whether the call `number` is repeated without counting. `in_flight` ends with the newest call's number."""
+        if self.progress != self.metrics.progress:  # some of the requests within the call were answered
+            self.progress, self.pauses, self.refused_since, refusals.count = self.metrics.progress, 0, inf, 0
+        if wait.is_planned:
+            self.next_at = max(self.next_at, now + (wait.after_s or 0.0))
+            return True
+        self.refused_since = min(self.refused_since, now)
+        if wait.is_implied and now >= self.refused_since + self.patience_s:
+            return False
+        refusals.count += wait.is_implied
+        if refusals.count <= 1:
+            self.new_refusal_number = max(self.new_refusal_number, number)
+        self._pause(wait.after_s, number, in_flight, self.limits is None and not refusals.is_suspect, now)
+        self.reason = describe_error(error).partition("\n")[0]
+        # With other refused calls about, only a success since its last try speaks against it.
+        since, refusals.last = refusals.last if self.waiting else refusals.first, number
+        if refusals.count <= REPEATS + 1 or self.succeeded_number <= max(since, self.new_refusal_number):
+            return True
+        if len(self.blamed) >= BLAMED_MAX:
+            del self.blamed[next(iter(self.blamed))]
+        self.blamed[_values_of(refusals.tups)] = refusals
+        return False
+
+    def _pause(self, after_s: float | None, number: int, in_flight: range, adapts: bool, now: float) -> None:
+        is_new = number > self.paused_number  # or else it began before the task knew
+        if is_new:
+            self.paused_number = in_flight[-1]
+            self.pauses += 1
+        self.pause_s = after_s or min(PAUSE_S_MAX, PAUSE_S * 2 ** min(self.pauses - 1, 10))
+        self.refused_until = max(self.refused_until, now + self.pause_s)
+        if adapts:
+            if is_new:
+                self.pace.slow_down(len(in_flight), self.pause_s, now)
+            self.pace.refused()
+
+    def refusals_of(self, tups: list[Tuple], number: int) -> Refusals:
+        """For a call that was not waiting. Its row may have been refused before it failed."""
+        earlier = self.blamed.pop(_values_of(tups), None) if self.blamed else None
+        if earlier is None:
+            return Refusals(tups, number)
+        earlier.tups = tups
+        return earlier
+
+    def size_at(self, batch: list[Tuple], start: int, size: int) -> int:
+        """How many tuples from `start` on make the next call, so that a refused batch stays as it was."""
+        if (refusals := self.waiting.get(id(batch[start]))) is not None:
+            return len(refusals.tups)
+        return next((at for at, tup in enumerate(batch[start : start + size]) if id(tup) in self.waiting), size)
+
+    def put_back(self, refusals: Refusals, rest: list[Tuple], may_yield: bool) -> list[Tuple]:
+        """The input with the tuples of a refused call: behind older such calls, and as a suspect behind some others."""
+        others = 2 * refusals.count if may_yield and refusals.is_suspect else 0
+        at = 0
+        while at < len(rest):
+            ahead = self.waiting.get(id(rest[at]))
+            if not others and (ahead is None or ahead.first > refusals.first or ahead.is_suspect):
+                break
+            others -= others > 0 and ahead is None
+            at += self.size_at(rest, at, len(refusals.tups))
+        self.waiting[id(refusals.tups[0])] = refusals
+        return rest[:at] + refusals.tups + rest[at:]
+
+    def report(self, queued: int, now: float) -> dict[str, Any]:
+        """Its fields of a TaskCount."""
+        counts: dict[str, Any] = {"throttled": queued > 0 and now < self.ready_at + LATELY_S}
+        if self.reason and now < self.refused_until + LATELY_S and (queued or now < self.refused_until):
+            counts["refused"] = self.reason
+            if now >= self.refused_since + FAILING_S:
+                since = f"no call has succeeded for {now - self.refused_since:,.0f} s"
+                counts.update(outage=f"the service limits the rate, and {since}: {self.reason}", retrying=queued)
+        return counts
+
+
+def _values_of(tups: list[Tuple]) -> str:
+    return repr([tup.values for tup in tups[:1]])[:500] + str(len(tups))
