@@ -61,6 +61,9 @@ def build_bundle(topology: Topology, project: Path | None = None) -> bytes:
     """
     from rainband.packaging.project import ELSEWHERE, import_folders, project_files
 
+    for name, component in topology.components.items():
+        if refusal := getattr(component, "not_on_cluster", None):
+            raise UsageError(f"'{name}': {refusal[0]}", refusal[1])
     root = project if project is not None else project_of(topology)
     entries: dict[str, bytes | Path] = {f"{COMPONENTS}/{d}.pkl": data for d, data in topology.pickles.items()}
     if root is not None:

@@ -30,6 +30,7 @@ from rainband.sources.iterables import IterableSpout
 from rainband.sources.kafka import KafkaSpout
 from rainband.sources.mqtt import MqttSpout
 from rainband.sources.postgres.spout import PostgresChanges
+from rainband.sources.push import PushSource
 from rainband.sources.rabbit import RabbitSpout
 from rainband.sources.redis import RedisStreamSpout
 from rainband.sources.spout import SourceSpout
@@ -37,7 +38,7 @@ from rainband.sources.sql import SqlSpout
 from rainband.sources.webhook.spout import WebhookSpout
 
 __all__ = [
-    "Block", "Deletions", "FileSpout", "IterableSpout", "KafkaSpout", "MqttSpout", "PostgresChanges", "RabbitSpout",
-    "Reader", "RedisStreamSpout", "SocketSpout", "Source", "SourceContext", "SourceSpout", "SqlSpout", "SseSpout",
-    "WebSocketSpout", "WebhookSpout",
+    "Block", "Deletions", "FileSpout", "IterableSpout", "KafkaSpout", "MqttSpout", "PostgresChanges", "PushSource",
+    "RabbitSpout", "Reader", "RedisStreamSpout", "SocketSpout", "Source", "SourceContext", "SourceSpout", "SqlSpout",
+    "SseSpout", "WebSocketSpout", "WebhookSpout",
 ]  # fmt: skip

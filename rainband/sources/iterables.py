@@ -9,11 +9,12 @@ import queue
 import threading
 from collections.abc import AsyncIterable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any
 from zlib import crc32
 
 from rainband import EventTime, UsageError
-from rainband.formats import Format
+from rainband.formats import Decoder, Format
 from rainband.formats.decoding import named_values
 from rainband.formats.plain import missing_as_none
 from rainband.sources.contract import Block, Reader, Source
@@ -48,6 +49,7 @@ class IterableSpout(SourceSpout):
         event_time: str | EventTime | None = None,
         repeatable: bool = False,
     ) -> None:
+        _refuse_queue(items)
         source = Iterated(items, repeatable) if callable(items) else Listed(_sequence_of(items))
         super().__init__(source, outputs=outputs, of=of, format=format, event_time=event_time)
         if not self.outputs:
@@ -70,6 +72,24 @@ def _sequence_of(items: Any) -> Sequence[Any]:
         return items
     # A list, because a set has another order in each process.
     return list(items.items() if isinstance(items, Mapping) else items.tolist() if hasattr(items, "tolist") else items)
+
+
+def _refuse_queue(items: Any) -> None:
+    """A task gets a copy of all but plain functions, and nothing would ever be put into the copy of a queue."""
+    parts = [items]
+    if isinstance(items, partial):
+        parts = [items.func, *items.args, *items.keywords.values()]
+    owners = [getattr(part, "__self__", part) for part in parts]
+    for one in owners:
+        if isinstance(one, asyncio.Queue | queue.Queue) and (one is items or one.empty()):
+            raise UsageError("IterableSpout cannot read a queue", "Use a PushSource, and call its put(row)")
+
+
+class AsTheyAre(Decoder):
+    """Each record is the only value of its row."""
+
+    def decode(self, records: Sequence[Any]) -> list[Any]:
+        return list(zip(records))
 
 
 class ItemReader(Reader):
@@ -167,6 +187,7 @@ class IteratorReader(ItemReader):
             self.error = error if isinstance(error, Exception) else RuntimeError(f"the iterator raised {error!r}")
 
     async def _run_async(self, items: Any) -> None:
+        self._keep_awake()
         items = await items if inspect.isawaitable(items) else items
         if not isinstance(items, AsyncIterable):
             all(map(self._put, items))
@@ -175,6 +196,10 @@ class IteratorReader(ItemReader):
             # Wait for room in a thread, so that the iterator's connections stay alive.
             if not (await asyncio.to_thread(self._put, item) if self.items.full() else self._put(item)):
                 return
+
+    def _keep_awake(self) -> None:
+        """The iterator may wait for an asyncio.Queue that another thread fills, which does not wake this loop."""
+        asyncio.get_running_loop().call_later(WAIT_S, self._keep_awake)
 
     def _put(self, item: Any) -> bool:
         """Returns whether to go on."""

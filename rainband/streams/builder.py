@@ -18,7 +18,7 @@ from rainband import (
     Tuple,
 )
 from rainband.formats import Fields
-from rainband.sources import IterableSpout, SourceSpout
+from rainband.sources import IterableSpout, PushSource, SourceSpout
 from rainband.streams.assembly import Assembly
 from rainband.streams.elements import fields_of
 from rainband.streams.iterables import ElementSpout, shape_of
@@ -119,6 +119,8 @@ class StreamBuilder(TopologyBuilder):
             shape = shape_of(source) if of is None else Shape(of, fields_of(of))
             return self.add_step(Read(name, (), shape, address=(name, "default"), is_whole=True))
         self.set_spout(name, spout, parallelism)
+        if isinstance(spout, PushSource) and spout.is_whole:
+            return self.add_step(Read(name, (), Shape(of, fields_of(of)), address=(name, "default"), is_whole=True))
         return self.stream(name, of=of or self._model_of(name))
 
     def sql(

@@ -8,15 +8,11 @@ from functools import partial
 from typing import Any
 
 from rainband import EventTime, TopologyContext
-from rainband.formats import Decoder, Fields
+from rainband.formats import Fields
 from rainband.sources import IterableSpout, SourceContext
+from rainband.sources.iterables import AsTheyAre
 from rainband.streams.elements import VALUE, field_of, fields_of
 from rainband.streams.steps import Shape
-
-
-class AsTheyAre(Decoder):
-    def decode(self, records: Sequence[Any]) -> list[Any]:
-        return list(zip(records))
 
 
 class ElementSpout(IterableSpout):
