@@ -6,12 +6,14 @@ import contextlib
 import secrets
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from importlib import import_module
 from pathlib import Path
 from typing import Any, TypeVar
 
 from rainband.client.blobs import Control, RetryingControl
 from rainband.client.deploys import deploy, rollback_target, with_fresh_savepoint
 from rainband.client.letters import LetterClient
+from rainband.client.notebook import LiveView, is_in_kernel
 from rainband.client.profile import joined_profiles
 from rainband.client.savepoints import (
     POLL_FIRST_S,
@@ -138,9 +140,31 @@ class Running:
         self._control = control
         self._clock: Clock = clock if clock is not None else SystemClock()
         self._pause = pause
+        self._view: LiveView | None = None
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.name!r})"
+
+    def show(self, component: str | None = None, *, emitted: bool = False, rows: int = 10) -> LiveView:
+        """In a notebook, display the graph, the rates and the newest rows of a component, and update them each second.
+
+        The rows are those of `tap`, by default at the end of the topology. The handle alone in a cell does the same.
+        The earlier display of this handle stops. Under a virtual clock nothing is updated.
+        """
+        view = LiveView(self, component, emitted, rows)
+        if self._view is not None:
+            self._view.stop()
+        self._view = view
+        if isinstance(self._clock, SystemClock):
+            view.start()
+        return view
+
+    def _ipython_display_(self) -> None:
+        if is_in_kernel():
+            with contextlib.suppress(RainbandError):
+                self.show()
+                return
+        import_module("IPython.display").display({"text/plain": repr(self)}, raw=True)
 
     def statistics(self) -> Statistics:
         """What the topology has done so far, according to the last heartbeats, which are at most a second old."""

@@ -55,6 +55,12 @@ class Tap(Iterator[TappedTuple]):
             self._missing -= 1
         return self._found.popleft()
 
+    def arrived(self) -> list[TappedTuple]:
+        """The tuples that have arrived so far, without waiting."""
+        self._receive(self._request())
+        found, self._found = list(self._found), deque()
+        return found
+
     def _receive(self, answers: Sequence[Answer]) -> None:
         tapped = [answer for answer in answers if isinstance(answer, TappedTuples)]
         self.left_out += sum(answer.left_out for answer in tapped)
