@@ -26,7 +26,8 @@ class SqlSink(Sink, EarlierRows):
     chooses the schema.
 
     A table that does not exist is created, with the types of the model `of`, or else with columns that are widened
-    when a value does not fit.
+    when a value does not fit. Lists and arrays fit the vector columns of pgvector, and `vectors` has the dimensions of
+    those to create, such as `{"embedding": 1536}`.
 
     With `owns_table=True`, a new topology first deletes all rows of the table. Otherwise a sink with `delete_if`
     reports that the table has rows already, unless `owns_table=False` says that others write there too.
@@ -49,6 +50,7 @@ class SqlSink(Sink, EarlierRows):
     __truncate_if: Mapping[str, object] = {}
     __writer: TableWriter | None = None
     __context: TopologyContext | None = None
+    __vectors: Mapping[str, int] = {}
 
     def __init__(
         self,
@@ -62,7 +64,12 @@ class SqlSink(Sink, EarlierRows):
         delete_if: Mapping[str, object] | None = None,
         truncate_if: Mapping[str, object] | None = None,
         owns_table: bool | None = None,
+        vectors: Mapping[str, int] | None = None,
     ) -> None:
+        if vectors is not None:
+            if not isinstance(vectors, Mapping) or not all(type(size) is int and size > 0 for size in vectors.values()):
+                raise UsageError(f"SqlSink: vectors is {vectors!r:.80}", 'Write vectors={"embedding": 1536}')
+            self.__vectors = dict(vectors)
         self._set_owns_table(owns_table)
         if bool(url) == bool(secret):
             raise UsageError("SqlSink needs either url= or secret=", 'Write url="sqlite:////data/shop.db"')
@@ -91,6 +98,8 @@ class SqlSink(Sink, EarlierRows):
             raise UsageError("SqlSink: truncate_if would delete newer rows of its other tasks", "Give it one task")
         self.sql: Any = sqlalchemy
         self.engine = engine_of("SqlSink", self.url or context.secret(self.secret))
+        if self.__vectors and self.engine.dialect.name != "postgresql":
+            raise UsageError("SqlSink: vectors needs PostgreSQL with pgvector", "Without it, lists are stored as JSON")
         self.__context = context
         has_rows, clear = lambda: self._new_writer().has_rows(), lambda: self._new_writer().delete_all()
         self._deal_with_earlier_rows(context, self.table, bool(self.__delete_if), has_rows, clear)
@@ -99,6 +108,7 @@ class SqlSink(Sink, EarlierRows):
         from rainband.sinks.tables.writer import TableWriter, find_table
 
         table = find_table(self.engine, self.table, self.__schema, self.key)
+        table.vectors = self.__vectors
         return TableWriter(self.engine, table, Fields(of=self.__of).types, self.__delete_if, self.__truncate_if)
 
     def needs_replaced_rows(self) -> bool:

@@ -36,6 +36,7 @@ class Table:
         sql.JSON: kinds.JsonColumn, object: Column,
     }  # fmt: skip
     LOCKING: ClassVar[str] = ""
+    vectors: Mapping[str, int] = {}  # the dimensions of the vector columns to create
 
     def __init__(self, engine: Engine, name: str, schema: str | None, key: Sequence[str]) -> None:
         self.dialect = engine.dialect
@@ -55,6 +56,10 @@ class Table:
     def sql_type(self, name: str, kind: Kind, has_zones: bool) -> Any:
         """The type of a new column."""
         return sql.String(255) if kind is Kind.TEXT and name in self.key else self.TYPES[kind]
+
+    def vector_column(self, name: str) -> Column:
+        """One of `vectors`, which only PostgreSQL has."""
+        raise NotImplementedError
 
     def column(self, name: str, sql_type: Any) -> Column:
         made = next(self.COLUMNS[base] for base in type(sql_type).__mro__ if base in self.COLUMNS)

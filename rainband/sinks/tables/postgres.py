@@ -136,6 +136,18 @@ class PostgresArray(Column):
         return [(self.convert if type(each) is list else self.item.stored_value)(each) for each in map(plain, value)]
 
 
+class Vector(sql.types.UserDefinedType[Any]):
+    """The type of pgvector, which SQLAlchemy does not know. The server parses the JSON text of a list as one."""
+
+    cache_ok = True
+
+    def __init__(self, dimensions: object = None) -> None:
+        self.dimensions = dimensions
+
+    def get_col_spec(self) -> str:
+        return f"vector({self.dimensions})"
+
+
 class PostgresTable(Table):
     TYPES: ClassVar = Table.TYPES | {Kind.DECIMAL: sql.Numeric()}
     COLUMNS: ClassVar = Table.COLUMNS | {
@@ -153,6 +165,14 @@ class PostgresTable(Table):
         if isinstance(sql_type, sql.ARRAY):
             return PostgresArray(sql_type, self.column(name, sql_type.item_type))
         return super().column(name, sql_type)
+
+    def vector_column(self, name: str) -> Column:
+        return self.column(name, Vector(self.vectors[name]))
+
+    def reflected_columns(self, connection: Connection) -> list[Any]:
+        dialect: Any = connection.dialect
+        dialect.ischema_names = {"vector": Vector, "halfvec": Vector, **dialect.ischema_names}
+        return super().reflected_columns(connection)
 
     def current_version(self, connection: Connection) -> object:
         return list(connection.exec_driver_sql(VERSION, (self.quoted.replace("%%", "%"),)))

@@ -33,6 +33,9 @@ class TableShaper:
         self.filled: set[str] = set()  # columns that are known to have a value
 
     def create(self, engine: Engine, changes: Sequence[Change]) -> None:
+        if self.table.vectors:
+            with engine.begin() as connection:
+                connection.exec_driver_sql("CREATE EXTENSION IF NOT EXISTS vector")
         guesses = self._guesses(changes, self.annotated)
         types = {name: self._new_column(name, guess).sql_type for name, guess in guesses.items()}
         create_missing(engine, self.table.definition(types))
@@ -67,6 +70,8 @@ class TableShaper:
         return self.table.column(name, self.table.sql_type(name, kind, guess.has_zones))
 
     def _new_column(self, name: str, guess: Guess) -> Column:
+        if name in self.table.vectors:
+            return self.table.vector_column(name)
         if name in self.stated:
             return self._column(name, self.stated[name], guess)
         return next(filter(guess.fits, [self._column(name, kind, guess) for kind in guess.choices()]))
