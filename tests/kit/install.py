@@ -10,6 +10,7 @@ from servers import kafka
 from kit import storm, zookeeper
 
 PACKAGES = Path(__file__).resolve().parents[1] / "packages.txt"
+PGVECTOR = Path(os.environ.get("RAINBAND_PGVECTOR", "/var/tmp/rainband-pgvector"))  # the user postgres must reach it
 
 
 def is_installed(package):
@@ -29,8 +30,16 @@ def install_packages():
         subprocess.run([*apt, "install", "--no-install-recommends", *absent], check=True, stdout=subprocess.DEVNULL)
 
 
+def install_pgvector():
+    """Debian 12 does not have it. Without micromamba, its tests are skipped."""
+    if shutil.which("micromamba") and not PGVECTOR.exists():
+        create = ["micromamba", "create", "-qy", "-p", str(PGVECTOR), "-c", "conda-forge", "postgresql", "pgvector"]
+        subprocess.run(create, check=False, stdout=subprocess.DEVNULL)
+
+
 if __name__ == "__main__":
     install_packages()
+    install_pgvector()
     kafka.formatted()
     zookeeper.fetch()
     storm.flux.fetch()
