@@ -29,6 +29,18 @@ jobs:
       - run: make docs PYTHON=python
         if: matrix.python == '3.11'
 
+  image:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    env:
+      COMPOSE_FILE: deploy/compose.yaml
+    steps:
+      - uses: actions/checkout@v4
+      - run: docker compose build
+      - run: docker compose up --wait --wait-timeout 180 nimbus supervisor-1 supervisor-2 ui
+      - run: docker compose logs
+        if: failure()
+
   wheels:
     if: startsWith(github.ref, 'refs/tags/')
     needs: test

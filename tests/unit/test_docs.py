@@ -116,8 +116,8 @@ def test_command_lines_parse(page: Path, monkeypatch: pytest.MonkeyPatch) -> Non
 def test_services_start_what_there_is() -> None:
     started = [arguments for page in PAGES for arguments in service_commands(page)]
     services = yaml.safe_load((ROOT / "deploy" / "compose.yaml").read_text())["services"]
-    started += [shlex.split(service["command"]) for service in services.values()]
-    assert {arguments[0] for arguments in started} == {"nimbus", "supervisor"}
+    started += [shlex.split(service["command"]) for service in services.values() if "entrypoint" not in service]
+    assert {arguments[0] for arguments in started} == {"nimbus", "supervisor", "ui"}
     for arguments in started:
         parse(arguments)
     variables = {option.env for option in OPTIONS.values()}
