@@ -8,6 +8,7 @@ imagePullSecrets: []
 
 # Settings of all daemons, such as nimbus.supervisor.timeout.secs: 60. `rainband config` lists them.
 # Those of topologies apply to what is submitted from a pod, and override what its program says.
+# The chart sets log.format: json and log.to.output: true, unless you name them here.
 config: {}
 
 keys:
@@ -70,9 +71,40 @@ ui:
   # In a cluster with IPv6 only: "::".
   host: 0.0.0.0
   port: 6680
-  # The page speaks plain HTTP. Outside a trusted network, keep ClusterIP and put an Ingress with TLS before it.
+  # The page speaks plain HTTP. Outside a trusted network, keep ClusterIP and use the Ingress with TLS.
   service: {type: ClusterIP, annotations: {}}
   # A Secret with the tokens.json of `rainband token create`. Empty: the chart makes two tokens once, and keeps them.
   existingSecret: ""
   resources:
     requests: {cpu: 100m, memory: 256Mi}
+  # A container beside the page, such as a login proxy, with at least image and ports. The Ingress leads to its first
+  # port, and it finds the page at 127.0.0.1. It gets securityContext from above, and can mount the volumes of `ui`.
+  proxy: {}
+  ingress:
+    enabled: false
+    host: ""
+    className: ""
+    # A Secret with the certificate of the host. Empty: the controller must provide TLS in another way.
+    tlsSecret: ""
+    annotations: {}
+  # For the Prometheus Operator.
+  serviceMonitor:
+    enabled: false
+    # Those by which your Prometheus selects monitors.
+    labels: {}
+    interval: 30s
+    # The entry of the tokens' Secret that Prometheus sends. With existingSecret, add a token of the role read to it.
+    tokenKey: read
+
+# Lets only the pods of this release connect to each other, and the peers below. It does not limit outgoing connections.
+networkPolicy:
+  enabled: false
+  # Each is a list of peers, such as {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}.
+  # They reach the page through ui.proxy, if there is one. Name the controller of the Ingress here.
+  visitors: []
+  # They reach the page's own port, as Prometheus and other programs with a token do.
+  scrapers: []
+  # They reach Nimbus, as a deployment pipeline does.
+  clients: []
+  # Whole ingress rules for the supervisors' pods, for topologies that listen on a port.
+  workerRules: []

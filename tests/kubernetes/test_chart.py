@@ -131,7 +131,15 @@ def test_several_nimbuses_and_a_pool(release, tmp_path):
 
 @pytest.mark.parametrize(
     ("value", "complaint"),
-    [("nimbus.replicas=3", "need ZooKeeper"), ("supervisor.replcas=3", "replcas"), ("supervisor.slots=0", "slots")],
+    [
+        ("nimbus.replicas=3", "need ZooKeeper"),
+        ("supervisor.replcas=3", "replcas"),
+        ("supervisor.slots=0", "slots"),
+        ("ui.ingress.enabled=true", "ui.ingress.host"),
+        ("ui.enabled=false,ui.serviceMonitor.enabled=true", "ui.enabled"),
+        ("ui.proxy.image=login", "ports"),
+        ("ui.proxy.image=login,ui.proxy.ports[0].containerPort=6680", "different ports"),
+    ],
 )
 def test_mistakes_in_values_are_refused(plane, value, complaint):
     assert complaint in plane.helm("template", CHART, "--set", value, check=False).stderr
@@ -141,6 +149,58 @@ def test_the_page_can_get_a_load_balancer(plane):
     values = "ui.service.type=LoadBalancer,ui.service.annotations.scheme=internal"
     service, _ = yaml.safe_load_all(plane.helm("template", CHART, "-s", "templates/ui.yaml", "--set", values).stdout)
     assert (service["spec"]["type"], service["metadata"]["annotations"]) == ("LoadBalancer", {"scheme": "internal"})
+
+
+def test_people_come_through_the_proxy_and_prometheus_beside_it(plane, tmp_path):
+    controller, prometheus = ({"podSelector": {"matchLabels": {"app": name}}} for name in ("controller", "prometheus"))
+    listening = {"ports": [{"port": 8000}]}
+    values = {
+        "ui": {
+            "proxy": {"image": "login", "ports": [{"containerPort": 4180}]},
+            "ingress": {"enabled": True, "host": "board.example", "tlsSecret": "board"},
+        },
+        "networkPolicy": {
+            "enabled": True,
+            "visitors": [controller],
+            "scrapers": [prometheus],
+            "workerRules": [listening],
+        },
+        "pools": {"gpu": {"replicas": 1}},
+    }
+    (tmp_path / "values.yaml").write_text(yaml.safe_dump(values))
+    made = plane.call("POST", "/api/v1/namespaces", {"metadata": {"generateName": "test-", "labels": RESTRICTED}})
+    namespace = made["metadata"]["name"]
+    done = plane.helm("install", "own", CHART, "-n", namespace, "-f", tmp_path / "values.yaml")
+    assert "warning" not in done.stderr.lower()
+
+    networking = f"/apis/networking.k8s.io/v1/namespaces/{namespace}"
+    [rule] = plane.call("GET", f"{networking}/ingresses/own-ui")["spec"]["rules"]
+    assert rule["http"]["paths"][0]["backend"]["service"] == {"name": "own-ui", "port": {"number": 4180}}
+    service = plane.call("GET", f"/api/v1/namespaces/{namespace}/services/own-ui")
+    assert [port["targetPort"] for port in service["spec"]["ports"]] == [6680, 4180]
+    admitted = {}
+    for policy in plane.call("GET", f"{networking}/networkpolicies")["items"]:
+        own, *others = policy["spec"]["ingress"]
+        assert own["from"][0]["podSelector"]["matchLabels"]["app.kubernetes.io/instance"] == "own"
+        admitted[policy["metadata"]["name"]] = [(one.get("from"), one["ports"][0]["port"]) for one in others]
+    assert admitted == {
+        "own-nimbus": [],
+        "own-supervisor": [(None, 8000)],
+        "own-supervisor-gpu": [(None, 8000)],
+        "own-ui": [([controller], 4180), ([prometheus], 6680)],
+    }
+
+
+def test_the_service_monitor_finds_the_page_and_its_token(plane):
+    rendered = plane.helm("template", CHART, "--set", "ui.serviceMonitor.enabled=true,ui.serviceMonitor.labels.team=a")
+    found = {(one["kind"], one["metadata"]["name"]): one for one in yaml.safe_load_all(rendered.stdout) if one}
+    monitor, service = found["ServiceMonitor", "release-name-ui"], found["Service", "release-name-ui"]
+    assert monitor["metadata"]["labels"]["team"] == "a"
+    assert monitor["spec"]["selector"]["matchLabels"].items() <= service["metadata"]["labels"].items()
+    [endpoint] = monitor["spec"]["endpoints"]
+    assert endpoint["port"] == service["spec"]["ports"][0]["name"]
+    token = endpoint["authorization"]["credentials"]
+    assert token["key"] in found["Secret", token["name"]]["data"]
 
 
 def test_the_image_has_this_version(plane):

@@ -20,6 +20,15 @@ labels:
   app.kubernetes.io/managed-by: {{ (first .).Release.Service }}
 {{- end }}
 
+{{- define "rainband.tokens" -}}
+{{ .Values.ui.existingSecret | default (printf "%s-tokens" (include "rainband.name" .)) }}
+{{- end }}
+
+{{/* The port at which people reach the page: that of the proxy, if there is one. */}}
+{{- define "rainband.frontPort" -}}
+{{ with .Values.ui.proxy }}{{ (first .ports).containerPort }}{{ else }}{{ .Values.ui.port }}{{ end }}
+{{- end }}
+
 {{- define "rainband.seeds" -}}
 {{- $nimbus := printf "%s-nimbus" (include "rainband.name" .) -}}
 {{- range $number := until (int .Values.nimbus.replicas) -}}

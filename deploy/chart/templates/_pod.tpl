@@ -1,11 +1,13 @@
 {{/*
 The pod of a daemon. Takes a dict: the `root`, the name of the `component`, its `values`, and what is its `own`:
-`container` (fields), `settings`, `fromPod` (settings that are fields of the pod), `volumes`, `volumeMounts`, `stopSeconds`.
+`container` (fields), `settings`, `fromPod` (settings that are fields of the pod), `volumes`, `volumeMounts`, `stopSeconds`,
+`sidecar` (a second container).
 Settings are variables, so that hooks and `kubectl exec` have them too.
 */}}
 {{- define "rainband.pod" -}}
 {{- $all := .root.Values -}}
 {{- $shared := dict "state.dir" "/var/lib/rainband/state" "keys.dir" "/etc/rainband/keys" "nimbus.seeds" (include "rainband.seeds" .root) -}}
+{{- $shared = merge $shared (dict "log.format" "json" "log.to.output" true) -}}
 metadata:
   labels:
     {{- include "rainband.selector" (list .root .component) | nindent 4 }}
@@ -54,6 +56,9 @@ spec:
         - {name: tmp, mountPath: /tmp}
         {{- with .own.volumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
         {{- with .values.volumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
+    {{- with .own.sidecar }}
+    - {{- mergeOverwrite (dict "name" "proxy" "securityContext" (deepCopy $all.securityContext)) . | toYaml | nindent 6 }}
+    {{- end }}
   volumes:
     - name: keys
       secret:

@@ -3,6 +3,9 @@ container:
   args: [ui]
   ports: [{name: http, containerPort: {{ .Values.ui.port }}}]
   {{- include "rainband.tcpProbes" .Values.ui.port | nindent 2 }}
+{{- with .Values.ui.proxy }}
+sidecar: {{- toYaml . | nindent 2 }}
+{{- end }}
 settings:
   ui.host: {{ quote .Values.ui.host }}
   ui.port: {{ .Values.ui.port }}
@@ -12,12 +15,15 @@ volumes:
   - {name: state, emptyDir: {}}
   - name: tokens
     secret:
-      secretName: {{ .Values.ui.existingSecret | default (printf "%s-tokens" (include "rainband.name" .)) | quote }}
+      secretName: {{ include "rainband.tokens" . | quote }}
       items: [{key: tokens.json, path: tokens.json}]
       defaultMode: 0440
 {{- end }}
 
 {{- if .Values.ui.enabled }}
+{{- if and .Values.ui.proxy (eq (include "rainband.frontPort" . | int) (int .Values.ui.port)) }}
+{{- fail "The proxy and the page share a pod, so they need different ports. Change ui.proxy.ports or ui.port" }}
+{{- end }}
 {{- $own := include "rainband.ui" . | fromYaml }}
 apiVersion: v1
 kind: Service
@@ -29,7 +35,11 @@ metadata:
 spec:
   type: {{ dig "service" "type" "ClusterIP" .Values.ui }}
   selector: {{- include "rainband.selector" (list . "ui") | nindent 4 }}
-  ports: [{name: http, port: {{ .Values.ui.port }}}]
+  ports:
+    - {name: http, port: {{ .Values.ui.port }}}
+    {{- if .Values.ui.proxy }}
+    - {name: proxy, port: {{ include "rainband.frontPort" . }}}
+    {{- end }}
 ---
 apiVersion: apps/v1
 kind: Deployment
