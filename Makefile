@@ -7,6 +7,7 @@
 # make test-beam      Apache Beam's own tests on this runner, and ours; writes the manual's capability matrix
 # make test-kubernetes  install and upgrade the chart against a real API server; needs micromamba and openssl
 # make test-proxy     the web page behind a real login proxy; needs Apache's mod_auth_openidc
+# make test-containers  build the image, and run the compose file and the chart's pods in Podman; needs root
 # make docs           build the manual as a searchable site
 # make wheel          build a fully optimised wheel in dist/
 # make release        build a source archive and a wheel for each of PYTHONS in dist/, and try them
@@ -53,7 +54,7 @@ BUILT := RAINBAND_EXPECT=$(EXPECT) $(BIN)/python -P -m pytest
 BENCH := mkdir -p .venv/bench && ln -sfn ../../benchmarks .venv/bench/benchmarks && \
 	PYTHONPATH=$(CURDIR)/.venv/bench $(BIN)/python -P -m benchmarks
 
-.PHONY: help docs demo test test-deps test-full test-beam test-beam-quick bench-beam test-kubernetes smoke wheel release lock bench-faults lint lint-js coverage types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery series exactly-once exact bench bench-peers install clean
+.PHONY: help docs demo test test-deps test-full test-beam test-beam-quick bench-beam test-kubernetes test-containers smoke wheel release lock bench-faults lint lint-js coverage types unit unit-pure unit-built examples integration simulation simulate simulate-checkpoints simulate-speed simulate-bugs faults chaos soak recovery series exactly-once exact bench bench-peers install clean
 
 help:
 	@sed -n 's/^# \(make .*\)/\1/p' Makefile
@@ -106,6 +107,13 @@ test-proxy: .venv/tools $(INSTALLED)
 .venv/kubernetes/bin/helm: | .venv/made
 	@command -v micromamba > /dev/null || { echo 'error: install micromamba, which fetches Kubernetes from conda-forge' >&2; exit 2; }
 	micromamba create --quiet --yes --prefix "$(CURDIR)/.venv/kubernetes" --channel conda-forge kubernetes-server=1.34 etcd kubernetes-helm
+
+test-containers: .venv/tools .venv/containers/bin/helm $(INSTALLED)
+	PATH="$(CURDIR)/.venv/containers/bin:$$PATH" $(BUILT) -q tests/containers
+
+.venv/containers/bin/helm: | .venv/made
+	@command -v micromamba > /dev/null || { echo 'error: install micromamba, which fetches Helm and Compose from conda-forge' >&2; exit 2; }
+	micromamba create --quiet --yes --prefix "$(CURDIR)/.venv/containers" --channel conda-forge kubernetes-helm docker-compose
 
 CORPUS := tests/simulation/test_simulation.py::test_seeds_that_failed_once_do_not_fail_again
 KILL := tests/integration/test_exactly_once.py::test_counts_are_exact_whatever_is_killed
