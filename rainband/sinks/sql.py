@@ -67,7 +67,7 @@ class SqlSink(Sink, EarlierRows):
         vectors: Mapping[str, int] | None = None,
     ) -> None:
         if vectors is not None:
-            if not isinstance(vectors, Mapping) or not all(type(size) is int and size > 0 for size in vectors.values()):
+            if not hasattr(vectors, "keys") or not all(type(size) is int and size > 0 for size in vectors.values()):
                 raise UsageError(f"SqlSink: vectors is {vectors!r:.80}", 'Write vectors={"embedding": 1536}')
             self.__vectors = dict(vectors)
         self._set_owns_table(owns_table)

@@ -68,7 +68,7 @@ class EarlierResults:
 
         def call(element: Any) -> Any:
             if self.at == len(self.results):
-                result = function(element)  # type: ignore[misc]
+                result = function(element)
                 self.results.append(whole(result) if node.method == "flat_map" else result)
             self.at += 1
             return self.results[self.at - 1]

@@ -144,7 +144,7 @@ class Vector(sql.types.UserDefinedType[Any]):
     def __init__(self, dimensions: object = None) -> None:
         self.dimensions = dimensions
 
-    def get_col_spec(self) -> str:
+    def get_col_spec(self, **kw: Any) -> str:
         return f"vector({self.dimensions})"
 
 
