@@ -159,7 +159,7 @@ def test_wrong_arguments_are_refused():
         (squares, "id", 1, "fields"),
         (squares, "name", "1m", "cache_s"),
         ({}, "name", 1, "SqlTable"),
-        (rows, "name", 1, "lookup"),
+        (rows, "name", 1, "latest_join"),
     ]:
         with pytest.raises(InvalidTopology, match=message):
             rows.enrich(table, on, cache_s=cache_s)
