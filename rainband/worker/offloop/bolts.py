@@ -22,7 +22,6 @@ from rainband.worker.tasks.status import OpenCall, TaskStatus
 
 BLOCKING_AHEAD = 32  # single tuples that a thread has in its queue, so that it need not wait for the worker's loop
 BATCHES_AHEAD = 2  # for `execute_batch`: one batch runs, and a full one may wait behind it
-FIRST_CALLS, DOUBLE_S = 8, 0.1
 
 
 class OffLoopBoltTask(RetryingTask):
@@ -55,8 +54,7 @@ class OffLoopBoltTask(RetryingTask):
         self.runner = runner
         self.calls_in_flight = calls_in_flight
         self.execute = execute
-        self.ahead = self.ahead_max = ahead
-        self.double_at = 0.0
+        self.ahead = ahead
         self.batch_size = batch_size
         self.thread = thread
         self.concurrency = 1 if thread else ahead
@@ -158,23 +156,7 @@ class OffLoopBoltTask(RetryingTask):
         self.due_at = float("inf")
         return True
 
-    def start_gently(self) -> None:
-        """Begin with few calls, so that a service with a limit can refuse before all are in flight.
-
-        Their number grows with each success, and doubles every DOUBLE_S in which all are open.
-        """
-        self.ahead = min(self.ahead, FIRST_CALLS)
-
-    def widen(self) -> None:
-        now = self.run_queue.now
-        if len(self.calls) < self.ahead:
-            self.double_at = now + DOUBLE_S
-        elif now >= self.double_at:
-            self.ahead, self.double_at = min(2 * self.ahead, self.ahead_max), now + DOUBLE_S
-
     def execute_some(self, limit: i64) -> i64:
-        if self.ahead < self.ahead_max:
-            self.widen()
         retried = 0
         while self.next_size() and (entry := self.retries.due(self.run_queue.now)) is not None:
             assert isinstance(entry.work, Tuple)
@@ -188,8 +170,6 @@ class OffLoopBoltTask(RetryingTask):
             self.start_call(self.next_tuples(size))
         # While calls run or input waits, the task gets further turns anyway.
         self.due_at = self.retries.next_at() if self.next_size() and not self.takes_input() else float("inf")
-        if len(self.calls) >= self.ahead and self.ahead < self.ahead_max:
-            self.due_at = self.double_at
         return retried + self.position - start
 
     def start_call(self, tups: list[Tuple], retry: FailedWork | None = None) -> None:
@@ -282,8 +262,6 @@ class OffLoopBoltTask(RetryingTask):
         again = 0
         if call.error is None:
             self.retries.succeeded(EXECUTE)
-            if self.ahead < self.ahead_max:
-                self.ahead += 1
             if self.throttle is not None:
                 self.throttle.succeeded(call.number, self.run_queue.now)
             if call.retry is not None:

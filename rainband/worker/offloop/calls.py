@@ -140,8 +140,6 @@ class OffLoopCalls:
             task.emit_letter = instruments.wrap_emit(emitter.component, emitter.task, emitter.emit)
         if batch is not None:
             with_batches(task, batch_size, patience_s)
-        elif not instance.blocking and not self.virtual:  # tests count on all calls starting at the same moment
-            task.start_gently()
         self.runner_of[emitter.task], self.tasks[emitter.task] = runner, task
         return task
 

@@ -265,20 +265,3 @@ def test_a_test_run_waits_too():
         return row
 
     assert run_stream(StreamBuilder("test").source([1]).map(call)) == [1]
-
-
-class Gathers(Bolt):
-    async def execute(self, tup):
-        WORLD.calls.append(tup[0])
-        await WORLD.all_are_open.wait()
-
-
-@pytest.mark.slow
-def test_a_gentle_start_reaches_all_calls_even_if_none_returns():
-    vars(WORLD).update(calls=[], all_are_open=asyncio.Barrier(40))
-    with LocalCluster() as cluster:
-        builder = TopologyBuilder("gentle")
-        builder.set_spout("rows", IterableSpout(range(40)))
-        builder.set_bolt("call", Gathers()).shuffle_grouping("rows")
-        cluster.submit(builder.create_topology()).wait_drained(25)
-    assert sorted(WORLD.calls) == list(range(40))
