@@ -134,6 +134,7 @@ def test_a_config_is_a_mapping_that_copies_and_pickles() -> None:
         config["topology.workers"] = 3  # type: ignore[index]
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.text(), PLAIN))
 def test_app_settings_come_out_as_they_went_in(app: dict[str, object]) -> None:
     assert Config(Config({"app": app}).plain())["app"] == app

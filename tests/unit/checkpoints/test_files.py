@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -12,6 +13,7 @@ basic = st.one_of(st.text(), st.integers(), st.floats(allow_nan=False))
 other = st.one_of(basic, st.booleans(), st.none(), st.binary(), st.tuples(basic), st.lists(basic, max_size=2))
 
 
+@pytest.mark.slow
 @example([(1, 2**70)])
 @example([("\ud83d", 1.0)])
 @example([(True, -0.0)])

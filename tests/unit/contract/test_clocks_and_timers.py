@@ -448,6 +448,7 @@ def test_a_silent_partition_that_got_rows_during_an_upgrade_is_not_late(tmp_path
         assert sorted(running.emitted("minutes")) == [("a", 0, 1), ("a", 60, 1), ("b", 0, 1), ("b", 60, 1)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reason", ["paused", "source away", "bolt away"])
 def test_no_partition_is_silent_while_the_spout_cannot_read(reason: str) -> None:
     queues = {"a": [1], "b": [1]}

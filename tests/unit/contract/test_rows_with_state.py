@@ -33,6 +33,7 @@ class Total(StatefulBolt):
         self.total += tup["number"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spout", [Numbers, Seekable])
 def test_no_row_is_lost_while_checkpoints_go_on_nor_when_a_worker_dies(spout: type[Numbers]) -> None:
     builder = TopologyBuilder("total", config={"topology.workers": 2, "topology.max.spout.pending": 5})

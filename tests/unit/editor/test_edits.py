@@ -103,6 +103,7 @@ def test_opening_and_saving_changes_no_byte(tmp_path):
         assert (tmp_path / "flow.sql").read_bytes() == data
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_a_form_rewrites_only_its_own_statement_and_keeps_its_comments(seed):
     random, filled = Random(seed), set()

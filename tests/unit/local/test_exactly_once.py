@@ -226,6 +226,7 @@ class PerHundred(WindowedBolt):
         self.emit([window.start, len(window.tuples)])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_rows_that_a_spout_emits_again_are_not_late_in_whatever_order_they_come(seed: int) -> None:
     dice = Random(seed)

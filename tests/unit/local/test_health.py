@@ -179,6 +179,7 @@ class Endless(ReliableSpout):
         self.emit([self.next], message_id=self.next)
 
 
+@pytest.mark.slow
 def test_a_spout_without_lag_that_is_always_held_back_degrades(cluster):
     class Slow(Bolt):
         async def execute(self, tup):

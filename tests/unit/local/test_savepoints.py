@@ -147,6 +147,7 @@ class CutOff:
         return self.cluster.call(request)
 
 
+@pytest.mark.slow
 def test_whoever_is_cut_off_leaves_a_whole_savepoint_or_a_topology_that_goes_on(tmp_path: Path) -> None:
     outcomes = []
     for requests in range(2, 14, 2):
@@ -511,6 +512,7 @@ class InOrder(StatefulBolt):
         self.rows.append((tup["key"], tup["n"], tup.time))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("above", [("renamed", Same()), ("same", Reordered()), ("renamed", Reordered()), None])
 def test_tuples_that_wait_go_over_although_the_bolt_above_has_changed(above: tuple[str, Bolt] | None) -> None:
     """They wait for their time, or for a sink that is out."""
@@ -636,6 +638,7 @@ def test_code_that_never_started_is_replaced_from_the_beginning() -> None:
         finish(cluster, cluster.submit(topology(), replace=True))
 
 
+@pytest.mark.slow
 def test_a_topology_that_has_begun_to_crash_hands_on_its_last_checkpoint(tmp_path: Path) -> None:
     model = tmp_path / "model"
     model.touch()

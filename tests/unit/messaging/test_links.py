@@ -105,6 +105,7 @@ def pair(seed: int = 0, buffer_bytes: int = 1 << 20) -> World:
 rates = st.sampled_from([0.0, 0.02, 0.1, 0.4])
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.integers(0, 1 << 30), rates, rates, rates, st.booleans())
 def test_each_message_arrives_once_and_in_order(seed: int, loss: float, repeat: float, late: float, cuts: bool) -> None:

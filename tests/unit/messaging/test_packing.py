@@ -61,6 +61,7 @@ def nested(depth):
     return [nested(depth - 1)] if depth else 0
 
 
+@pytest.mark.slow
 @given(ROWS)
 @example(tuple(EDGES[:-4]))
 @example(([0] * 15, [0] * 16, dict.fromkeys("abcdefghijklmno"), dict.fromkeys("abcdefghijklmnop")))

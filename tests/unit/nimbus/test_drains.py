@@ -150,6 +150,7 @@ def test_a_rebalance_without_changes_still_spreads_state_over_the_hosts():
         assert [running.state("count", key) for key in range(5)] == [{"count": 10}] * 5
 
 
+@pytest.mark.slow
 def test_a_full_disk_of_nimbus_is_named(cluster, monkeypatch):
     running = fill_disks(cluster, monkeypatch)  # so that it stalls: a cluster in this process sends no uploads
 

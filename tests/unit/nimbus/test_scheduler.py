@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -190,6 +191,7 @@ def test_each_lost_executor_goes_to_the_best_of_all_slots(
     assert place(executors, count, before, chosen).slots == expected
 
 
+@pytest.mark.slow
 @given(shapes, st.sets(st.sampled_from(EVERY_SLOT), min_size=1, max_size=8), st.randoms(use_true_random=False))
 def test_levelling_evens_out_wherever_executors_were(shape: list[int], usable: set[Slot], dice: random.Random) -> None:
     executors = executors_of(shape)

@@ -118,6 +118,7 @@ def test_files_that_were_taken_away_do_not_come_back_when_a_worker_dies(tmp_path
         assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_tables_have_each_row_once_or_the_newest_of_each_key(tmp_path: Path, seed: int) -> None:
     url = f"sqlite:///{tmp_path}/all.db"
@@ -409,6 +410,7 @@ class Trickle(Numbers):
             Numbers.next_tuple(self)
 
 
+@pytest.mark.slow
 def test_a_sink_that_was_away_for_hundreds_of_checkpoints_writes_them_all() -> None:
     """Each has its own batch. They must not be written by recursion."""
     sink = Away(12)

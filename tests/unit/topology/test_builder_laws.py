@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -102,6 +103,7 @@ def test_an_edge_is_cyclic_exactly_when_tuples_can_come_back(declared: list[Decl
                 assert plan.components[source.component].level > component.level
 
 
+@pytest.mark.slow
 @given(topologies(), st.randoms())
 def test_equal_topologies_have_one_digest_in_any_order(declared: list[Declared], random: Any) -> None:
     first = build(declared)

@@ -72,6 +72,7 @@ def shapes(draw: st.DrawFn) -> tuple[Topology, int, list[int]]:
     return topology, workers, place
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
 @given(shape=shapes(), seed=st.integers(0, 2**32))
 def test_random_graphs_on_random_placements_complete(shape: tuple[Topology, int, list[int]], seed: int) -> None:

@@ -85,6 +85,7 @@ def worker_for(
     return Worker(made.plan, assignment, slot, surroundings, survivors)
 
 
+@pytest.mark.slow
 def test_it_continues_if_the_next_generation_begins_before_the_last_one_has_started() -> None:
     made, clock = topology(Numbers()), VirtualClock(100.0)
     hub, files = MemoryHub(None, clock.now()), MemoryStateFiles()
