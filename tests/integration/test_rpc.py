@@ -296,7 +296,7 @@ def test_garbage_is_counted_and_others_are_served(
         assert connect(nimbus.address).call(Kill("b")) == Done("b")
     context.term()
     assert (nimbus.server.dropped, nimbus.server.refused) == (4, 5)
-    assert nimbus.requests == [Kill("a"), Kill("b")]
+    assert [(type(request), request.name) for request in nimbus.requests] == [(Kill, "a"), (Kill, "b")]
 
 
 def test_a_client_survives_a_nimbus_that_talks_nonsense(connect: Callable[..., RpcClient]) -> None:
