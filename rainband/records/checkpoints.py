@@ -14,7 +14,7 @@ HASH_VERSION, because keys then belong to other tasks. From format 3 on, rows ca
 OLDEST_FORMAT: Final = 2  # no release has written an earlier one
 
 
-class GroupAssignment(Record, frozen=True):
+class Share(Record, frozen=True):
     """The rows of some key groups of a table, and the table that gets them. See `state/groups.py` for `groups`."""
 
     task: int
@@ -22,6 +22,9 @@ class GroupAssignment(Record, frozen=True):
     to_task: int
     to_table: str
     groups: bytes
+
+
+GroupAssignment = Share  # The class keeps the name that the OpenAPI document has published.
 
 
 class Selection(Record, frozen=True):

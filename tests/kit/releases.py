@@ -15,7 +15,6 @@ from rainband import LocalCluster, NotReached
 
 PROMISES = Path(__file__).parents[1] / "unit" / "promises"
 JOBS = PROMISES / "job"
-RENAMED = {"json Share": "json GroupAssignment"}  # JSON has the fields of a record, but not its name
 
 
 def parse(text):
@@ -24,7 +23,7 @@ def parse(text):
 
 def breaks(before, now):
     for name, facts in before.items():
-        if (name := RENAMED.get(name, name)) in now:
+        if name in now:
             yield from (f"{name} has lost {fact}" for fact in facts - now[name] if not fact.startswith("needs "))
             yield from (f"{name} now {fact}" for fact in now[name] - facts if fact.startswith("needs "))
         elif not name.startswith("pickled "):  # a class may move, as long as its old path resolves
