@@ -10,6 +10,8 @@ import os
 import pickle
 import shutil
 import socket
+import struct
+import subprocess
 import tempfile
 import time
 from contextlib import chdir, closing, contextmanager
@@ -146,6 +148,17 @@ def mariadb_growing():
         yield growing(), send, server.url
 
 
+class SampledPostgres(LogicalPostgres):
+    """A position names its server by the system identifier, so each new server gets that of the samples."""
+
+    def __init__(self):
+        super().__init__()
+        with Path(self.directory, "data", "global", "pg_control").open("r+b") as control:
+            control.write(struct.pack("=Q", 7723642101170904969))
+        reset = [self.programs / "pg_resetwal", "--force", f"{self.directory}/data"]  # it mends the checksum
+        subprocess.run(reset, user=self.user, check=True, capture_output=True, cwd="/")
+
+
 @contextmanager
 def postgres_changes():
     """The first table of a new server always has the same oid. The stored position lies between the two jumps."""
@@ -158,7 +171,7 @@ def postgres_changes():
         jump_to("0/6000000")
         send(numbers)
 
-    with serving(LogicalPostgres) as server, table(server.url) as (run, send):
+    with serving(SampledPostgres) as server, table(server.url) as (run, send):
         run("CREATE PUBLICATION sample FOR TABLE numbers")
         run("SELECT pg_create_logical_replication_slot('sample', 'pgoutput')")
         jump_to("0/4000000")
