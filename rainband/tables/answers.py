@@ -127,10 +127,14 @@ def _plain(value: Any) -> object:
 
 
 def _makings(function: Any) -> Iterator[object]:
-    """The code of a function, and the texts that it names or was made with, such as a prompt or a model."""
+    """The code of a function, and the texts that it names or was made with, such as a prompt or a model.
+
+    Numbers count only as arguments, such as a temperature, because a variable may be a counter.
+    """
     values: list[object] = []
+    arguments: list[object] = []
     while isinstance(function, partial):
-        values += [*function.args, *function.keywords.values()]
+        arguments += [*function.args, *function.keywords.values()]
         function = function.func
     owner = getattr(function, "__self__", function)
     if not inspect.isroutine(owner):
@@ -145,4 +149,6 @@ def _makings(function: Any) -> Iterator[object]:
     for cell in getattr(body, "__closure__", None) or ():
         with suppress(ValueError):  # a variable that has no value yet
             values.append(cell.cell_contents)
-    yield [value for value in [*values, *(getattr(body, "__defaults__", None) or ())] if isinstance(value, str)]
+    arguments += [*(getattr(body, "__defaults__", None) or ()), *(getattr(body, "__kwdefaults__", None) or {}).values()]
+    yield [value for value in values if isinstance(value, str)]
+    yield [value for value in arguments if isinstance(value, str | int | float)]

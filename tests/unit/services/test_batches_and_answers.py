@@ -125,6 +125,7 @@ def test_answers_belong_to_one_prompt_and_stay_within_their_size(tmp_path):
         return len(CALLS)
 
     assert [run("a", [1, 1.0, "1"]), run("a", [1, 2]), run("b", [1])] == [3, 1, 1]
+    assert [run(0.2, [1]), run(0.2, [1]), run(0.7, [1])] == [1, 0, 1]
     texts = [f"{number:5000}" for number in range(100)]
     assert [run("a", texts), run("a", texts[-5:]), run("a", texts[:5])] == [100, 0, 5]
     assert sum(path.stat().st_size for path in tmp_path.iterdir()) < 220_000
