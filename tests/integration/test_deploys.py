@@ -133,7 +133,7 @@ def test_deploys_are_previewed_paused_verified_and_undone(project):
         said = project.start("submit --replace --verify 1", 4, source=broken, code=1)
         assert "is active again now" in said
         assert "Its last error: add: " in said
-        assert "rolled back to version 4, with the current state" in said
+        assert "rolled back to version 5, with the current state" in said
         assert "rainband dead-letters job --replay" in said
         running.wait_drained(60)
 
