@@ -146,9 +146,8 @@ def selected(piece: bytes, selection: Selection) -> bytes:
     """A piece that has at least the selected records, and all that are not rows of a table."""
     wanted: dict[tuple[int, str], int] = {}
     for assignment in selection.shares:
-        wanted[assignment.task, assignment.table] = wanted.get((assignment.task, assignment.table), 0) | unpacked(
-            assignment.groups
-        )
+        place = assignment.task, assignment.table
+        wanted[place] = wanted.get(place, 0) | unpacked(assignment.groups)
 
     def is_wanted(body: memoryview) -> bool:
         head = head_of(body)

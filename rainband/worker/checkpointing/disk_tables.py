@@ -147,10 +147,8 @@ class DiskTables:
                     stored.write(block)
                 for contents in self.database.contents.tables.values():
                     preloaded = [loaded for loaded in contents.loaded_ranges if loaded.loader]
-                    contents.loaded_ranges, has_preloaded = (
-                        preloaded if keeps_preloaded else [],
-                        has_preloaded or bool(preloaded),
-                    )
+                    contents.loaded_ranges = preloaded if keeps_preloaded else []
+                    has_preloaded |= bool(preloaded)
                 self._note_loaded(number if is_last else self.number, number)
         self.number = number
         return has_preloaded and not keeps_preloaded

@@ -147,8 +147,6 @@ class StateKeeper:
         if self.watermarks is None:
             return count
         bolt = self.wiring.stateful.get(count.task)
-        event_clock, state = (
-            event_clock_of(self.watermarks, count.task, now),
-            None if bolt is None else state_size_of(bolt),
-        )
+        event_clock = event_clock_of(self.watermarks, count.task, now)
+        state = None if bolt is None else state_size_of(bolt)
         return msgspec.structs.replace(count, event_clock=event_clock, state=state)
