@@ -34,6 +34,6 @@ checkpoint. Every restore compares them with what it needs, so a restart, a depl
 and a stale database is only slow. A task sees only its own groups. Therefore another process can preload future groups
 into the live database, and groups that have moved away can be deleted later.
 
-Rows are decoded and routed one by one if new code has changed a stored class. So they are if keys are instances of
-users' classes, because any new code may hash those differently.
+Rows are decoded and routed one by one if new code has changed a stored class. The same holds if keys are instances
+of users' classes, because any new code may hash those differently.
 """

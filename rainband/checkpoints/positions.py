@@ -31,7 +31,7 @@ def merged_positions(of_tasks: list[Any]) -> dict[Any, Any]:
 def later(one: Any, other: Any) -> Any:
     """The later of two positions in one partition.
 
-    A task may have kept the positions of other tasks, which `seek` has given to it. These are not read on, so they are
+    A task may have kept the positions of other tasks, which `seek` has given to it. These do not advance, so they are
     older than those of the task that reads the partition.
     """
     try:

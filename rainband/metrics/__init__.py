@@ -43,8 +43,9 @@ else needs.
 while the bottleneck itself never waits. A test plants causes in random topologies and checks that the diagnosis finds
 them.
 
-A list of symptoms misses the faults that nobody has thought of, so a topology is healthy only while it passes the four
-checks of `proofs.py`: fresh reports, rows that do not keep ageing, complete checkpoints, and event time that moves.
+A list of symptoms misses the faults that nobody has thought of, so a topology is healthy only while it passes the five
+checks of `proofs.py`: fresh reports, rows that do not keep ageing, complete checkpoints, event time that moves, and
+spouts that are not held back all the time.
 `health.py` puts a known cause in the place of a failed proof. `terms.py` tells both what waits on purpose, and which
 advice Nimbus would accept. Only Nimbus computes the verdict, so no two displays differ. The totals of dead letters and
 late rows are part of each checkpoint, and go back with it.

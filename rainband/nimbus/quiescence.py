@@ -101,7 +101,7 @@ def is_quiet(beat: WorkerHeartbeat, version: int, spouts: Set[str]) -> bool:
 
 
 def facts_of(beat: WorkerHeartbeat) -> tuple[object, ...]:
-    """All in a heartbeat on which a proof depends, and whether bolts wait for one."""
+    """The fields of a heartbeat on which a proof depends, and whether bolts wait for a proof."""
     spouts = beat.pending, beat.paused, beat.exhausted, [(count.finished, count.awaits_end) for count in beat.tasks]
     return beat.incarnation, beat.state, beat.version, beat.idle, beat.links, spouts
 

@@ -138,7 +138,7 @@ class SqlSink(Sink, EarlierRows):
             raise
 
     def __check_previous(self, writer: TableWriter, previous: Batch) -> None:
-        """It writes on after a loss, because the rows that are gone cannot come back by waiting."""
+        """It keeps writing after a loss, because the rows that are gone cannot come back by waiting."""
         context = self.__context
         if previous and context and self.writes_columns() and not writer.has_written(previous):
             problem = f"the database lacks rows that were written to '{self.table}': it was restored or replaced"
