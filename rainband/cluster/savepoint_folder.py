@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from rainband.buckets import has_buckets, make_folders
+from rainband.cluster.sqlite_store import sync_directory
 from rainband.errors import RainbandError, StoreError, without_passwords
 from rainband.extras import missing_extra
 
@@ -55,9 +56,10 @@ class SavepointFolder:
             if self._files is None:
                 os.makedirs(self._root, exist_ok=True)
                 shutil.copyfile(file, part)
-                _sync(part)
+                with open(part, "rb") as copy:
+                    os.fsync(copy.fileno())
                 os.replace(part, self._path(at))
-                _sync(self._root)
+                sync_directory(Path(self._root))
             elif has_buckets(self._files):
                 self._files.put_file(str(file), self._path(at))
             else:
@@ -88,11 +90,3 @@ class SavepointFolder:
             raise
         except Exception as error:  # each driver raises its own errors
             raise StoreError(without_passwords(f"{what} {self.url}: {type(error).__name__}: {error}")[:500]) from error
-
-
-def _sync(path: str) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
