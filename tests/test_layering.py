@@ -59,7 +59,9 @@ LAUNCHERS = {"beam/launching.py"}  # it reads settings, keys and requirements, a
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary
 
 # Each folder of the worker may import those before it; "" are the files beside the folders.
-WORKER_FOLDERS = ("letters", "flow", "trees", "tasks", "offloop", "reporting", "", "checkpointing", "process")
+WORKER_FOLDERS = (
+    "letters", "failures", "flow", "trees", "tasks", "offloop", "reporting", "", "checkpointing", "process",
+)
 ABOVE_CHECKPOINTING = {"worker.py", "probes.py"}  # the only files beside the folders that may import it
 
 HOMES = {
@@ -138,13 +140,13 @@ PURE = (
     "topology/tuples.py",
     "topology/validate.py",
     "worker/fencing.py",
-    "worker/tasks/retries.py",
+    "worker/failures/retries.py",
     "worker/tasks/stateful.py",
     "worker/tasks/transactions.py",
     "worker/trees/tracker.py",
     "worker/flow/emitters.py",
     "worker/flow/outputs.py",
-    "worker/tasks/outage.py",
+    "worker/failures/outage.py",
     "worker/tasks/unfinished.py",
     "worker/flow/edge_ids.py",
     "worker/flow/outbox.py",
@@ -156,7 +158,7 @@ PURE = (
     "worker/offloop/loop_watchdog.py",
     "worker/tasks/bolts.py",
     "worker/tasks/run_ready.py",
-    "worker/tasks/single_tries.py",
+    "worker/failures/single_tries.py",
     "worker/tasks/turns.py",
     "worker/trees/pending_limit.py",
 )

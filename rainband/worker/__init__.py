@@ -4,6 +4,7 @@
 there are no queues between threads and no locks. The folders follow the path of a tuple:
 
     letters/        dead letters and late rows, which are kept until somebody replays them
+    failures/       decides whether a failed call is retried, waits, or becomes a dead letter
     flow/           moves tuples from an emit to the inbox of the next task: routing, back-pressure, credit, messages
     trees/          finds out which tuple trees are complete or lost, and limits how many may be pending
     tasks/          the user's spouts and bolts, and the loops that call them

@@ -36,6 +36,9 @@ from rainband.topology.plan import ACKER, ComponentPlan, InputPlan, Plan
 from rainband.topology.stateful import FAILS, FAILS_WITHOUT_STATE
 from rainband.topology.tuples import Source
 from rainband.watermarks.progress import SpoutProgress
+from rainband.worker.failures.outage import OUTAGE_S_MAX, Outages
+from rainband.worker.failures.retries import RetryQueue
+from rainband.worker.failures.throttle import PATIENCE_IN_TESTS_S, Throttle
 from rainband.worker.flow.combining import CombiningTarget
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter, SpoutEmitter
 from rainband.worker.flow.outbox import Outbox
@@ -64,13 +67,10 @@ from rainband.worker.tasks.instruments import Instruments
 from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.local_task import LocalBolt, LocalTask
 from rainband.worker.tasks.merging import Merging, make_totals
-from rainband.worker.tasks.outage import OUTAGE_S_MAX, Outages
 from rainband.worker.tasks.replay import ReplayingSpout
-from rainband.worker.tasks.retries import RetryQueue
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.tasks.state_binding import Inputs, bind_transactions
 from rainband.worker.tasks.stateful import StatefulTask
-from rainband.worker.tasks.throttle import PATIENCE_IN_TESTS_S, Throttle
 from rainband.worker.tasks.transactions import TransactionEmitter
 from rainband.worker.trees.pending_limit import PendingLimit
 from rainband.worker.trees.tracker import TreeTracker

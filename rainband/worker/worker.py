@@ -24,6 +24,7 @@ from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.topology.plan import Plan
 from rainband.topology.tuples import Tuple, make_tuple
 from rainband.worker.checkpointing.state_keeper import StateKeeper
+from rainband.worker.failures.outage import OUTAGE_ROWS
 from rainband.worker.fencing import fencing_token
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.flow.inbound import Inbound
@@ -50,7 +51,6 @@ from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.loads import ShuffleLoads
 from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.local_task import LocalBolt, LocalTask
-from rainband.worker.tasks.outage import OUTAGE_ROWS
 from rainband.worker.trees.backlog import Backlogs
 from rainband.worker.trees.peer_loss import forward_death, spouts_affected
 from rainband.worker.trees.stalls import LoopStalls

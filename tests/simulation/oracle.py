@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
-from rainband.worker.tasks.outage import OUTAGE_ROWS
+from rainband.worker.failures.outage import OUTAGE_ROWS
 from simulation.options import Options
 from simulation.topologies import Load
 

@@ -10,10 +10,10 @@ from rainband.nimbus.topologies import KnownTopologies
 from rainband.state.rows import Row, Rows
 from rainband.worker import worker
 from rainband.worker.checkpointing.protocol import WorkerCheckpoints
+from rainband.worker.failures.retries import RetryQueue
 from rainband.worker.lifecycle import ComponentLifecycle
 from rainband.worker.offloop.bolts import OffLoopBoltTask
 from rainband.worker.offloop.sinks import SinkTask
-from rainband.worker.tasks.retries import RetryQueue
 from rainband.worker.tasks.retrying import RetryingTask
 from rainband.worker.tasks.transactions import TransactionEmitter
 from simulation.planted import SPREAD, bug, faulty, put

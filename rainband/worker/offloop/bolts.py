@@ -10,13 +10,13 @@ from mypy_extensions import i64
 from rainband.acker.tree import Tree, anchor_of_all
 from rainband.errors import EmitRefused, FailTuple, RetryLater
 from rainband.topology.tuples import Tuple
+from rainband.worker.failures.retries import EXECUTE, NO_KEY, FailedWork, RetryQueue
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter
 from rainband.worker.letters.letter import Letter
 from rainband.worker.offloop.call import CURRENT_CALL, CallsInFlight, OffLoopCall
 from rainband.worker.offloop.emits import DelayedEmit
 from rainband.worker.offloop.runners import CallRunner
 from rainband.worker.tasks.bolts import BoltTask
-from rainband.worker.tasks.retries import EXECUTE, NO_KEY, FailedWork, RetryQueue
 from rainband.worker.tasks.retrying import RetryingTask
 from rainband.worker.tasks.status import OpenCall, TaskStatus
 

@@ -11,11 +11,11 @@ from functools import partial
 from typing import Any
 
 from rainband.topology.tuples import Tuple
+from rainband.worker.failures.retries import FailedWork
+from rainband.worker.failures.throttle import Refusals
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.dead_letters import Unsent
-from rainband.worker.tasks.retries import FailedWork
 from rainband.worker.tasks.return_check import check_returned
-from rainband.worker.tasks.throttle import Refusals
 
 
 class OffLoopCall:

@@ -10,6 +10,7 @@ from rainband.clock import Clock
 from rainband.errors import EmitRefused
 from rainband.topology.components import Bolt, MailboxBolt, Spout, StatefulBolt
 from rainband.topology.tuples import Tuple
+from rainband.worker.failures.retries import RetryQueue
 from rainband.worker.flow.emitters import (
     OUTSIDE,
     OUTSIDE_FIX,
@@ -33,7 +34,6 @@ from rainband.worker.tasks.instruments import Instruments, notifying
 from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.tasks.replay import ReplayingSpout
-from rainband.worker.tasks.retries import RetryQueue
 from rainband.worker.tasks.return_check import check_returned
 
 LAST_CALL_S = 10.0  # many sources block for some seconds in `next_tuple`, and no other call would repeat its rows

@@ -20,10 +20,10 @@ from rainband.errors import FailTuple, RetryLater, UsageError, describe_error
 from rainband.state.inputs import inputs_of
 from rainband.topology.batches import Batch
 from rainband.topology.tuples import Tuple
+from rainband.worker.failures.retries import RetryQueue, retry_delay_s
 from rainband.worker.offloop.call import CallsInFlight, OffLoopCall
 from rainband.worker.offloop.gathering import Gathering, weight_of
 from rainband.worker.offloop.runners import CallRunner
-from rainband.worker.tasks.retries import RetryQueue, retry_delay_s
 from rainband.worker.tasks.status import TaskStatus
 from rainband.worker.tasks.transactions import TransactionEmitter, TransactionTask
 

@@ -19,11 +19,11 @@ from rainband.state.disk.cached_rows import CachedRows
 from rainband.state.rows import ABSENT
 from rainband.topology.tuples import Tuple
 from rainband.watermarks.progress import END
+from rainband.worker.failures.retries import EXECUTE, NO_KEY, FailedWork
 from rainband.worker.letters.letter import Letter
 from rainband.worker.offloop.call import CURRENT_CALL, CallsInFlight, OffLoopCall
 from rainband.worker.offloop.runners import CallRunner
 from rainband.worker.offloop.virtual import VirtualCallRunner
-from rainband.worker.tasks.retries import EXECUTE, NO_KEY, FailedWork
 from rainband.worker.tasks.side_inputs import SideInputTask
 from rainband.worker.tasks.stateful import BROADCAST, ON_TIMER, Fired
 from rainband.worker.tasks.status import OpenCall, TaskStatus

@@ -13,7 +13,4 @@ carries it to the next host when the task moves. In a topology with state, posit
 
 A batch for `execute_batch` grows while each pass brings more, but for no longer than the last call took, so waiting
 never costs more than the call that it saves. If a batch raises, each of its tuples gets its own call.
-
-A call that a service refuses has not failed: the task pauses, and repeats it (`throttle.py`). Each task takes an equal
-share of a `rate=`, or finds its own by the refusals (`pace.py`), so that workers need not agree on anything.
 """

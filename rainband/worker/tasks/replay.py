@@ -25,8 +25,8 @@ from rainband.worker.tasks.unfinished import DeadLetterId, ReplayedId, Unfinishe
 from rainband.worker.trees.verdicts import LOST
 
 if TYPE_CHECKING:
+    from rainband.worker.failures.outage import Outages
     from rainband.worker.tasks.feeding import SpoutFeed
-    from rainband.worker.tasks.outage import Outages
 
 NOT_KEPT: Final = UnfinishedRow((), "", -1, None)
 

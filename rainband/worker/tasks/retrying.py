@@ -13,12 +13,12 @@ from mypy_extensions import mypyc_attr
 from rainband.acker.tree import Tree
 from rainband.errors import EmitRefused, FailTopology, RetryLater, ValueRefused, describe_error
 from rainband.topology.tuples import Tuple
+from rainband.worker.failures.retries import FailedWork, RetryQueue
 from rainband.worker.flow.bulk import DEPTH, size_of
 from rainband.worker.flow.emitters import Emitter
 from rainband.worker.letters.kept import shortened
 from rainband.worker.letters.letter import Letter, letter_of
 from rainband.worker.tasks.bolts import BoltTask
-from rainband.worker.tasks.retries import FailedWork, RetryQueue
 from rainband.worker.tasks.status import TaskStatus
 
 HELD_MAX: Final = 4096

@@ -7,7 +7,7 @@ from math import inf
 from typing import NamedTuple
 
 from rainband.topology.tuples import Tuple
-from rainband.worker.tasks.retries import RetryQueue
+from rainband.worker.failures.retries import RetryQueue
 
 
 class OpenCall(NamedTuple):

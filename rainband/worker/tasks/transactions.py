@@ -21,6 +21,7 @@ from rainband.state.rows import ABSENT
 from rainband.state.tables import Call
 from rainband.topology.prefetching import prefetch
 from rainband.topology.tuples import Tuple
+from rainband.worker.failures.retries import EXECUTE, NO_KEY, FailedWork, RetryQueue
 from rainband.worker.flow.combining import CombiningTarget
 from rainband.worker.flow.emitters import BoltEmitter
 from rainband.worker.flow.outputs import OutputStream
@@ -28,7 +29,6 @@ from rainband.worker.flow.targets import CYCLE_MAX, Target, cycle_is_full
 from rainband.worker.flow.task_setup import TaskSetup
 from rainband.worker.letters.letter import Letter
 from rainband.worker.tasks.bolts import TAKEN
-from rainband.worker.tasks.retries import EXECUTE, NO_KEY, FailedWork, RetryQueue
 from rainband.worker.tasks.retrying import RetryingTask
 from rainband.worker.tasks.return_check import check_returned
 

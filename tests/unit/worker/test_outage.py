@@ -13,7 +13,7 @@ from rainband.errors import FailTuple
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt
 from rainband.topology.tuples import Tuple
-from rainband.worker.tasks.outage import OUTAGE_ROWS, OUTAGE_S_MAX, Outages, OutageTracker
+from rainband.worker.failures.outage import OUTAGE_ROWS, OUTAGE_S_MAX, Outages, OutageTracker
 
 
 def test_a_bolt_is_out_once_ten_different_rows_have_failed_since_its_last_success() -> None:

@@ -11,13 +11,13 @@ from rainband.state.tables import Call
 from rainband.state.timers import Timers
 from rainband.state.waits import Waits
 from rainband.topology.tuples import Source, Tuple
+from rainband.worker.failures.retries import RetryQueue
 from rainband.worker.flow.emitters import BoltEmitter, SpoutEmitter
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.targets import BackPressureGate
 from rainband.worker.flow.task_setup import TaskSetup
 from rainband.worker.tasks.bolts import PlainBoltTask
-from rainband.worker.tasks.retries import RetryQueue
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.tasks.stateful import StatefulTask
 from rainband.worker.tasks.transactions import TransactionEmitter

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from mypy_extensions import i64
 
-from rainband.worker.tasks.outage import NEVER, OutageTracker
+from rainband.worker.failures.outage import NEVER, OutageTracker
 
 RETRY_S: Final = 0.01
 RETRY_FACTOR: Final = 4.0
