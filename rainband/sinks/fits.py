@@ -16,7 +16,7 @@ from rainband.formats import text_of
 from rainband.formats.exactness import WRITTEN_AS_TEXT, single_of
 from rainband.formats.plain import EPOCH, NanoTime, moment_of, plain
 from rainband.sinks.refusals import VALUE_ERRORS
-from rainband.sinks.tables.columns import ROUNDED, check_places, decimal_of
+from rainband.sinks.sql.columns import ROUNDED, check_places, decimal_of
 
 EPOCH_DAY = EPOCH.date().toordinal()
 

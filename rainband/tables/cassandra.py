@@ -8,7 +8,7 @@ from typing import Any
 
 from rainband.connections.cassandra import CASSANDRA, CassandraConnection, quoted
 from rainband.sinks.cassandra import is_about_key
-from rainband.sinks.cassandra_values import columns_of, warn_of_decimal_keys
+from rainband.sinks.cassandra.values import columns_of, warn_of_decimal_keys
 from rainband.sinks.refusals import VALUE_ERRORS
 from rainband.tables.column_stores import ColumnStoreTable
 from rainband.tables.contract import Found

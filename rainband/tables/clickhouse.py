@@ -11,7 +11,7 @@ from rainband import UsageError
 from rainband.connections.clickhouse import CLICKHOUSE, ClickHouseConnection, quoted
 from rainband.formats.fields import Fields, without_none
 from rainband.formats.plain import EPOCH, plain_type
-from rainband.sinks.clickhouse_values import column_of
+from rainband.sinks.clickhouse.values import column_of
 from rainband.sinks.fits import Column
 from rainband.sources.messages import text_or_bytes
 from rainband.tables.column_stores import ColumnStoreTable

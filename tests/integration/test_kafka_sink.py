@@ -15,7 +15,7 @@ from kit.sinks import BATCHES, SLOW_FAULTS_S, Colour, prepared, reads_back, tupl
 from rainband import Batch, FailTuple, ReliableSpout, TopologyBuilder, complete_topology
 from rainband.formats import Raw
 from rainband.sinks import KafkaSink
-from rainband.sinks.kafka_transactions import TopicWriter
+from rainband.sinks.kafka.transactions import TopicWriter
 from rainband.testing import check_sink
 
 

@@ -28,7 +28,7 @@ from rainband.sql.running.streams import BATCH
 from rainband.sql.wording import error_in_sql
 
 if TYPE_CHECKING:
-    from rainband.sinks.tables.transactions import TransactionWriter
+    from rainband.sinks.sql.transactions import TransactionWriter
 
 START, COMMIT = "default", "commit"  # the streams of the signals. START is for results that need no input
 READ_ROWS = 5000
@@ -245,7 +245,7 @@ class TransactionSink(Sink):
         return self.sinks.get(source, self)
 
     def _writer(self) -> TransactionWriter:
-        from rainband.sinks.tables.transactions import Target, TransactionWriter
+        from rainband.sinks.sql.transactions import Target, TransactionWriter
 
         if self.writer is None:
             targets = [Target(sink._new_writer(), name, self.context.fields(name)) for name, sink in self.sinks.items()]

@@ -10,8 +10,8 @@ import pytest
 from rainband import Batch, UsageError
 from rainband.connections.clickhouse import Place
 from rainband.sinks import CassandraSink, ClickHouseSink, fits
-from rainband.sinks.clickhouse_repeats import Window, begin
-from rainband.sinks.clickhouse_table import Table
+from rainband.sinks.clickhouse.repeats import Window, begin
+from rainband.sinks.clickhouse.table import Table
 from rainband.sql import Query
 
 SECOND = datetime(1970, 1, 1, 0, 0, 1, tzinfo=UTC)

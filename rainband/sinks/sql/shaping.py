@@ -9,10 +9,10 @@ import sqlalchemy as sql
 from sqlalchemy import Connection, Engine
 
 from rainband.formats.plain import plain_type
-from rainband.sinks.tables.changes import Change
-from rainband.sinks.tables.columns import Column, Kind
-from rainband.sinks.tables.database import Table
-from rainband.sinks.tables.guesses import Guess, kind_of
+from rainband.sinks.sql.changes import Change
+from rainband.sinks.sql.columns import Column, Kind
+from rainband.sinks.sql.database import Table
+from rainband.sinks.sql.guesses import Guess, kind_of
 
 
 def create_missing(engine: Engine, table: sql.Table) -> None:

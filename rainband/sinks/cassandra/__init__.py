@@ -22,7 +22,7 @@ from msgspec import UNSET
 from rainband import Batch, FailTuple, Sink, TopologyContext, Tuple, UsageError
 from rainband.connections.addresses import Address, checked_names
 from rainband.connections.cassandra import CASSANDRA, CassandraConnection, Request, quoted
-from rainband.sinks.cassandra_values import columns_of, warn_of_decimal_keys
+from rainband.sinks.cassandra.values import columns_of, warn_of_decimal_keys
 from rainband.sinks.earlier_rows import EarlierRows
 from rainband.sinks.keys import check_deletions
 from rainband.sinks.lost_rows import report_lost_rows

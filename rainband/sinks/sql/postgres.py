@@ -21,9 +21,9 @@ from rainband.connections.databases import POSTGRES_FORMATS
 from rainband.formats import text_of
 from rainband.formats.json_writing import object_maker
 from rainband.formats.plain import Columns, plain
-from rainband.sinks.tables import columns as kinds
-from rainband.sinks.tables.columns import Column, Kind, decimal_of
-from rainband.sinks.tables.database import OWN, Table
+from rainband.sinks.sql import columns as kinds
+from rainband.sinks.sql.columns import Column, Kind, decimal_of
+from rainband.sinks.sql.database import OWN, Table
 
 ROWS_AT_ONCE = 5000
 # A key twice in one statement, data, constraints, the check option of a view, too large, RAISE in a trigger.

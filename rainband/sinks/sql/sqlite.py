@@ -15,9 +15,9 @@ from sqlalchemy import Connection
 
 from rainband import UsageError
 from rainband.formats.plain import Columns, plain
-from rainband.sinks.tables import columns as kinds
-from rainband.sinks.tables.columns import Column, Kind, decimal_of
-from rainband.sinks.tables.database import OWN, Table
+from rainband.sinks.sql import columns as kinds
+from rainband.sinks.sql.columns import Column, Kind, decimal_of
+from rainband.sinks.sql.database import OWN, Table
 
 PARAMETERS = 4096  # in one statement
 CACHE_KB = 32 * 1024

@@ -11,8 +11,8 @@ from typing import Any
 
 from rainband.formats.plain import PLAIN, plain, types_of
 from rainband.sinks.refusals import VALUE_ERRORS
-from rainband.sinks.tables.changes import Change
-from rainband.sinks.tables.columns import Column, Kind
+from rainband.sinks.sql.changes import Change
+from rainband.sinks.sql.columns import Column, Kind
 
 KINDS: dict[type, Kind] = {
     bool: Kind.BOOLEAN, int: Kind.INTEGER, float: Kind.FLOAT, Decimal: Kind.DECIMAL, bytes: Kind.BYTES,

@@ -13,8 +13,8 @@ from rainband import Batch, FailTuple, RainbandError, Sink, TopologyContext, Tup
 from rainband.connections.addresses import Address, checked_names
 from rainband.connections.clickhouse import CLICKHOUSE, ClickHouseConnection, ServerError
 from rainband.formats.plain import Columns
-from rainband.sinks.clickhouse_repeats import Turn, Window, begin
-from rainband.sinks.clickhouse_table import COPY, Table
+from rainband.sinks.clickhouse.repeats import Turn, Window, begin
+from rainband.sinks.clickhouse.table import COPY, Table
 from rainband.sinks.earlier_rows import EarlierRows
 from rainband.sinks.keys import check_deletions, field_names
 from rainband.sinks.lost_rows import report_lost_rows

@@ -14,9 +14,9 @@ from sqlalchemy.dialects import mysql
 
 from rainband.formats import text_of
 from rainband.formats.plain import EPOCH, Columns
-from rainband.sinks.tables import columns as kinds
-from rainband.sinks.tables.columns import Column, Kind
-from rainband.sinks.tables.database import OWN, Table
+from rainband.sinks.sql import columns as kinds
+from rainband.sinks.sql.columns import Column, Kind
+from rainband.sinks.sql.database import OWN, Table
 
 KEY_BYTES_MAX = 3072
 DURATION = re.compile(r"(2[4-9]|[3-9]\d|\d{3}):(\d\d):([\d.]+)")

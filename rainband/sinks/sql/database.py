@@ -14,8 +14,8 @@ import sqlalchemy as sql
 from sqlalchemy import Connection, Engine
 
 from rainband.formats.plain import Columns, rows_of
-from rainband.sinks.tables import columns as kinds
-from rainband.sinks.tables.columns import Column, Kind
+from rainband.sinks.sql import columns as kinds
+from rainband.sinks.sql.columns import Column, Kind
 
 # The mark is part of the table, so a table that a user has dropped and made again does not have it.
 OWN = "made_by_rainband"

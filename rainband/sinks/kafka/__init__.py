@@ -1,4 +1,4 @@
-"""`KafkaSink` turns tuples into messages for a Kafka topic. `kafka_transactions.py` writes them."""
+"""`KafkaSink` turns tuples into messages for a Kafka topic. `transactions.py` writes them."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ class KafkaSink(Sink):
     def prepare(self, context: TopologyContext) -> None:
         if find_spec("confluent_kafka") is None:
             raise missing_extra("KafkaSink", "confluent-kafka", "kafka")
-        from rainband.sinks.kafka_transactions import TopicWriter
+        from rainband.sinks.kafka.transactions import TopicWriter
 
         hidden = context.secret(self.secret) if self.secret else ""
         client = {

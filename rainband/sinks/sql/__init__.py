@@ -1,4 +1,10 @@
-"""`SqlSink` writes tuples as rows of a table, in any database that SQLAlchemy supports. `tables/` does the work."""
+"""`SqlSink` writes tuples as rows of a table, in any database that SQLAlchemy supports.
+
+The other modules are imported when a task starts, because SQLAlchemy takes long to import. `changes` turns tuples into
+rows to store and keys to delete. `columns` converts a value exactly for its column, or refuses it. `guesses` chooses
+the types of the sink's own tables. `database` has the statements that every database knows, and `sqlite`, `postgres`
+and `mariadb` what differs. `writer` runs the transactions.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +20,7 @@ from rainband.sinks.keys import check_deletions, check_single_task, field_names
 from rainband.sinks.lost_rows import report_lost_rows
 
 if TYPE_CHECKING:
-    from rainband.sinks.tables.writer import TableWriter
+    from rainband.sinks.sql.writer import TableWriter
 
 
 class SqlSink(Sink, EarlierRows):
@@ -102,7 +108,7 @@ class SqlSink(Sink, EarlierRows):
         self._deal_with_earlier_rows(context, self.table, bool(self.__delete_if), has_rows, clear)
 
     def _new_writer(self) -> TableWriter:
-        from rainband.sinks.tables.writer import TableWriter, find_table
+        from rainband.sinks.sql.writer import TableWriter, find_table
 
         table = find_table(self.engine, self.table, self.__schema, self.key)
         table.vectors = self.__vectors
@@ -121,8 +127,8 @@ class SqlSink(Sink, EarlierRows):
             writer.write(tups, Batch(batch))
 
     def read_back(self, fields: Sequence[str], rows_max: int) -> Sequence[Mapping[str, Any]] | None:
-        from rainband.sinks.tables.reading import last_rows
-        from rainband.sinks.tables.writer import find_table
+        from rainband.sinks.sql.reading import last_rows
+        from rainband.sinks.sql.writer import find_table
 
         if not self.writes_columns():
             return None

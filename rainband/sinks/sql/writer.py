@@ -17,9 +17,9 @@ from sqlalchemy import Connection, Engine
 
 from rainband import Batch, FailTuple, RainbandError, Tuple, UsageError
 from rainband.sinks.refusals import find_refused, reason_of_value
-from rainband.sinks.tables.changes import Change, changes_of
-from rainband.sinks.tables.database import Table
-from rainband.sinks.tables.shaping import TableShaper, create_missing
+from rainband.sinks.sql.changes import Change, changes_of
+from rainband.sinks.sql.database import Table
+from rainband.sinks.sql.shaping import TableShaper, create_missing
 
 BATCHES = "rainband_batches"
 ALTERATIONS_MAX = 5  # for one batch. Other tasks may alter the table in between
@@ -32,15 +32,15 @@ def find_table(engine: Engine, name: str, schema: str | None, key: Sequence[str]
         if engine.dialect.name != "sqlite" or before in inspector.get_schema_names():
             schema, name = before, after
     if engine.dialect.name == "sqlite":
-        from rainband.sinks.tables.sqlite import SqliteTable
+        from rainband.sinks.sql.sqlite import SqliteTable
 
         return SqliteTable(engine, name, schema, key)
     if engine.dialect.name == "postgresql":
-        from rainband.sinks.tables.postgres import PostgresTable
+        from rainband.sinks.sql.postgres import PostgresTable
 
         return PostgresTable(engine, name, schema, key)
     if engine.dialect.name in ("mysql", "mariadb"):
-        from rainband.sinks.tables.mariadb import MariaTable
+        from rainband.sinks.sql.mariadb import MariaTable
 
         return MariaTable(engine, name, schema, key)
     return Table(engine, name, schema, key)

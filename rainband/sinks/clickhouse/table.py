@@ -13,7 +13,7 @@ from msgspec import UnsetType
 from rainband import Tuple, UsageError
 from rainband.connections.clickhouse import ClickHouseConnection, ServerError, quoted
 from rainband.formats.plain import Columns, columns_of, runs_of
-from rainband.sinks.clickhouse_values import column_of
+from rainband.sinks.clickhouse.values import column_of
 from rainband.sinks.fits import Column
 
 # They override the user's profile, so that an insert is one block, which is stored when the server answers.

@@ -8,7 +8,7 @@ from typing import Any
 import sqlalchemy as sql
 from sqlalchemy import Engine
 
-from rainband.sinks.tables.database import Table
+from rainband.sinks.sql.database import Table
 
 
 def last_rows(engine: Engine, table: Table, fields: Sequence[str], rows_max: int) -> list[dict[str, Any]]:

@@ -20,9 +20,9 @@ from sqlalchemy import Connection
 from rainband import Batch, FailTuple, RainbandError, Tuple, UsageError, stable_hash
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.sinks.refusals import find_refused
-from rainband.sinks.tables.changes import Change
-from rainband.sinks.tables.shaping import create_missing
-from rainband.sinks.tables.writer import ALTERATIONS_MAX, TableWriter
+from rainband.sinks.sql.changes import Change
+from rainband.sinks.sql.shaping import create_missing
+from rainband.sinks.sql.writer import ALTERATIONS_MAX, TableWriter
 
 STAGED = "rainband_staged"
 PARTS = 256
