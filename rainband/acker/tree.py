@@ -71,4 +71,5 @@ def anchor_of_all(trees: list[Tree]) -> Tree | None:
         return None
     if trees[-1] is trees[0] and trees.count(trees[0]) == len(trees):
         return trees[0]
-    return TreeGroup(trees)
+    # The group releases exactly the trees that it has held, so it must not see what the caller appends later.
+    return TreeGroup(trees.copy())

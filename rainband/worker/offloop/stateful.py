@@ -256,7 +256,7 @@ class BlockingStatefulTask(SideInputTask):
             self.batch, self.position = tups + self.batch[self.position :], 0
         if key is not NO_KEY and self.has_due and trees:
             trees += [] if self.due_tree is None else [self.due_tree]
-            self.due_tree = anchor_of_all(trees.copy())
+            self.due_tree = anchor_of_all(trees)
             assert self.due_tree is not None
             self.due_tree.count += 1
         elif self.due_tree is not None and not self.has_due:  # the call has cancelled the timers that were left
