@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 
+from rainband.durations import Seconds, in_seconds
 from rainband.retry_after import asked_wait_s
 
 CAUSES_MAX = 5
@@ -154,8 +155,9 @@ class RetryLater(RainbandError):
     is_implied = False  # it stands for the error of an HTTP client
     is_planned = False
 
-    def __init__(self, after_s: float | None = None, message: str = "") -> None:
+    def __init__(self, after_s: Seconds | None = None, message: str = "") -> None:
         """Raises UsageError unless `after_s` is None or a number of seconds, which may be the text of a header."""
+        after_s = in_seconds(after_s)
         try:
             self.after_s = None if after_s is None else max(float(after_s), 0.0)
             int(self.after_s or 0)  # which refuses nan and inf
@@ -167,7 +169,7 @@ class RetryLater(RainbandError):
         return (type(self), (self.after_s, self.message))
 
     @classmethod
-    def planned(cls, after_s: float) -> RetryLater:
+    def planned(cls, after_s: Seconds) -> RetryLater:
         """A wait that keeps to a limit before any service refuses. It is not reported, and slows nothing down."""
         wait = cls(after_s)
         wait.is_planned = True

@@ -14,6 +14,7 @@ from rainband.client.running import Running
 from rainband.client.savepoints import Adjustments
 from rainband.client.submission import dry_run, submit
 from rainband.clock import SystemClock
+from rainband.durations import Seconds, in_seconds
 from rainband.errors import TopologyUnreadable
 from rainband.messaging.keys import Keys
 from rainband.messaging.rpc import TIMEOUT_S, RpcClient
@@ -35,8 +36,8 @@ class Client:
     longer, for it or for the next leader.
     """
 
-    def __init__(self, *seeds: str, keys: Keys | None = None, timeout_s: float = TIMEOUT_S) -> None:
-        self._rpc = RpcClient(seeds, timeout_s, keys)
+    def __init__(self, *seeds: str, keys: Keys | None = None, timeout_s: Seconds = TIMEOUT_S) -> None:
+        self._rpc = RpcClient(seeds, in_seconds(timeout_s), keys)
 
     def __enter__(self) -> Client:
         return self
@@ -56,7 +57,7 @@ class Client:
         name: str | None = None,
         active: bool = True,
         replace: bool = False,
-        wait_s: float | None = None,
+        wait_s: Seconds | None = None,
         start_from: Path | str | None = None,
         drop_state: Sequence[str] = (),
         rename_state: Mapping[str, str] | None = None,
@@ -90,7 +91,7 @@ class Client:
             topology = topology.with_config(changed)
         running = Running(topology.name, self._rpc)
         done = submit(
-            self._rpc, topology, active=active, replace=replace, wait_s=wait_s, start_from=start_from,
+            self._rpc, topology, active=active, replace=replace, wait_s=in_seconds(wait_s), start_from=start_from,
             adjustments=Adjustments(drop_state, rename_state or {}), project=project, progress=progress,
         )  # fmt: skip
         if replace:
@@ -124,7 +125,7 @@ class Client:
         return self._call(GetCluster(), ClusterSummary)
 
     def drain(
-        self, supervisor: str, *, stopping: bool = False, timeout_s: float = drains.TIMEOUT_S
+        self, supervisor: str, *, stopping: bool = False, timeout_s: Seconds = drains.TIMEOUT_S
     ) -> tuple[TopologySummary, ...]:
         """Move all tasks and their state away from a supervisor, given by id or host. Returns the topologies moved.
 
@@ -132,7 +133,7 @@ class Client:
         `stopping`, whatever has room moves, and the drain ends when the supervisor restarts.
         """
         request = Drain(supervisor, stopping=stopping)
-        return drains.drain(self._rpc, request, timeout_s, SystemClock().now, threading.Event().wait)
+        return drains.drain(self._rpc, request, in_seconds(timeout_s), SystemClock().now, threading.Event().wait)
 
     def undrain(self, supervisor: str) -> None:
         """Let a drained supervisor get tasks again."""

@@ -29,6 +29,7 @@ from rainband.client.tap import Tap, tap_question
 from rainband.client.trace import trace_rows
 from rainband.clock import Clock, SystemClock
 from rainband.config.settings import Config
+from rainband.durations import Seconds, in_seconds
 from rainband.errors import (
     ClusterUnavailable,
     NotReached,
@@ -174,13 +175,13 @@ class Running:
         """The newest errors of user code, or those of one component, oldest first."""
         return self._call(GetErrors(self.name, component), Errors).errors
 
-    def history(self, seconds: float = 3600.0) -> tuple[HistoryPoint, ...]:
+    def history(self, seconds: Seconds = 3600.0) -> tuple[HistoryPoint, ...]:
         """What the topology did in the last `seconds`, oldest first.
 
         There are at most 360 points of at least 10 s each, from the last 24 hours. Times in which the topology did not
         run have no points. The history stays after the topology is removed.
         """
-        return self._call(GetHistory(self.name, seconds), History).points
+        return self._call(GetHistory(self.name, in_seconds(seconds)), History).points
 
     def summary(self) -> TopologySummary:
         """The topology's status, plan and assignment."""
@@ -189,7 +190,7 @@ class Running:
     def wait_until(
         self,
         reached: Callable[[Statistics], object],
-        timeout_s: float,
+        timeout_s: Seconds,
         complaint: str = "the condition was not reached",
     ) -> Statistics:
         """Wait until `reached(statistics)` is true, and return those statistics.
@@ -204,19 +205,19 @@ class Running:
                 raise TopologyFailed.of(self.name, statistics.failure)
             return result
 
-        return self._wait(is_reached, timeout_s, complaint)
+        return self._wait(is_reached, in_seconds(timeout_s), complaint)
 
     def failure(self) -> str | None:
         """Why the topology has failed: one line, and the traceback if there is one. None if it has not."""
         return self.statistics().failure or None
 
-    def wait_running(self, timeout_s: float) -> Statistics:
+    def wait_running(self, timeout_s: Seconds) -> Statistics:
         """Wait until every worker runs, which means that all `open` and `prepare` have returned."""
-        return self._wait(is_running, timeout_s, "not all workers were running")
+        return self._wait(is_running, in_seconds(timeout_s), "not all workers were running")
 
-    def wait_drained(self, timeout_s: float) -> Statistics:
+    def wait_drained(self, timeout_s: Seconds) -> Statistics:
         """Wait until every spout has called `finish()` and no tuple is pending or queued. Raises TopologyFailed."""
-        return self.wait_until(lambda statistics: statistics.drained, timeout_s, "it was not drained")
+        return self.wait_until(lambda statistics: statistics.drained, in_seconds(timeout_s), "it was not drained")
 
     def activate(self) -> None:
         """Let the spouts continue. A topology that has failed starts again from its last checkpoint."""
@@ -230,8 +231,8 @@ class Running:
         self,
         workers: int | None = None,
         parallelism: Mapping[str, int] | None = None,
-        wait_s: float | None = None,
-        timeout_s: float | None = None,
+        wait_s: Seconds | None = None,
+        timeout_s: Seconds | None = None,
     ) -> Statistics:
         """Change the number of workers, or of executors by component. Without either, balance the load again.
 
@@ -243,9 +244,10 @@ class Running:
         A component gets more tasks if it has fewer than executors. Then all workers restart, from a savepoint or from
         the positions of the spouts. Raises Refused if that is impossible, and the topology continues as it was.
         """
+        timeout_s = in_seconds(timeout_s)
         executors = check_executor_counts(parallelism)
         self._control.call(
-            Rebalance(self.name, check_seconds(wait_s), check_whole_number("workers", workers), executors)
+            Rebalance(self.name, check_seconds(in_seconds(wait_s)), check_whole_number("workers", workers), executors)
         )
         if timeout_s is None:
             control = RetryingControl(self._control)
@@ -259,7 +261,7 @@ class Running:
             raise Refused(f"{self.name} {after.scaling}")
         return after
 
-    def savepoint(self, path: Path | str, wait_s: float | None = None) -> Checkpoint:
+    def savepoint(self, path: Path | str, wait_s: Seconds | None = None) -> Checkpoint:
         """Write everything that the topology remembers to one file: state, timers, open windows and positions.
 
         Spouts pause until no tuple is in flight, for at most `wait_s` seconds (default: the message timeout). Tuples
@@ -267,7 +269,7 @@ class Running:
         the file with `submit(topology, start_from=path)`, on this or another cluster.
         """
         token = secrets.token_hex(16)
-        found = self._save(check_path(path), check_seconds(wait_s), token)
+        found = self._save(check_path(path), check_seconds(in_seconds(wait_s)), token)
         self._end_pause(token)
         return found
 
@@ -288,7 +290,7 @@ class Running:
             self._control.call(TakeSavepoint(self.name, token, done=True))
 
     def kill(
-        self, wait_s: float | None = None, timeout_s: float | None = None, *, savepoint: Path | str | None = None
+        self, wait_s: Seconds | None = None, timeout_s: Seconds | None = None, *, savepoint: Path | str | None = None
     ) -> None:
         """Remove the topology. Returns when it is removed.
 
@@ -299,7 +301,7 @@ class Running:
         Raises NotReached if the topology is still there after `timeout_s` seconds (default: the wait and 30 s). Its
         removal continues nevertheless. Raises UsageError if `wait_s` is not a number.
         """
-        with_fresh_savepoint(lambda: self._kill(wait_s, timeout_s, savepoint))
+        with_fresh_savepoint(lambda: self._kill(in_seconds(wait_s), in_seconds(timeout_s), savepoint))
 
     def _kill(self, wait_s: float | None, timeout_s: float | None, savepoint: Path | str | None) -> None:
         token, number = "", 0
@@ -324,12 +326,13 @@ class Running:
             self._end_pause(token)
             raise
 
-    def wait_replaced(self, topology_id: str, timeout_s: float | None = None) -> Statistics:
+    def wait_replaced(self, topology_id: str, timeout_s: Seconds | None = None) -> Statistics:
         """Wait until the topology with this id, submitted with `replace`, has taken over from the old one.
 
         Raises NotReached if that takes more than `timeout_s` seconds (default: the wait and 30 s). The replacement
         continues nevertheless.
         """
+        timeout_s = in_seconds(timeout_s)
         if timeout_s is None:
             timeout_s = (self.summary().due_s or 0.0) + AFTER_WAIT_S
         return self._wait(lambda s: s.topology_id == topology_id, timeout_s, "the old topology was not removed")
@@ -344,7 +347,7 @@ class Running:
         to: int | None = None,
         *,
         with_state: bool = False,
-        wait_s: float | None = None,
+        wait_s: Seconds | None = None,
         drop_state: Sequence[str] = (),
         rename_state: Mapping[str, str] | None = None,
         active: bool = True,
@@ -359,14 +362,14 @@ class Running:
             raise UsageError("a version's own state needs no dropping or renaming", "Leave these options out")
         kept = rollback_target(self._control, self.name, to, with_state)
         request = Submit(
-            self.name, kept.plan, token=secrets.token_hex(16), replace=True, wait_s=check_seconds(wait_s),
+            self.name, kept.plan, token=secrets.token_hex(16), replace=True, wait_s=check_seconds(in_seconds(wait_s)),
             rollback_to=kept.version.number, with_state=with_state, active=active,
         )  # fmt: skip
         adjustments = Adjustments(drop_state, rename_state or {})
         self.wait_replaced(deploy(RetryingControl(self._control), request, adjustments, self._pause).topology_id)
         return kept.version
 
-    def state(self, component: str, *key: Any, timeout_s: float = STATE_S) -> dict[str, Any]:
+    def state(self, component: str, *key: Any, timeout_s: Seconds = STATE_S) -> dict[str, Any]:
         """The state that a bolt has for a key, by attribute, `{}` if none.
 
         Pass every part of the key, and for a window its start after the key. Pass no key for `global_grouping` and for
@@ -374,20 +377,21 @@ class Running:
         them. Raises UsageError if the component has no state. While the key's worker starts or moves, as in a deploy,
         it waits up to `timeout_s`, and then raises NotReached.
         """
-        return self.state_reader(component, masked=False, timeout_s=timeout_s).of_keys([key])[0]
+        return self.state_reader(component, masked=False, timeout_s=in_seconds(timeout_s)).of_keys([key])[0]
 
     def scan(
-        self, component: str, *, masked: bool = True, timeout_s: float = STATE_S
+        self, component: str, *, masked: bool = True, timeout_s: Seconds = STATE_S
     ) -> Iterator[tuple[tuple[Any, ...], dict[str, Any]]]:
         """Iterate over all keys of a bolt that have state, as pairs (key, state). A key is the tuple of its parts.
 
         It reads pages of keys while the topology runs, and continues after a crash or a deploy. A key that has state
         all that time comes exactly once. `masked` hides the fields in `topology.tap.mask`. The rest is as in `state`.
         """
-        return self.state_reader(component, masked=masked, timeout_s=timeout_s).scan()
+        return self.state_reader(component, masked=masked, timeout_s=in_seconds(timeout_s)).scan()
 
-    def state_reader(self, component: str, *, masked: bool, timeout_s: float, as_json: bool = False) -> StateReader:
+    def state_reader(self, component: str, *, masked: bool, timeout_s: Seconds, as_json: bool = False) -> StateReader:
         """What `state` and `scan` ask with."""
+        timeout_s = in_seconds(timeout_s)
         showing = Showing(as_json, masked)
         return StateReader(self._control, self._clock.now, self._pause, self.name, component, showing, timeout_s)
 
@@ -415,46 +419,48 @@ class Running:
         """The latest checkpoints of a topology with state, oldest first, including those that failed."""
         return self._call(GetCheckpoints(self.name), Checkpoints).checkpoints
 
-    def stacks(self, timeout_s: float = ANSWERS_S) -> dict[str, str]:
+    def stacks(self, timeout_s: Seconds = ANSWERS_S) -> dict[str, str]:
         """The Python stacks of all threads, by worker ("host:port pid N"). They have `timeout_s` seconds to answer."""
         # A worker that is stuck in open or prepare answers, too: the supervisor makes it write its stacks.
         starting = sum(worker.state is WorkerState.STARTING for worker in self.statistics().workers)
-        answers = self._ask_workers(AskStacks(secrets.token_hex(16)), timeout_s, starting)
+        answers = self._ask_workers(AskStacks(secrets.token_hex(16)), in_seconds(timeout_s), starting)
         return {worker: answer.text for worker, answer in answers.items() if isinstance(answer, StacksText)}
 
-    def profile(self, seconds: float = 5.0) -> Profile:
+    def profile(self, seconds: Seconds = 5.0) -> Profile:
         """The lines of user code in which the tasks spend the next `seconds`, and how often each was seen.
 
         Meanwhile the workers sample their own stacks, up to 200 times a second.
         """
-        question = AskProfile(secrets.token_hex(16), check_seconds(seconds) or 0.0)
+        question = AskProfile(secrets.token_hex(16), check_seconds(in_seconds(seconds)) or 0.0)
         return joined_profiles(self._ask_workers(question, question.seconds + ANSWERS_S).values())
 
-    def set_log_level(self, level: LogLevel, for_s: float = 600.0, logger: str = "") -> dict[str, str]:
+    def set_log_level(self, level: LogLevel, for_s: Seconds = 600.0, logger: str = "") -> dict[str, str]:
         """Change the level of a logger in all workers for a limited time (default: the root logger).
 
         Returns its new level by worker ("host:port pid N"). 0 seconds restore its original level. Workers that start
         later are not affected.
         """
-        order = SetLogLevel(secrets.token_hex(16), level, check_seconds(for_s) or 0.0, logger)
+        order = SetLogLevel(secrets.token_hex(16), level, check_seconds(in_seconds(for_s)) or 0.0, logger)
         found = self._ask_workers(order, ANSWERS_S)
         return {worker: answer.level for worker, answer in found.items() if isinstance(answer, CurrentLogLevel)}
 
-    def trace(self, count: int = 10, timeout_s: float = ANSWERS_S) -> Trace:
+    def trace(self, count: int = 10, timeout_s: Seconds = ANSWERS_S) -> Trace:
         """The `count` rows that have been pending the longest, each with the tasks where its tuples wait, and why.
 
         Workers have `timeout_s` seconds to answer. One that does not, for example because a call in it never returns,
         is listed in `silent`.
         """
+        timeout_s = in_seconds(timeout_s)
         running = [worker for worker in self.statistics().workers if worker.state is WorkerState.RUNNING]
         return trace_rows(self._ask_workers, count, timeout_s, [f"{worker.host}:{worker.port}" for worker in running])
 
-    def probe(self, timeout_s: float | None = None) -> Probe:
+    def probe(self, timeout_s: Seconds | None = None) -> Probe:
         """Send a marker from every spout through the queues to the last bolts. User code does not see it.
 
         Returns the latency of each path, or where its marker is stuck after `timeout_s` seconds (default:
         topology.probe.timeout.secs). Raises Refused if the topology has no workers yet.
         """
+        timeout_s = in_seconds(timeout_s)
         summary = self.summary()
         if summary.assignment is None:
             raise Refused(f"{self.name} is not running yet", "Wait until it has its slots")
@@ -490,7 +496,7 @@ class Running:
         *,
         emitted: bool = False,
         count: int | None = None,
-        timeout_s: float | None = None,
+        timeout_s: Seconds | None = None,
     ) -> Tap:
         """Iterate over the tuples that a component receives from now on, or with `emitted` over those that it emits.
 
@@ -500,6 +506,7 @@ class Running:
 
         Raises UsageError if there is no such component or field.
         """
+        timeout_s = in_seconds(timeout_s)
         question = tap_question(Plan.decode(self.summary().plan), component, where, emitted)
         until = float("inf") if timeout_s is None else self._clock.now() + timeout_s
         return Tap(

@@ -10,6 +10,7 @@ from __future__ import annotations
 import copy
 import math
 from collections.abc import Iterator, Mapping
+from datetime import timedelta
 from types import MappingProxyType
 from typing import Any
 
@@ -17,11 +18,13 @@ from rainband.config.options import APP, COMPONENT, DAEMON, DEFAULTS, OPTIONS, T
 from rainband.config.resources import (
     are_amounts,
 )
+from rainband.durations import in_seconds
 from rainband.errors import InvalidConfig, did_you_mean
 
 APP_DEPTH_MAX = 32
 APP_NODES_MAX = 100_000
 NAMED_MAX = 10
+PER_SECOND = {"seconds": 1, "milliseconds": 1000}  # the units of the settings that take a timedelta
 
 
 class Config(Mapping[str, Any]):
@@ -137,6 +140,8 @@ def check_value(option: Option, value: object, where: str = "") -> Any:
     """Convert `value` to the option's type. Raises InvalidConfig with the key, the value and what is allowed."""
     if value is None and option.default is None:
         return None
+    if isinstance(value, timedelta) and option.unit in PER_SECOND:
+        value = in_seconds(value * PER_SECOND[option.unit])
     if option.kind == "dict":
         if isinstance(value, Mapping):
             return _plain(value, option.name, where, 0, [0])

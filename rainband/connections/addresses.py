@@ -153,7 +153,7 @@ def checked_names(who: str, argument: str, given: str | Sequence[str]) -> list[s
     return list(dict.fromkeys(names))
 
 
-def checked_count(who: str, argument: str, given: int, most: int = 2**31 - 1) -> int:
+def checked_count(who: str, argument: str, given: object, most: int = 2**31 - 1) -> int:
     if type(given) is not int or not 0 < given <= most:
         raise UsageError(f"{who}: {argument} is {given!r:.80}", f"Write a whole number from 1 to {most:,}")
     return given

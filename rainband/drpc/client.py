@@ -16,6 +16,7 @@ from urllib.parse import quote, urlsplit
 
 from rainband.config.settings import Config
 from rainband.drpc.requests import DRPCBusy, DRPCError, DRPCTimeout
+from rainband.durations import Seconds, in_seconds
 from rainband.errors import ClusterUnavailable, NotAllowed, UsageError
 
 PORT = 3774
@@ -73,8 +74,9 @@ class DRPCClient:
         self._idle: list[http.client.HTTPConnection] = []
         weakref.finalize(self, _close_all, self._idle)
 
-    def execute(self, function: str, args: str, timeout_s: float = 30) -> str:
+    def execute(self, function: str, args: str, timeout_s: Seconds = 30) -> str:
         """The result of the call. Raises DRPCError (DRPCTimeout, DRPCBusy), NotAllowed or UsageError."""
+        timeout_s = in_seconds(timeout_s)
         path, patience_s = _path_of(function, args, timeout_s), timeout_s + GRACE_S
         with self._server.named_in_errors():
             try:
@@ -113,8 +115,9 @@ class AsyncDRPCClient:
     def __init__(self, address: str = DEFAULT, *, token: str | None = None) -> None:
         self._server = Server.at(address, token)
 
-    async def execute(self, function: str, args: str, timeout_s: float = 30) -> str:
+    async def execute(self, function: str, args: str, timeout_s: Seconds = 30) -> str:
         """As `DRPCClient.execute`."""
+        timeout_s = in_seconds(timeout_s)
         server, path, body = self._server, _path_of(function, args, timeout_s), args.encode()
         headers = server.headers | {"content-length": str(len(body)), "connection": "close"}
         head = "\r\n".join([f"POST {path} HTTP/1.1", *map(": ".join, headers.items()), "", ""])

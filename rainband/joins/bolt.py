@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rainband import ListState, StatefulBolt, Tuple
+from rainband.durations import Seconds
 from rainband.joins.operator import JoinOperator
 
 
@@ -14,7 +15,7 @@ class JoinBolt(StatefulBolt, operator=JoinOperator):
     left: str | tuple[str, str] = ""
     """The left stream: a component, or a pair (component, stream)."""
     right: str | tuple[str, str] = ""
-    within_s: tuple[float, float]
+    within_s: tuple[Seconds, Seconds]
     """The smallest and the largest allowed `right.time - left.time`, both inclusive."""
     match_none: bool = True
     """If False, a key that has None in it matches nothing, as in SQL."""

@@ -14,6 +14,7 @@ from math import inf, isinf, ulp
 from typing import Any, Final
 
 from rainband import ListEditor, Operator, Scope, Tuple
+from rainband.durations import in_seconds
 from rainband.joins.key_types import KeyTypes, bare
 
 LEFT: Final = "left"
@@ -82,7 +83,7 @@ class JoinOperator(Operator):
             yield f"{type(bolt).__name__} has no match: define match(self, left, right)"
         if self.bolt_defines("execute"):
             yield "a JoinBolt has no execute(): define match, and unmatched for tuples without a match"
-        within_s: Any = getattr(bolt, "within_s", None)
+        within_s: Any = in_seconds(getattr(bolt, "within_s", None))
         if not is_range(within_s):
             shown = "is missing" if within_s is None else f"is {within_s!r:.80}"
             yield f"within_s {shown}: write the smallest and the largest right.time - left.time, such as (0, 3600)"
@@ -99,7 +100,8 @@ class JoinOperator(Operator):
         """How much later than a tuple of this side its matches may be."""
         within_s = self.bolt.within_s
         if within_s is not self.within_s or type(within_s) is not tuple:
-            self.within_s, self.low_s, self.high_s = within_s, float(within_s[0]), float(within_s[1])
+            low_s, high_s = float(in_seconds(within_s[0])), float(in_seconds(within_s[1]))
+            self.within_s, self.low_s, self.high_s = within_s, low_s, high_s
         return self.high_s if is_left else -self.low_s
 
     def due_at(self, time: float) -> float:

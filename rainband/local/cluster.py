@@ -14,6 +14,7 @@ from rainband.client.running import Running, check_seconds
 from rainband.client.savepoints import Adjustments, upload_start_savepoint
 from rainband.client.states import STATE_S
 from rainband.clock import SystemClock, VirtualClock
+from rainband.durations import Seconds, in_seconds
 from rainband.errors import TopologyNotFound, UsageError, did_you_mean
 from rainband.local.drivers import Driver, ThreadDriver, VirtualDriver
 from rainband.local.engine import Engine, RunOptions, SubmittedTopology
@@ -139,7 +140,7 @@ class LocalCluster:
         name: str | None = None,
         active: bool = True,
         replace: bool = False,
-        wait_s: float | None = None,
+        wait_s: Seconds | None = None,
         start_from: Path | str | None = None,
         drop_state: Sequence[str] = (),
         rename_state: Mapping[str, str] | None = None,
@@ -150,6 +151,7 @@ class LocalCluster:
         savepoint. These, `drop_state` and `rename_state` work as in `Client.submit`.
         Raises InvalidTopology, InvalidConfig or TopologyExists.
         """
+        wait_s = in_seconds(wait_s)
         self._check_open()
         topology = checked_topology(topology)
         if sources:
@@ -180,22 +182,23 @@ class LocalCluster:
         running.summary()
         return running
 
-    def advance(self, seconds: float) -> None:
+    def advance(self, seconds: Seconds) -> None:
         """Let virtual time pass, and do everything that is due by then. Raises UsageError without a virtual clock."""
+        seconds = in_seconds(seconds)
         if seconds < 0:
             raise UsageError(f"cannot advance the clock by {seconds} s: time only moves forward")
         self.run(seconds)
         self.do(lambda engine: engine.verify())
         self.raise_error()
 
-    def run(self, seconds: float, until: Callable[[Engine], bool] | None = None) -> bool:
+    def run(self, seconds: Seconds, until: Callable[[Engine], bool] | None = None) -> bool:
         """Like `advance`, but return True as soon as `until(engine)` is true, and do not raise errors of user code."""
         self._check_open()
         driver = self._driver
         if not isinstance(driver, VirtualDriver):
             fix = "Use LocalCluster(virtual_clock=True), or wait_until"
             raise UsageError("this cluster runs in real time, so you cannot advance its clock", fix)
-        return driver.advance(seconds, None if until is None else lambda: until(driver.engine))
+        return driver.advance(in_seconds(seconds), None if until is None else lambda: until(driver.engine))
 
     @property
     def has_processes(self) -> bool:
@@ -241,8 +244,9 @@ class LocalCluster:
         self.raise_error()
         return answer
 
-    def pause(self, seconds: float) -> None:
+    def pause(self, seconds: Seconds) -> None:
         """Let virtual or real time pass, whichever this cluster uses."""
+        seconds = in_seconds(seconds)
         if self._driver is not None:
             self._driver.pause(seconds)
         else:
@@ -315,8 +319,9 @@ class LocalRunning(Running):
         super().__init__(name, cluster, clock=cluster.clock, pause=cluster.pause)
         self._cluster = cluster
 
-    def history(self, seconds: float = 3600.0) -> tuple[HistoryPoint, ...]:
+    def history(self, seconds: Seconds = 3600.0) -> tuple[HistoryPoint, ...]:
         """Not available in a LocalCluster."""
+        seconds = in_seconds(seconds)
         raise UsageError("a LocalCluster keeps no history", "Call statistics() when you need the numbers")
 
     @property
@@ -371,10 +376,10 @@ class LocalRunning(Running):
 
         return self._cluster.do(find)
 
-    def state(self, component: str, *key: Any, timeout_s: float = STATE_S) -> dict[str, Any]:
+    def state(self, component: str, *key: Any, timeout_s: Seconds = STATE_S) -> dict[str, Any]:
         """The state that a bolt has for a key, by attribute, `{}` if none. For a window, add its start to the key."""
         if self._cluster.has_processes:
-            return super().state(component, *key, timeout_s=timeout_s)
+            return super().state(component, *key, timeout_s=in_seconds(timeout_s))
         self.check_component(component)
         topology_id = self.summary().topology_id
 

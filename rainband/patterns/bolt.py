@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from rainband import ListState, StatefulBolt, Tuple
+from rainband.durations import Seconds, in_seconds
 from rainband.patterns.match import Match
 from rainband.patterns.operator import PatternOperator
 from rainband.patterns.pattern import Pattern
@@ -17,7 +18,7 @@ class PatternBolt(StatefulBolt, operator=PatternOperator):
     """
 
     pattern: Pattern
-    within_s: float
+    within_s: Seconds
     """The most seconds from the first element of a match to its last, inclusive."""
     overlap: bool = False
     """If True, a match does not end the other attempts of its key."""
@@ -32,13 +33,13 @@ class PatternBolt(StatefulBolt, operator=PatternOperator):
     def __init__(
         self,
         pattern: Pattern | None = None,
-        within_s: float | None = None,
-        lateness_s: float | None = None,
+        within_s: Seconds | None = None,
+        lateness_s: Seconds | None = None,
         *,
         overlap: bool | None = None,
         max_attempts: int | None = None,
     ) -> None:
-        given = {"pattern": pattern, "within_s": within_s, "lateness_s": lateness_s}
+        given = {"pattern": pattern, "within_s": in_seconds(within_s), "lateness_s": in_seconds(lateness_s)}
         given |= {"overlap": overlap, "max_attempts": max_attempts}
         vars(self).update({name: value for name, value in given.items() if value is not None})
 

@@ -12,6 +12,7 @@ from typing import Any
 from urllib.parse import quote
 
 from rainband import Batch, Sink, TopologyContext, Tuple, UsageError
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format, Json, text_of
 from rainband.formats.encoding import FILE_FORMATS, FileEncoder, checked_format
 from rainband.formats.fields import Fields
@@ -55,9 +56,10 @@ class FileSink(Sink):
         format: Format | None = None,
         of: type | None = None,
         partition_by: Sequence[str] = (),
-        roll_s: float | None = None,
+        roll_s: Seconds | None = None,
         roll_bytes: int | None = None,
     ) -> None:
+        roll_s = in_seconds(roll_s)
         for name, limit in ("roll_s", roll_s), ("roll_bytes", roll_bytes):
             if limit is not None and not (type(limit) in (int, float) and limit > 0):
                 raise UsageError(f"FileSink: {name} is {limit!r:.80}", "Write a number above 0")

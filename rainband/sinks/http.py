@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from rainband import UsageError
 from rainband.connections.addresses import HTTP, Address, Server, checked_count, token_headers
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Csv, Format, Json, Lines
 from rainband.retry_after import retry_after_s
 from rainband.sinks.messages import Message, MessageSink, Outcome, Sender, media_type
@@ -44,10 +45,11 @@ class HttpSink(MessageSink):
         format: Format | None = None,
         batch_rows: int = 500,
         method: str = "POST",
-        timeout_s: float = 20.0,
+        timeout_s: Seconds = 20.0,
         tls: Mapping[str, str] | None = None,
         refusals: Sequence[int] = ABOUT_ROWS,
     ) -> None:
+        timeout_s = in_seconds(timeout_s)
         if not isinstance(refusals, list | tuple | set) or not all(each in range(400, 600) for each in refusals):
             raise UsageError(f"HttpSink: refusals is {refusals!r:.80}", "Write a list of statuses, like [400, 409]")
         if type(timeout_s) not in (int, float) or timeout_s <= 0:

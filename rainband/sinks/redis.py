@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from datetime import timedelta
 from itertools import chain, islice
 from typing import Any
 
@@ -12,6 +13,7 @@ from msgspec import UNSET
 from rainband import Batch, FailTuple, Sink, TopologyContext, Tuple, UsageError
 from rainband.connections.addresses import REDIS, Address, checked_count
 from rainband.connections.redis import RedisConnection
+from rainband.durations import in_seconds
 from rainband.formats import Format, MessageEncoder, text_of
 from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
 from rainband.sinks.earlier_rows import EarlierRows
@@ -76,7 +78,7 @@ class RedisSink(Sink, EarlierRows):
         format: Format | None = None,
         field: str = "data",
         maxlen: int | None = None,
-        ttl_s: int | None = None,
+        ttl_s: int | timedelta | None = None,
         delete_if: Mapping[str, object] | None = None,
         tls: Mapping[str, str] | None = None,
         owns_table: bool | None = None,
@@ -92,7 +94,7 @@ class RedisSink(Sink, EarlierRows):
         self.format = format and checked_format("RedisSink", format, MESSAGE_FORMATS)
         self.field = field
         self.trimming = () if maxlen is None else ("MAXLEN", "~", checked_count("RedisSink", "maxlen", maxlen))
-        self.expiry_s = None if ttl_s is None else checked_count("RedisSink", "ttl_s", ttl_s)
+        self.expiry_s = None if ttl_s is None else checked_count("RedisSink", "ttl_s", in_seconds(ttl_s))
         self.delete_if = dict(delete_if or {})
         self.required_input_fields = tuple(self.delete_if)
         self.redis: RedisConnection | None = None

@@ -16,6 +16,7 @@ from zlib import crc32
 
 from rainband import Feed, RainbandError, TopologyContext, UsageError
 from rainband.connections.addresses import settings_in
+from rainband.durations import Seconds
 from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Decoded
 from rainband.formats.kinds import Format
@@ -124,7 +125,7 @@ class Source:
 
     ends: bool = False
     """If True, partitions are listed once, and the spout finishes when all have ended."""
-    follow_s: float = 30.0
+    follow_s: Seconds = 30.0
     """Otherwise they are listed at this interval."""
     blocking: bool = False
     """Set it if calls wait for a server. Then they get a thread. `read` should still return within a second."""

@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from operator import attrgetter
 from typing import Any, ClassVar
 
 from rainband import EventTime, UsageError
 from rainband.connections.addresses import MQTT, Address, checked_count, checked_names
 from rainband.connections.mqtt import IN_FLIGHT_MAX, MqttConnection, protocol_of
+from rainband.durations import in_seconds
 from rainband.formats import Format, Json, Lines, Protobuf, Raw
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Reader, SourceContext
@@ -44,7 +46,7 @@ class MqttSpout(MessageSpout):
         metadata: Sequence[str] = (),
         event_time: str | EventTime | None = None,
         client_id: str = "",
-        session_s: int = WEEK_S,
+        session_s: int | timedelta = WEEK_S,
         in_flight: int | None = None,
         version: str = "5",
         tls: Mapping[str, str] | None = None,
@@ -57,7 +59,8 @@ class MqttSpout(MessageSpout):
         in_flight = IN_FLIGHT[str(version)] if in_flight is None else in_flight
         source = MqttSource(
             Address(who, MQTT, url, secret, tls), filters, client_id, protocol,
-            checked_count(who, "session_s", session_s), checked_count(who, "in_flight", in_flight, IN_FLIGHT_MAX),
+            checked_count(who, "session_s", in_seconds(session_s)),
+            checked_count(who, "in_flight", in_flight, IN_FLIGHT_MAX),
         )  # fmt: skip
         super().__init__(source, outputs, of, format or Json(), metadata, event_time)
 

@@ -14,6 +14,7 @@ from operator import attrgetter
 from typing import Any
 
 from rainband import SourceBatch, TopologyContext, UsageError
+from rainband.durations import in_seconds
 from rainband.sources.contract import Block, Reader, Source, opened
 from rainband.sources.dating import Dating
 from rainband.sources.probation import Probation
@@ -145,7 +146,8 @@ class Partitions:
         except Exception as error:
             self._report(self.listing, error)
             return
-        self.listing.why, self.listing.until = "", inf if self.source.ends else now + self.source.follow_s
+        self.listing.why = ""
+        self.listing.until = inf if self.source.ends else now + in_seconds(self.source.follow_s)
         self.ended.intersection_update(names)
         for name in names:
             is_new = name not in self.active and name not in self.ended and name not in self.waits.waiting

@@ -17,6 +17,7 @@ from uuid import UUID
 
 from rainband import EventTime, UsageError
 from rainband.connections.addresses import checked_names, place_of
+from rainband.durations import Seconds, in_seconds
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.copies import is_copied
@@ -60,8 +61,9 @@ class SqlSpout(SourceSpout):
         of: type[Any] | None = None,
         event_time: str | EventTime | None = None,
         growing: str | Sequence[str] = (),
-        poll_s: float = 1.0,
+        poll_s: Seconds = 1.0,
     ) -> None:
+        poll_s = in_seconds(poll_s)
         if bool(url) == bool(secret):
             raise UsageError("SqlSpout needs either url= or secret=", 'Write url="sqlite:////data/shop.db"')
         if not (len(query.split()) > 1 if isinstance(query, str) else hasattr(query, "subquery")):

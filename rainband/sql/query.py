@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from rainband import Bolt, Topology, TopologyBuilder, UsageError
+from rainband.durations import Seconds, in_seconds
 from rainband.sinks import PrintSink
 from rainband.sql.database import Function
 from rainband.sql.outline import outline_of
@@ -74,11 +75,12 @@ def add_query(
     *,
     name: str,
     inputs: Mapping[str, Input],
-    lateness_s: float | None = None,
+    lateness_s: Seconds | None = None,
     functions: Functions = (),
     parallelism: int = 1,
 ) -> None:
     """Add the components of a script. The bolt `name` emits the rows of its SELECT. Raises UsageError."""
+    lateness_s = in_seconds(lateness_s)
     tables = [_table(table, given, lateness_s is not None) for table, given in inputs.items()]
     script = planned(text, tables, _functions(functions))
     if script.settings or script.is_transactional:

@@ -17,6 +17,7 @@ from rainband import (
     TopologyBuilder,
     Tuple,
 )
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Fields
 from rainband.sources import IterableSpout, PushSource, SourceSpout
 from rainband.streams.assembly import Assembly
@@ -129,7 +130,7 @@ class StreamBuilder(TopologyBuilder):
         /,
         *,
         name: str = "",
-        lateness_s: float | None = None,
+        lateness_s: Seconds | None = None,
         functions: Sequence[Callable[..., object]] = (),
         parallelism: int | None = None,
         **tables: Stream[Any],
@@ -140,6 +141,7 @@ class StreamBuilder(TopologyBuilder):
         """
         from rainband.sql import Input, add_query  # which needs an extra
 
+        lateness_s = in_seconds(lateness_s)
         name, inputs = name or self.unused_name("sql"), {}
         for table, stream in tables.items():
             if not fields_of(getattr(stream, "of", None)):

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, Never, TypeVar, Unpack, overload
 
 from rainband import InvalidTopology, Last, Sessions
+from rainband.durations import Seconds, in_seconds
 from rainband.patterns import Match, Pattern
 from rainband.streams import stateful
 from rainband.streams.aggregates import Aggregate, BuiltIn, Custom, appended
@@ -62,9 +63,9 @@ class KeyedStream(Generic[K, V]):
         self._builder = builder
         self._key_by = key_by
 
-    def first(self, ttl_s: float | None = None, **options: Unpack[Placement]) -> Stream[V]:
+    def first(self, ttl_s: Seconds | None = None, **options: Unpack[Placement]) -> Stream[V]:
         """The first element of each key. After `ttl_s` a key counts as new."""
-        return self._then("first", stateful.First(ttl_s), self._key_by.shape, options)
+        return self._then("first", stateful.First(in_seconds(ttl_s)), self._key_by.shape, options)
 
     def count(self, **options: Unpack[Updates]) -> Stream[tuple[K, int]]:
         """How many elements the key has had."""
@@ -131,18 +132,18 @@ class KeyedStream(Generic[K, V]):
             raise InvalidTopology(problem, "Add merge=, for example merge=operator.add")
         return self._running(aggregate, options)
 
-    def window(self, kind: Aligned | Sessions | Last, /, lateness_s: float | None = None) -> WindowedStream[K, V]:
+    def window(self, kind: Aligned | Sessions | Last, /, lateness_s: Seconds | None = None) -> WindowedStream[K, V]:
         """Group the elements of each key by time. All kinds but `Last` need `lateness_s`."""
         if not isinstance(kind, (Aligned, Sessions, Last)):
             raise InvalidTopology(f"window() was given {kind!r:.80}", "Pass a kind of window, such as Tumbling(60)")
-        return WindowedStream(self, kind, lateness_s)
+        return WindowedStream(self, kind, in_seconds(lateness_s))
 
     def match(
         self,
         pattern: Pattern,
         /,
-        within_s: float,
-        lateness_s: float | None = None,
+        within_s: Seconds,
+        lateness_s: Seconds | None = None,
         *,
         overlap: bool = False,
         max_attempts: int = 1000,
@@ -152,17 +153,18 @@ class KeyedStream(Generic[K, V]):
 
         A match ends the other attempts of its key, unless they may `overlap`. A key has at most `max_attempts`.
         """
+        lateness_s = in_seconds(lateness_s)
         if not isinstance(pattern, Pattern):
             raise InvalidTopology(f"match() was given {pattern!r:.80}", "Pass a Pattern, from rainband.patterns")
-        bolt = Matching(pattern, within_s, lateness_s, overlap=overlap, max_attempts=max_attempts)
+        bolt = Matching(pattern, in_seconds(within_s), lateness_s, overlap=overlap, max_attempts=max_attempts)
         shape = Shape(Match, fields_of(Match), is_packed=self._key_by.shape.is_packed)
         return self._then("match", bolt, shape, options)
 
     def join(
         self,
         other: KeyedStream[K, W],
-        within_s: tuple[float, float],
-        lateness_s: float | None = None,
+        within_s: tuple[Seconds, Seconds],
+        lateness_s: Seconds | None = None,
         *,
         match_none: bool = True,
         **options: Unpack[Placement],
@@ -177,24 +179,27 @@ class KeyedStream(Generic[K, V]):
         >>> [pair.right["at"] for pair in run_stream(clicks.join(orders.key_by("user"), (0, 60), lateness_s=0))]
         [30]
         """
-        return self._with(other, "join", stateful.Join(within_s, lateness_s, bool(match_none)), options)
+        lateness_s = in_seconds(lateness_s)
+        return self._with(other, "join", stateful.Join(in_seconds(within_s), lateness_s, bool(match_none)), options)
 
     def left_join(
         self,
         other: KeyedStream[K, W],
-        within_s: tuple[float, float],
-        lateness_s: float | None = None,
+        within_s: tuple[Seconds, Seconds],
+        lateness_s: Seconds | None = None,
         *,
         match_none: bool = True,
         **options: Unpack[Placement],
     ) -> Stream[Joined[K, V, W | None]]:
         """Like `join`, but an element of this stream that finds nobody is given with None."""
+        within_s = in_seconds(within_s)
+        lateness_s = in_seconds(lateness_s)
         return self._with(other, "left_join", stateful.LeftJoin(within_s, lateness_s, bool(match_none)), options)
 
     def asof_join(
         self,
         table: KeyedStream[K, W],
-        lateness_s: float | None = None,
+        lateness_s: Seconds | None = None,
         *,
         match_none: bool = True,
         **options: Unpack[Placement],
@@ -211,7 +216,7 @@ class KeyedStream(Generic[K, V]):
         >>> [pair.right["cents"] for pair in run_stream(orders.asof_join(prices, lateness_s=0))]
         [300]
         """
-        return self._with_table(table, "asof_join", lateness_s, match_none, options)
+        return self._with_table(table, "asof_join", in_seconds(lateness_s), match_none, options)
 
     def latest_join(
         self, table: KeyedStream[K, W], *, match_none: bool = True, **options: Unpack[Placement]
@@ -231,13 +236,14 @@ class KeyedStream(Generic[K, V]):
     def lookup(
         self,
         table: KeyedStream[K, W],
-        lateness_s: float | None = None,
+        lateness_s: Seconds | None = None,
         *,
         latest: bool = False,
         match_none: bool = True,
         **options: Unpack[Placement],
     ) -> Stream[Joined[K, V, W | None]]:
         """The earlier name of `asof_join`, and with `latest` that of `latest_join`."""
+        lateness_s = in_seconds(lateness_s)
         if latest:
             return self._with_table(table, "latest_join", lateness_s, match_none, options)
         return self.asof_join(table, lateness_s, match_none=match_none, **options)

@@ -10,6 +10,7 @@ from math import inf
 from typing import Any
 
 from rainband import Combiner, JoinBolt, ListState, State, StatefulBolt, TopologyContext, Tuple, Window, WindowedBolt
+from rainband.durations import Seconds
 from rainband.sources import Deletions
 from rainband.streams.aggregates import Aggregate
 from rainband.streams.bolts import Steps
@@ -43,7 +44,7 @@ class Aggregating(Steps):
     def __init__(self, aggregate: Aggregate, window: Any = None, lateness_s: float | None = None) -> None:
         self.aggregate = aggregate
         self.window = window
-        self.lateness_s = lateness_s
+        self.lateness_s: Seconds | None = lateness_s
 
     def functions(self) -> list[Any]:
         return [self.aggregate.function]

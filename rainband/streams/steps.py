@@ -10,6 +10,7 @@ from os import PathLike
 from typing import Any, Literal, TypedDict
 
 from rainband import Bolt
+from rainband.durations import Seconds
 from rainband.streams.functions import name_of, needs_loop
 from rainband.tables.answers import ANSWERS_MB
 from rainband.topology.limits import CallLimits, Cost, Rate
@@ -54,7 +55,7 @@ class Options(Calls, total=False):
 
 class BatchOptions(Options, total=False):
     size: int
-    wait_s: float
+    wait_s: Seconds
 
 
 @dataclass(frozen=True)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeGuard, TypeVar, Unpack, overload
 
 from rainband import Bolt, InvalidTopology, Sink, StatefulBolt, Tuple
+from rainband.durations import Seconds, in_seconds
 from rainband.sinks import PrintSink
 from rainband.streams.bolts import AsyncBatchSteps, BatchSteps
 from rainband.streams.elements import Joined, fields_of
@@ -144,13 +145,14 @@ class Stream(Generic[T]):
         self, f: Callable[[Any, S], Any], /, *, side: Latest[S], of: type | None = None, **options: Unpack[BatchOptions]
     ) -> Stream[Any]: ...
     def map_batches(
-        self, f: Callable[..., Any], /, *, of: Any = None, size: int = 1000, wait_s: float = 1.0, **options: Any
+        self, f: Callable[..., Any], /, *, of: Any = None, size: int = 1000, wait_s: Seconds = 1.0, **options: Any
     ) -> Stream[Any]:
         """Call `f` with up to `size` elements at once. A batch that is not full waits up to `wait_s`.
 
         `f` gets a list, or the table of pandas, Polars or Arrow that its annotation names. It returns a list, a column
         or a table, whose rows become dicts, or instances of `of`. The n-th result has the time of the n-th element.
         """
+        wait_s = in_seconds(wait_s)
         if type(size) is not int or size < 1:
             raise InvalidTopology(f"map_batches() was given size={size!r:.40}", "Pass a whole number above 0")
         batches = Batches(table_kind(argument_type(function_of(f, "map_batches"))), self.shape.fields, of)
@@ -178,7 +180,7 @@ class Stream(Generic[T]):
         /,
         on: str | Callable[[T], Any],
         *,
-        cache_s: float = CACHE_S,
+        cache_s: Seconds = CACHE_S,
         cache_rows: int = CACHE_ROWS,
         **options: Unpack[EnrichOptions],
     ) -> Stream[Joined[Any, T, Any]]:
@@ -196,7 +198,7 @@ class Stream(Generic[T]):
         >>> {pair.key: pair.right for pair in run_stream(visits.enrich(plans, on="user"))}
         {'ann': 'premium', 'ben': None}
         """
-        return self.builder.add_step(enriching(self, table, on, cache_s, cache_rows, options))
+        return self.builder.add_step(enriching(self, table, on, in_seconds(cache_s), cache_rows, options))
 
     def pipe(self, f: Callable[Concatenate[Stream[T], P], U], /, *args: P.args, **kwargs: P.kwargs) -> U:
         """`f(self, ...)`, for steps of your own."""

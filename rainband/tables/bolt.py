@@ -10,6 +10,7 @@ from os import PathLike
 from typing import Any, TypedDict, Unpack
 
 from rainband import Operator, StatefulBolt, TopologyContext, Tuple, UsageError
+from rainband.durations import Seconds, in_seconds
 from rainband.tables.answers import ANSWERS_MB, KeptAnswers
 from rainband.tables.asking import Asker
 from rainband.tables.cache import CACHE_ROWS, CACHE_S, Cache, check_limits
@@ -26,7 +27,7 @@ class Asking(TypedDict, total=False):
     """
 
     size: int
-    cache_miss_s: float
+    cache_miss_s: Seconds
     rate: Rate
     cost: Cost
     keep_answers: str | PathLike[str]
@@ -41,7 +42,7 @@ def check_asking(asking: Asking) -> None:
     size = asking.get("size")
     if size is not None and (type(size) is not int or size < 1):
         raise UsageError(f"size is {size!r:.80}", "Write the most keys that a call may have")
-    check_limits(0, 0, asking.get("cache_miss_s"))
+    check_limits(0, 0, in_seconds(asking.get("cache_miss_s")))
     CallLimits.of("it", asking.get("rate"), asking.get("cost"))
 
 
@@ -136,7 +137,7 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
     waits_out = (TableUnavailable,)
     table: Any = None
     on: Any = None
-    cache_s: float = CACHE_S
+    cache_s: Seconds = CACHE_S
     cache_rows: int = CACHE_ROWS
     _asking: Asking = {}  # not as attributes, since a subclass may use `size` or `rate` for something else
     _answers: KeptAnswers | None = None
@@ -146,17 +147,19 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
         table: Callable[[list[Any]], Any] | None = None,
         on: str | Sequence[str] | Callable[[Any], Any] | None = None,
         *,
-        cache_s: float | None = None,
+        cache_s: Seconds | None = None,
         cache_rows: int | None = None,
         **asking: Unpack[Asking],
     ) -> None:
         check_asking(asking)
+        if "cache_miss_s" in asking:
+            asking["cache_miss_s"] = in_seconds(asking["cache_miss_s"])
         self._asking = asking
         if "waits_for_outages" in asking:
             self.waits_for_outages = asking["waits_for_outages"]
         if (directory := asking.get("keep_answers")) is not None:
             self._answers = KeptAnswers(directory, asking.get("keep_mb", ANSWERS_MB), table or self.table)
-        given = {"table": table, "on": on, "cache_s": cache_s, "cache_rows": cache_rows}
+        given = {"table": table, "on": on, "cache_s": in_seconds(cache_s), "cache_rows": cache_rows}
         vars(self).update({name: value for name, value in given.items() if value is not None})
 
     def prepare(self, context: TopologyContext) -> None:

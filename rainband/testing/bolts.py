@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from rainband.config.settings import Config
+from rainband.durations import Seconds, in_seconds, timedeltas_in_seconds
 from rainband.errors import InvalidTopology
 from rainband.groupings.specs import FIELDS, GLOBAL, SHUFFLE
 from rainband.local.cluster import LocalCluster, LocalRunning
@@ -84,7 +85,7 @@ def run_bolt(
     event_time: str | EventTime | None = None,
     ticks: int = 0,
     config: Mapping[str, object] | None = None,
-    timeout_s: float = TIMEOUT_S,
+    timeout_s: Seconds = TIMEOUT_S,
     raise_errors: bool = True,
     check_values: bool = True,
     seed: int = 0,
@@ -107,6 +108,9 @@ def run_bolt(
     >>> list(run_bolt(Max("cents"), [["tea", 300]], fields=["item", "cents"], key=["item"]))
     [('tea', 300)]
     """
+    timeout_s = in_seconds(timeout_s)
+    if isinstance(bolt, Bolt):
+        vars(bolt).update(timedeltas_in_seconds(bolt))  # in place, because the caller looks at this instance
     topology = topology_around(
         bolt, [list(row) for row in check_rows(rows)], fields, component, config or {}, key, event_time
     )

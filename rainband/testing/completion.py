@@ -11,6 +11,7 @@ from typing import Any
 
 from rainband.config.options import FIXED_SIZE
 from rainband.config.settings import Config
+from rainband.durations import Seconds, in_seconds
 from rainband.errors import NotReached, TopologyFailed, UsageError
 from rainband.local.cluster import SLOTS, LocalCluster, LocalRunning, Sources
 from rainband.local.engine import Engine
@@ -105,7 +106,7 @@ def complete_topology(
     sources: Sources | None = None,
     *,
     config: Mapping[str, object] | None = None,
-    timeout_s: float = TIMEOUT_S,
+    timeout_s: Seconds = TIMEOUT_S,
     raise_errors: bool = True,
     check_values: bool = True,
     seed: int = 0,
@@ -130,6 +131,7 @@ def complete_topology(
     >>> complete_topology(builder.create_topology(), {"orders": [["tea", 300]]}).emitted("sales")
     [('tea', 300)]
     """
+    timeout_s = in_seconds(timeout_s)
     topology = checked_topology(topology)
     workers = Config.layer(topology.plan.config, config or {})["topology.workers"]
     settings = {"topology.max.error.report.per.interval": ERRORS_MAX, **topology.plan.config, **(config or {})}

@@ -17,6 +17,7 @@ from typing import Any
 from uuid import uuid4
 
 from rainband.clock import SystemClock
+from rainband.durations import Seconds, in_seconds
 from rainband.errors import describe_error
 from rainband.testing.interrupts import Death, Interrupter
 from rainband.testing.sink_copies import Copy, CopyOnThread, Hangs, Row, outcome
@@ -41,7 +42,7 @@ def check_sink(
     refused: object = None,
     secrets: Mapping[str, str] | None = None,
     values: Sequence[object] | None = None,
-    faults_s: float = 6.0,
+    faults_s: Seconds = 6.0,
 ) -> list[str]:
     """Write batches to an empty destination, with retries and deaths. Raises AssertionError if a row is wrong.
 
@@ -59,7 +60,7 @@ def check_sink(
     with asyncio.Runner() as loop:
         with ExitStack() as cleanups:  # only at the end, because a process that dies calls nothing
             check.retries(lambda: check.start(loop, cleanups), refused)
-        if _Faults(check, sys._getframe(1).f_globals.get("__name__", "")).run(faults_s):
+        if _Faults(check, sys._getframe(1).f_globals.get("__name__", "")).run(in_seconds(faults_s)):
             with ExitStack() as cleanups:
                 check.values(lambda: check.start(loop, cleanups), values)
     for note in check.notes:

@@ -11,6 +11,7 @@ from copy import deepcopy
 from typing import Any
 
 from rainband.clock import SystemClock
+from rainband.durations import Seconds, in_seconds
 from rainband.errors import NotReached
 from rainband.local.cluster import LocalCluster
 from rainband.messaging.values import decode_rows, encode_rows
@@ -39,7 +40,7 @@ def check_source(
     *,
     bad: int = 0,
     secrets: Mapping[str, str] | None = None,
-    timeout_s: float = 60.0,
+    timeout_s: Seconds = 60.0,
 ) -> None:
     """Raises AssertionError unless `spout` gives each of the `rows` once, which you have put into its source.
 
@@ -47,6 +48,7 @@ def check_source(
     and started anew from its stored positions after each. Then any spout runs with two tasks in a topology with state,
     which is replaced by one with three. A source that cannot go back runs only once, so a queue is read only once.
     """
+    timeout_s = in_seconds(timeout_s)
     expected, total = [tuple(row) for row in rows], len(rows) + bad
     if can_seek(spout) and hasattr(spout, "make_source"):
         _compare("when it is opened at its positions", _Restarts(spout, secrets, timeout_s).read(len(rows)), expected)

@@ -17,6 +17,7 @@ from rainband.config.resources import (
     is_amount,
 )
 from rainband.config.settings import Config, validated
+from rainband.durations import timedeltas_in_seconds
 from rainband.errors import InvalidConfig, InvalidTopology
 from rainband.groupings import specs
 from rainband.groupings.specs import CustomGrouping, Grouping
@@ -213,6 +214,9 @@ class TopologyBuilder:
         declared: dict[str, StreamPlan] = {}
         taken: Snapshot | None = None
         if not problems:
+            if durations := timedeltas_in_seconds(component):
+                component = copy(component)
+                vars(component).update(durations)
             problems = inspection.problems_of(component) + self._problems_of_tick(component, kind, settings)
             declared, wrong = streams_of(component)
             if isinstance(component, Spout) and not wrong:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, 
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NoReturn, Union
 
+from rainband.durations import Seconds
 from rainband.errors import EmitRefused
 from rainband.topology.streams import DirectStream, Outputs
 
@@ -50,7 +51,7 @@ class Spout(Component):
     """The field with the event time of a row: seconds since 1970, ISO 8601 or RFC 2822 text, or a datetime with a time
     zone. Or an `EventTime`, or a method `event_time(self, values, stream)` that returns the time, or None if the row
     has none. Without it, the time of emission is used."""
-    idle_s: float = 30.0
+    idle_s: Seconds = 30.0
     """A spout that has emitted nothing for so long no longer holds back the clocks of the bolts."""
 
     def open(self, context: TopologyContext) -> Returned:
@@ -127,10 +128,10 @@ class ReliableSpout(Spout):
     [(1,), (2,)]
     """
 
-    retry_delay_s: float = 1.0
+    retry_delay_s: Seconds = 1.0
     """The delay before the first retry. It doubles with each further retry, up to `retry_delay_max_s`. Up to 10 % are
     added at random."""
-    retry_delay_max_s: float = 60.0
+    retry_delay_max_s: Seconds = 60.0
     keeps_position: bool = True
     """If False, its `position` and `seek` are not used, because its source cannot go back."""
     delivery_guarantee: str = ""
@@ -255,7 +256,7 @@ class StatefulBolt(Bolt):
 
     in_order: bool = False
     """If True, `execute` gets the tuples in order of event time, each when the clock has reached it."""
-    lateness_s: float | None = None
+    lateness_s: Seconds | None = None
     """How much disorder to wait for. Required for bolts that wait for their clock."""
     holds_watermark: bool = False
     """If True, the bolts below wait for this one, so that it can call `hold_watermark`. Timers imply it."""
@@ -366,7 +367,7 @@ class Sink(Bolt):
     """Fields beside the key that each input must have. `create_topology` checks them."""
     delivery_guarantee: str = ""
     """What `submit` says about this sink, such as "each row is written at least once"."""
-    publish_staged_s: float | None = None
+    publish_staged_s: Seconds | None = None
     """For a sink that keeps batches hidden at first: how long after a write `publish_staged` is called."""
 
     def needs_replaced_rows(self) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from rainband.config.settings import Config
+from rainband.durations import Seconds, in_seconds
 from rainband.errors import Notice, UsageError, describe_error, did_you_mean
 from rainband.metrics.user import Counter, Gauge, Observations, UserMetrics
 from rainband.topology.adding import Adder
@@ -153,12 +154,12 @@ class TopologyContext:
         fields: Sequence[str] = (),
         component: str = "",
         stream: str = "default",
-        late_by_s: float = 0.0,
+        late_by_s: Seconds = 0.0,
     ) -> None:
         """Like `dead_letter`, for a row that a bolt got `late_by_s` seconds too late."""
         self._give_up(
             source=component or self.component, stream=stream, fields=tuple(fields), values=tuple(values),
-            reason=str(reason), late_by_s=float(late_by_s),
+            reason=str(reason), late_by_s=float(in_seconds(late_by_s)),
         )  # fmt: skip
 
     def feed(self, tend: Callable[[], None]) -> Feed:

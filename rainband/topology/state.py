@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, MutableMapping, MutableSequence
 from typing import Any, Generic, NoReturn, Self, TypeVar, overload
 
+from rainband.durations import Seconds, in_seconds
 from rainband.errors import StateRefused
 
 T = TypeVar("T")
@@ -74,11 +75,11 @@ class State(StateDeclaration, Generic[T]):
         self,
         default: T,
         *,
-        ttl_s: float | None = None,
+        ttl_s: Seconds | None = None,
         shared: bool = False,
         merge: Callable[[T, T], T] | None = None,
     ) -> None:
-        StateDeclaration.__init__(self, ttl_s, shared, merge)
+        StateDeclaration.__init__(self, in_seconds(ttl_s), shared, merge)
         self.default = default
 
     @overload
@@ -112,8 +113,8 @@ class ListState(StateDeclaration, Generic[T]):
     [(1,), (3,), (6,)]
     """
 
-    def __init__(self, maxlen: int | None = None, *, ttl_s: float | None = None, shared: bool = False) -> None:
-        StateDeclaration.__init__(self, ttl_s, shared, None)
+    def __init__(self, maxlen: int | None = None, *, ttl_s: Seconds | None = None, shared: bool = False) -> None:
+        StateDeclaration.__init__(self, in_seconds(ttl_s), shared, None)
         self.maxlen = maxlen
 
     @overload
@@ -148,9 +149,9 @@ class MapState(StateDeclaration, Generic[K, V]):
     """
 
     def __init__(
-        self, *, ttl_s: float | None = None, shared: bool = False, merge: Callable[[V, V], V] | None = None
+        self, *, ttl_s: Seconds | None = None, shared: bool = False, merge: Callable[[V, V], V] | None = None
     ) -> None:
-        StateDeclaration.__init__(self, ttl_s, shared, merge)
+        StateDeclaration.__init__(self, in_seconds(ttl_s), shared, merge)
 
     @overload
     def __get__(self, instance: None, owner: type) -> Self: ...

@@ -6,6 +6,7 @@ import math
 from typing import TYPE_CHECKING, Any
 
 from rainband import ListState, State, StatefulBolt, Tuple
+from rainband.durations import Seconds
 from rainband.windows.kinds import Window
 from rainband.windows.operator import WindowOperator
 
@@ -27,7 +28,7 @@ class WindowedBolt(StatefulBolt, operator=WindowOperator):
     window: Any = None
     """Tumbling, Sliding, Days, Weeks, Months, Sessions or Last, or a method `window(self, tup)` that returns one of
     these or a pair (start, end)."""
-    early_s: float | None = None
+    early_s: Seconds | None = None
     """If set, `early(window)` is called at this interval of real time, for open windows that have changed."""
 
     # By key: its open windows, or its sessions as (start, end, record, gap), and when the last session ended. With

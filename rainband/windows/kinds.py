@@ -14,9 +14,11 @@ from collections.abc import Sequence
 from dataclasses import astuple, dataclass
 from datetime import UTC, date, datetime, timedelta, tzinfo
 from functools import lru_cache
+from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from rainband import InvalidTopology, Tuple, ValueRefused
+from rainband.durations import Seconds, in_seconds
 
 Span = tuple[float, float]
 
@@ -72,8 +74,12 @@ class Tumbling(Aligned):
 
     size_s: float
 
+    if TYPE_CHECKING:
+
+        def __init__(self, size_s: Seconds) -> None: ...
+
     def __post_init__(self) -> None:
-        _positive("Tumbling", "size_s", self.size_s)
+        _set_seconds(self, "Tumbling", "size_s")
 
     def spans(self, time: float) -> Sequence[Span]:
         number = _steps(time, self.size_s)
@@ -93,9 +99,13 @@ class Sliding(Aligned):
     every_s: float
     overlaps = True
 
+    if TYPE_CHECKING:
+
+        def __init__(self, size_s: Seconds, every_s: Seconds) -> None: ...
+
     def __post_init__(self) -> None:
-        _positive("Sliding", "size_s", self.size_s)
-        _positive("Sliding", "every_s", self.every_s)
+        _set_seconds(self, "Sliding", "size_s")
+        _set_seconds(self, "Sliding", "every_s")
 
     def spans(self, time: float) -> Sequence[Span]:
         spans = _sliding_spans(self.size_s, self.every_s, _steps(time, self.every_s))
@@ -233,8 +243,12 @@ class Sessions:
 
     gap_s: float
 
+    if TYPE_CHECKING:
+
+        def __init__(self, gap_s: Seconds) -> None: ...
+
     def __post_init__(self) -> None:
-        _positive("Sessions", "gap_s", self.gap_s)
+        _set_seconds(self, "Sessions", "gap_s")
 
 
 @dataclass(frozen=True)
@@ -263,6 +277,13 @@ def describe(kind: object) -> str:
     if isinstance(kind, (Tumbling, Sliding, Sessions, Last)):
         return f"{type(kind).__name__}({', '.join([f'{size:.15g}' for size in astuple(kind)])})"
     return repr(kind) if isinstance(kind, Calendar) else "chosen for each tuple"
+
+
+def _set_seconds(window: object, kind: str, name: str) -> None:
+    """Check a duration of a frozen dataclass, and store it as a number."""
+    seconds = in_seconds(getattr(window, name))
+    _positive(kind, name, seconds)
+    object.__setattr__(window, name, seconds)
 
 
 def _positive(kind: str, name: str, value: object) -> None:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rainband import Batch, FailTuple, RainbandError, Sink, TopologyContext, Tuple, UsageError
 from rainband.connections.addresses import settings_in
+from rainband.durations import Seconds, in_seconds
 from rainband.extras import missing_extra
 from rainband.formats.fields import Fields
 from rainband.sinks.earlier_rows import EarlierRows
@@ -194,9 +195,10 @@ class IcebergSink(LakeSink):
         delete_if: Mapping[str, object] | None = None,
         truncate_if: Mapping[str, object] | None = None,
         owns_table: bool | None = None,
-        commit_s: float = 60.0,
+        commit_s: Seconds = 60.0,
         commit_bytes: int = COMMIT_BYTES,
     ) -> None:
+        commit_s = in_seconds(commit_s)
         super().__init__(
             settings, secret, key, partition_by, of, delete_if, truncate_if, owns_table, commit_s, commit_bytes
         )
@@ -240,9 +242,10 @@ class DeltaSink(LakeSink):
         delete_if: Mapping[str, object] | None = None,
         truncate_if: Mapping[str, object] | None = None,
         owns_table: bool | None = None,
-        commit_s: float = 60.0,
+        commit_s: Seconds = 60.0,
         commit_bytes: int = COMMIT_BYTES,
     ) -> None:
+        commit_s = in_seconds(commit_s)
         super().__init__(
             settings, secret, key, partition_by, of, delete_if, truncate_if, owns_table, commit_s, commit_bytes
         )

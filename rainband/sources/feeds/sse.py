@@ -8,6 +8,7 @@ from typing import Any, ClassVar
 
 from rainband import EventTime
 from rainband.connections.addresses import HTTP, TIMEOUT_S, checked_names
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format
 from rainband.sources.contract import Reader
 from rainband.sources.feeds.download import Download
@@ -49,11 +50,11 @@ class SseSpout(FeedSpout):
         format: Format | None = None,
         metadata: Sequence[str] = (),
         event_time: str | EventTime | None = None,
-        timeout_s: float | None = None,
+        timeout_s: Seconds | None = None,
         max_bytes: int = MESSAGE_BYTES,
         tls: Mapping[str, str] | None = None,
     ) -> None:
-        source = SseSource("SseSpout", timeout_s, max_bytes)
+        source = SseSource("SseSpout", in_seconds(timeout_s), max_bytes)
         source.locate("SseSpout", HTTP, url, secret, token_header, headers, tls)
         source.types = checked_names("SseSpout", "event", event) if event else []
         super().__init__(source, outputs, of, format, metadata, event_time)

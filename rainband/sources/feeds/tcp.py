@@ -9,6 +9,7 @@ from typing import Any
 
 from rainband import EventTime, UsageError
 from rainband.connections.addresses import TIMEOUT_S, checked_count
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format
 from rainband.sources.contract import Reader
 from rainband.sources.feeds.lines import LineCutter
@@ -44,12 +45,12 @@ class SocketSpout(FeedSpout):
         of: type[Any] | None = None,
         format: Format | None = None,
         event_time: str | EventTime | None = None,
-        timeout_s: float | None = None,
+        timeout_s: Seconds | None = None,
         max_bytes: int = MESSAGE_BYTES,
     ) -> None:
         if type(host) is not str or not host or "/" in host or host.count(":") == 1:
             raise UsageError(f"SocketSpout: host is {host!r:.80}", 'Write SocketSpout("localhost", 9999)')
-        source = SocketSource("SocketSpout", timeout_s, max_bytes)
+        source = SocketSource("SocketSpout", in_seconds(timeout_s), max_bytes)
         source.address = host.strip("[]"), checked_count("SocketSpout", "port", port, 65_535)
         source.name = f"the socket at {host}:{port}"
         super().__init__(source, outputs, of, format, (), event_time)

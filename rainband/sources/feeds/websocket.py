@@ -14,6 +14,7 @@ import msgspec
 
 from rainband import EventTime, UsageError
 from rainband.connections.addresses import TIMEOUT_S, WEBSOCKET, Server, checked_names
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format, Json
 from rainband.sources.contract import Reader
 from rainband.sources.feeds.reader import (
@@ -63,20 +64,20 @@ class WebSocketSpout(FeedSpout):
         of: type[Any] | None = None,
         format: Format | None = None,
         event_time: str | EventTime | None = None,
-        timeout_s: float | None = None,
+        timeout_s: Seconds | None = None,
         max_bytes: int = MESSAGE_BYTES,
         tls: Mapping[str, str] | None = None,
         subprotocols: str | Sequence[str] = (),
         heartbeat: Message | None = None,
-        heartbeat_s: float = 15.0,
+        heartbeat_s: Seconds = 15.0,
         skip: Message | Sequence[Message] | None = None,
     ) -> None:
-        source = WebSocketSource("WebSocketSpout", timeout_s, max_bytes)
+        source = WebSocketSource("WebSocketSpout", in_seconds(timeout_s), max_bytes)
         source.locate("WebSocketSpout", WEBSOCKET, url, secret, token_header, headers, tls)
         source.greetings = [_encoded("send", message) for message in _listed(send)]
         source.subprotocols = checked_names("WebSocketSpout", "subprotocols", subprotocols) if subprotocols else []
         source.heartbeat = None if heartbeat is None else _encoded("heartbeat", heartbeat)
-        source.heartbeat_s = checked_seconds("WebSocketSpout", "heartbeat_s", heartbeat_s)
+        source.heartbeat_s = checked_seconds("WebSocketSpout", "heartbeat_s", in_seconds(heartbeat_s))
         for message in _listed(skip):
             if isinstance(message, str | bytes):
                 source.skipped = (*source.skipped, (message.encode() if isinstance(message, str) else message).strip())

@@ -11,6 +11,7 @@ from contextlib import closing
 from typing import IO, Any
 
 from rainband import EventTime, UsageError
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Avro, Csv, Format, Lines, Parquet, Protobuf, Raw
 from rainband.formats.csv_rows import distinct, names_in
 from rainband.formats.decoding import Decoder
@@ -67,8 +68,9 @@ class FileSpout(SourceSpout):
         settings: Mapping[str, Any] | None = None,
         secret: str = "",
         check: bool = True,
-        settle_s: float | None = None,
+        settle_s: Seconds | None = None,
     ) -> None:
+        settle_s = in_seconds(settle_s)
         paths = [path] if isinstance(path, str | os.PathLike) else path
         self._paths = [os.path.expanduser(os.fspath(each).removeprefix("file://")) for each in paths]
         _check_arguments(self._paths, format, encoding, errors)

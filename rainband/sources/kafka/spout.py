@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import Any, Self
 
 from rainband import EventTime, TopologyContext, UsageError
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format, Json, Lines, Raw
 from rainband.formats.decoding import Decoder
 from rainband.formats.schemas import check_for_messages
@@ -42,7 +43,7 @@ class KafkaSpout(SourceSpout):
     """
 
     event_time: Any = written_at
-    follow_s: float = 30.0
+    follow_s: Seconds = 30.0
     """The interval at which the spout looks for new topics that match its pattern."""
     written_at: float | None = None
     __metadata: tuple[str, ...] = ()
@@ -99,7 +100,7 @@ class KafkaSpout(SourceSpout):
         has_method = callable(self.event_time) and getattr(self.event_time, "__func__", None) is not written_at
         messages = Messages(self.__metadata, self.__tombstones, self if has_code or has_method else None)
         messages.marks_tombstones = self.__marks_tombstones
-        subscription = Subscription(*_topics(self.topic), self.start, self.follow_s)
+        subscription = Subscription(*_topics(self.topic), self.start, in_seconds(self.follow_s))
         settings = {"bootstrap.servers": self.servers, **self.settings}
         return KafkaSource(subscription, messages, settings, self.secret, self.__group)
 

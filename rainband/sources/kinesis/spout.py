@@ -11,6 +11,7 @@ from typing import Any, ClassVar
 
 from rainband import EventTime, UsageError
 from rainband.connections.kinesis import THROTTLED, KinesisError, KinesisStream, wall_time
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format, Json
 from rainband.sources.contract import Reader, SourceContext
 from rainband.sources.kinesis.reader import BEHIND_POLL_S, Position, ShardReader
@@ -42,8 +43,9 @@ class KinesisSpout(MessageSpout):
         metadata: Sequence[str] = (),
         event_time: str | EventTime | None = None,
         start: str | datetime = "earliest",
-        poll_s: float = 1.0,
+        poll_s: Seconds = 1.0,
     ) -> None:
+        poll_s = in_seconds(poll_s)
         who = "KinesisSpout"
         with suppress(ValueError):  # SQL has no other way to write it
             start = datetime.fromisoformat(str(start))

@@ -10,6 +10,7 @@ from typing import Any
 
 from rainband import ReliableSpout, SourceBatch
 from rainband.clock import SystemClock
+from rainband.durations import in_seconds
 from rainband.errors import UsageError, describe_error
 from rainband.storm.export.host import Host, report
 from rainband.storm.foreign import now
@@ -81,7 +82,8 @@ class SpoutHost(Host):
         if not isinstance(spout, ReliableSpout):
             self.failed_since += 1
         elif row.retries < spout.max_retries:
-            delay_s = min(spout.retry_delay_s * 2 ** min(row.retries, 32), spout.retry_delay_max_s)
+            doubled_s = in_seconds(spout.retry_delay_s) * 2 ** min(row.retries, 32)
+            delay_s = min(doubled_s, in_seconds(spout.retry_delay_max_s))
             heapq.heappush(self.retries, (now() + delay_s, number))
             row.retries += 1
             return

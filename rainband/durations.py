@@ -1,0 +1,46 @@
+"""The public API takes a duration as seconds or as a timedelta. Everything behind it, and all stored data, has numbers.
+
+Functions convert their arguments with `in_seconds`. The builder converts the attributes of spouts and bolts.
+"""
+
+from __future__ import annotations
+
+import inspect
+from datetime import timedelta
+from typing import Any, TypeAlias, overload
+
+Seconds: TypeAlias = float | timedelta
+"""A duration: a number of seconds, or a timedelta."""
+
+
+@overload
+def in_seconds(value: Seconds) -> float: ...
+@overload
+def in_seconds(value: Seconds | None) -> float | None: ...
+@overload
+def in_seconds(value: tuple[Seconds, Seconds]) -> tuple[float, float]: ...
+def in_seconds(value: Any) -> Any:
+    """A timedelta, or a pair that has one, in seconds. Any other value is left for the caller's own checks.
+
+    Whole seconds become an int, because some options take nothing else.
+
+    >>> in_seconds(timedelta(minutes=2)), in_seconds((0, timedelta(milliseconds=500)))
+    (120, (0, 0.5))
+    """
+    if isinstance(value, timedelta):
+        seconds = value.total_seconds()
+        return int(seconds) if seconds.is_integer() else seconds
+    if isinstance(value, tuple | list) and any(isinstance(part, timedelta) for part in value):
+        return tuple([in_seconds(part) for part in value])
+    return value
+
+
+def timedeltas_in_seconds(component: object) -> dict[str, Any]:
+    """The attributes of a spout or bolt that were given as a timedelta, such as `lateness_s`, with their seconds.
+
+    Only those that rainband's own classes declare count. The user's attributes keep their type.
+    """
+    own_classes = [kind for kind in type(component).__mro__ if kind.__module__.startswith("rainband.")]
+    names = [name for kind in own_classes for name in inspect.get_annotations(kind) if name.endswith("_s")]
+    given: dict[str, Any] = {name: inspect.getattr_static(component, name, None) for name in names}
+    return {name: seconds for name, value in given.items() if (seconds := in_seconds(value)) is not value}
