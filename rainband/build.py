@@ -74,6 +74,7 @@ HOT = (
     "rainband/worker/flow/targets.py",
     "rainband/worker/flow/task_runner.py",
     "rainband/worker/flow/spout_turns.py",
+    "rainband/worker/flow/read_times.py",
     "rainband/worker/flow/task_setup.py",
     "rainband/worker/flow/emitters.py",
     "rainband/worker/flow/outputs.py",

@@ -100,6 +100,9 @@ def _options() -> Iterator[Option]:
     yield _seconds("topology.error.throttle.interval.secs", 10.0, throttle)
     yield _whole("topology.max.error.report.per.interval", 5, 1, 10_000, "most errors per interval and component")
     yield _seconds("topology.checkpoint.interval.secs", 1.0, "time between two checkpoints of state")
+    delivery = "exactly-once: sinks write when a checkpoint is complete; at-least-once: as rows arrive"
+    deliveries = ("exactly-once", "at-least-once")
+    yield Option("topology.sink.delivery", "str", "exactly-once", delivery, COMPONENT, choices=deliveries)
     yield _seconds("topology.event.hold.secs", None, "how long one tuple may hold back event time")
     yield Option("topology.state.url", "str", None, "where all hosts store state, e.g. s3://BUCKET/PATH")
     yield Option("topology.savepoint.url", "str", None, "folder or s3://BUCKET/PATH for savepoints on a schedule")

@@ -78,6 +78,8 @@ def component_statistics(
     totals: Sequence[TaskCount],
     statistics: Sequence[TaskStatistics],
     latency: Mapping[int, int],
+    delay: Mapping[int, int] | None = None,
+    delivery: str = "",
 ) -> ComponentStatistics:
     """The statistics of a component with `tasks` tasks, from those that have reported."""
     sums: dict[str, Any] = {field: sum(getattr(total, field) for total in totals) for field in SUMMED}
@@ -118,6 +120,9 @@ def component_statistics(
         histograms={histogram: distribution_of(buckets) for histogram, buckets in observed.items()},
         histogram_totals=observed,
         latency_totals=added(total.latency for total in totals),
+        delivery=delivery,
+        delay=latency_of(delay or {}),
+        delay_totals=added(total.delay for total in totals),
         event_clock=furthest_behind([task.event_clock for task in running if task.event_clock is not None]),
         state=whole_size([task.state for task in running if task.state is not None]),
     )

@@ -55,7 +55,7 @@ def without_histograms(beat: WorkerHeartbeat) -> WorkerHeartbeat:
     tasks = [
         msgspec.structs.replace(
             count, latency={}, hot_keys={}, counters={}, gauges={}, histograms={}, outage="", degraded="",
-            throttled=False, refused="",
+            throttled=False, refused="", delay={},
         )
         for count in beat.tasks
     ]  # fmt: skip

@@ -12,6 +12,7 @@ from rainband.nimbus.recent_reports import RecentReports
 from rainband.records.heartbeats import EdgeCount, TaskCount
 from rainband.records.placement import Slot
 from rainband.records.statistics import ComponentStatistics, EdgeStatistics, TaskStatistics, WorkerLoad
+from rainband.topology.delivery import delivery_of
 
 
 class Numbers:
@@ -88,9 +89,9 @@ class Numbers:
             totals.setdefault(total.component, []).append(total)
         for task in tasks:
             statistics.setdefault(task.component, []).append(task)
-        latencies: dict[str, list[dict[int, int]]] = {}
+        lately: dict[str, list[TaskCount]] = {}
         for count, _, _ in self.lately.values():
-            latencies.setdefault(count.component, []).append(count.latency)
+            lately.setdefault(count.component, []).append(count)
         known: Mapping[str, range] = plan.tasks
         return {
             name: component_statistics(
@@ -99,7 +100,9 @@ class Numbers:
                 len(known.get(name, ())),
                 totals[name],
                 statistics[name],
-                added(latencies.get(name, [])),
+                added(count.latency for count in lately.get(name, ())),
+                added(count.delay for count in lately.get(name, ())),
+                delivery_of(plan, name) if name in plan.components else "",
             )
             for name in totals
         }

@@ -153,6 +153,7 @@ class TaskCount(Record, frozen=True):
     degraded: str = ""  # what it has passed to `report_degraded`
     throttled: bool = False  # its input waits for a rate limit
     refused: str = ""  # the latest error with which a service has asked it to wait
+    delay: dict[int, int] = {}  # of a sink: a histogram of the times from reading a row to writing its result
 
 
 class LinkCount(Record, frozen=True):

@@ -182,6 +182,9 @@ class ComponentStatistics(Record, frozen=True):
     histogram_totals: dict[str, dict[int, int]] = {}  # the buckets of `histograms`
     throttled: bool = False  # its input waits for a rate limit
     refused: str = ""  # the latest error with which a service has asked it to wait
+    delivery: str = ""  # of a sink: "exactly-once" or "at-least-once"
+    delay: Latency = Latency()  # of a sink: from reading a row to writing its result
+    delay_totals: dict[int, int] = {}  # the histogram of all its delays since the submit
 
 
 class Cause(StrEnum):

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+GENERATION_SPAN = 10**12
+"""How many numbers each generation has for the batches of an at-least-once sink. Those of checkpoints stay below."""
+
 
 class Batch(str):
     """The name of a batch, such as `shop-1-store-4-17`. A repeated write of a batch has the same name."""
@@ -18,3 +21,8 @@ class Batch(str):
     def number(self) -> int:
         """It grows with each batch of a writer, with gaps. So the last number says which batches were written."""
         return int(self.rpartition("-")[2])
+
+    @property
+    def is_at_least_once(self) -> bool:
+        """Whether it was made in that delivery mode. Then its rows may come again in a later batch after a crash."""
+        return self.number >= GENERATION_SPAN

@@ -185,6 +185,15 @@ class TopologyBuilder:
             replace(one, has_automatic_name=True) if one.id == spout_id else one for one in self._components
         ]
 
+    def require_exactly_once(self, sink_id: str, reason: str) -> None:
+        """Refuse at-least-once delivery for this sink, also if it is set later. `reason` includes the fix.
+
+        For code that builds on this class.
+        """
+        self._components = [
+            replace(one, exactly_once_reason=reason) if one.id == sink_id else one for one in self._components
+        ]
+
     def set_script(self, text: str, outline: Outline) -> None:
         """Say from which SQL the components were made, so that people see its names. For `rainband.sql`."""
         self._script, self._outline = text, outline

@@ -266,6 +266,7 @@ class StatefulBolt(Bolt):
     """With `blocking`: the errors that are not the fault of a row. After one, all input waits, in order, until the same
     call succeeds."""
     __operator__: Callable[[Any], object] | None = None
+    _keeps_rows = True  # False for built-in kinds whose results do not depend on earlier rows
 
     if TYPE_CHECKING:
         key: tuple[Any, ...]
@@ -277,6 +278,10 @@ class StatefulBolt(Bolt):
         super().__init_subclass__(**options)
         if operator is not None:
             cls.__operator__ = operator
+
+    def _is_running_aggregate(self) -> bool:
+        """Whether it emits the new total of a key whenever that key gets rows, so that a replay ends with the same."""
+        return False
 
     def set_timer(self, at: float | datetime, name: str = "") -> None:
         """Call `on_timer(at, name)` with the same key when the clock has passed `at`. Moves the timer if it exists."""
@@ -369,6 +374,11 @@ class Sink(Bolt):
     """What `submit` says about this sink, such as "each row is written at least once"."""
     publish_staged_s: Seconds | None = None
     """For a sink that keeps batches hidden at first: how long after a write `publish_staged` is called."""
+    allows_at_least_once: bool = False
+    """Set it to True to allow `topology.sink.delivery = at-least-once`. Then `write` is called as rows arrive, with
+    many small batches whose numbers need 63 bits. After a crash, rows come again under new batch names."""
+    _exactly_once_reason = ""  # why a built-in sink can never allow that
+    _write_gap_s = 0.0  # the least time between two such writes, for a destination that suffers from many small ones
 
     def needs_replaced_rows(self) -> bool:
         """If False, a batch may lack rows that a newer one with the same `key` and fields replaces, which is faster.

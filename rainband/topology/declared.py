@@ -42,6 +42,7 @@ class DeclaredComponent:
 
     `guarantee` says what a spout does with failed messages. `turns` says that its executors share the single thread of
     their worker. `ticks` says that it has a tick(). `keyed_by` has the fields of each `ElementKey`.
+    `exactly_once_reason` says why a sink must not deliver at least once.
     """
 
     id: Any
@@ -59,6 +60,7 @@ class DeclaredComponent:
     site: str = ""
     has_automatic_name: bool = False
     keyed_by: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    exactly_once_reason: str = ""
 
 
 @dataclass(frozen=True)

@@ -20,6 +20,7 @@ from rainband.topology import stateful
 from rainband.topology.combining import Combiner, combiner_of
 from rainband.topology.components import MailboxBolt, Sink, can_seek, input_of, operator_of
 from rainband.topology.declared import Declaration, DeclaredComponent, Subscription
+from rainband.topology.delivery import problems_of_delivery, warnings_of_delivery
 from rainband.topology.inspection import UNTRACKED
 from rainband.topology.order import cycles, levels, part_by_node
 from rainband.topology.plan import (
@@ -56,7 +57,7 @@ def plan_of(declaration: Declaration) -> Plan:
     total = sum(component.tasks for component in plans.values())
     if total > TASKS_MAX:
         raise InvalidTopology(f"the topology has {total:,} tasks, more than {TASKS_MAX:,}")
-    return Plan(
+    plan = Plan(
         name=declaration.name,
         components={name: plans[name] for name in sorted(_with_order(plans))},
         config=config.plain(),
@@ -65,6 +66,9 @@ def plan_of(declaration: Declaration) -> Plan:
         hash_version=HASH_VERSION,
         outline=declaration.outline or msgspec.UNSET,
     )
+    if problems := list(problems_of_delivery(declaration, plan)):
+        raise InvalidTopology(problems)
+    return plan
 
 
 def _with_key_fields(declared: DeclaredComponent) -> DeclaredComponent:
@@ -103,7 +107,7 @@ def warnings_of_risks(plan: Plan) -> list[str]:
 
 def warnings_of(declaration: Declaration, plan: Plan) -> list[str]:
     """Warnings about what is allowed, but may be a mistake. `plan` is the plan of the declaration."""
-    warnings = [*declaration.warnings, *warnings_of_risks(plan)]
+    warnings = [*declaration.warnings, *warnings_of_risks(plan), *warnings_of_delivery(declaration, plan)]
     executors = len(plan.executors())
     if plan.workers > executors:
         warnings.append(

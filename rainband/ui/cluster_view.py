@@ -50,7 +50,10 @@ class Look:
                 for worker in self.statistics.workers
             ]
             now, replace = self.statistics, msgspec.structs.replace
-            parts = {name: replace(one, latency_totals={}, histogram_totals={}) for name, one in now.components.items()}
+            parts = {
+                name: replace(one, latency_totals={}, histogram_totals={}, delay_totals={})
+                for name, one in now.components.items()
+            }
             edges = [replace(edge, queued_totals={}) for edge in now.edges]
             self._text = to_json(replace(now, workers=tuple(workers), components=parts, edges=tuple(edges)))
         return self._text

@@ -31,6 +31,7 @@ from rainband.topology.components import (
     overrides,
 )
 from rainband.topology.context import TopologyContext
+from rainband.topology.delivery import is_at_least_once
 from rainband.topology.limits import limits_of
 from rainband.topology.plan import ACKER, ComponentPlan, InputPlan, Plan
 from rainband.topology.stateful import FAILS, FAILS_WITHOUT_STATE
@@ -51,6 +52,7 @@ from rainband.worker.giving_up import give_up_in_spout
 from rainband.worker.letters.letter import Letter
 from rainband.worker.letters.store import PACKED_BYTES_MAX, Keeping
 from rainband.worker.offloop.calls import OffLoopCalls
+from rainband.worker.offloop.early_writes import EarlyWrites
 from rainband.worker.offloop.emits import runs_off_loop
 from rainband.worker.offloop.mail import BoltDelivery, SpoutDelivery
 from rainband.worker.offloop.sinks import SinkTask
@@ -120,6 +122,7 @@ class Wiring:
         # Sinks name their batches after it. A topology that is submitted again must not take old batches for its own.
         self.writer = plan.name if files is None else f"{topology_id}{files.mark}"
         self.fencing_token = 0  # of the tasks that are made now
+        self.generation = 0
         self.is_first_start = False
         self.code_directory = surroundings.code_directory
         self.every_try_counts = surroundings.every_try_counts
@@ -344,6 +347,8 @@ class Wiring:
         parts = emitter, sink.write, writer, runner, self.offloop.calls_in_flight, self.counts_every_try(sink)
         stages = sink.publish_staged_s is not None
         task = StagingSinkTask(sink.publish_staged, sink.publish_staged_s, *parts) if stages else SinkTask(*parts)
+        if is_at_least_once(self.plan, local_task.component):
+            task.early = EarlyWrites(self.generation, sink._write_gap_s)
         task.gathered.key = () if sink.needs_replaced_rows() else sink.key
         task.emit_letter = local_task.instance.emit
         return task

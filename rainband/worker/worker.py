@@ -30,6 +30,7 @@ from rainband.worker.flow.flush import Flusher
 from rainband.worker.flow.inbound import Inbound
 from rainband.worker.flow.outbound import Outbound
 from rainband.worker.flow.outbox import Outbox, TupleBatch
+from rainband.worker.flow.read_times import ReadStamps
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.wire import UnconfirmedAcks, roots_of
 from rainband.worker.garbage import GC_THRESHOLDS, GarbageWatch
@@ -149,6 +150,8 @@ class Worker:
         )  # fmt: skip
         bytes_max: int = self.config["topology.max.value.bytes"]
         self.outbound = Outbound(self.tracker, pickle_types, bytes_max, self.value_refused)
+        if self.plan.has_state:
+            self.inbound.stamps = self.outbound.stamps = ReadStamps(self.clock)
         self.flusher = Flusher(self.run_queue, self.tracker, self.links, self.outboxes, self.inbound, self.outbound)
         self.backlogs = Backlogs(wiring.bolts, self.flusher.send_soon)
         self.loads = ShuffleLoads(self.plan, wiring.targets, self.flusher.send_soon)
@@ -178,6 +181,7 @@ class Worker:
         leaving = [self.remove_task(task) for task in sorted(present - local)]
         # The tasks that are made next get this token in their context, so it must be the new one.
         self.wiring.fencing_token = fencing_token(assignment, self.surroundings.start)
+        self.wiring.generation = assignment.generation
         is_empty = assignment.checkpoint is None or EVERYTHING in assignment.checkpoint.dropped
         self.wiring.is_first_start = self.wiring.plan.has_state and is_empty and not present
         added = [self.make_task(task, local) for task in sorted(local - present)]

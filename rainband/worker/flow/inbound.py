@@ -15,11 +15,12 @@ from rainband.messaging.values import decode_apart, decode_rows
 from rainband.topology.tuples import Source, Tuple, make_tuple
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.outbox import Outbox
+from rainband.worker.flow.read_times import ReadStamps
 from rainband.worker.flow.receive_credit import ReceiveCredit
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.targets import CYCLE_MAX, Target, cycle_is_full
 from rainband.worker.flow.task_runner import TaskRunner
-from rainband.worker.flow.wire import ASK, AckMessage, Ids, RunReader, TupleMessage, all_roots, tuples_in
+from rainband.worker.flow.wire import ASK, READ_STAMP, AckMessage, Ids, RunReader, TupleMessage, all_roots, tuples_in
 
 if TYPE_CHECKING:
     from rainband.worker.trees.tracker import TreeTracker
@@ -86,6 +87,8 @@ class Inbound:
         self.recent_texts: list[object] = [None] * RECENT_TEXTS
         self.received: i64 = 0
         self.refused: i64 = 0
+        self.stamps: ReadStamps | None = None  # only in a stateful topology
+        self.read_at = 0.0  # of the message that is being delivered, or 0 if it does not say
 
     def receive_tuples(self, sender: str, payload: bytes) -> None:
         """Process one batch of tuples. Raises WireError for bytes that no worker of this version sends."""
@@ -126,6 +129,9 @@ class Inbound:
                         self.return_credit(sender, target)
                 return
         self.received += count
+        if self.stamps is not None:
+            stamp = further_roots.pop(READ_STAMP, None)
+            self.read_at = self.stamps.time_of(stamp) if isinstance(stamp, int) else 0.0
         sources = [self.source(number, task) for task in tasks]
         trees = ReceivedRuns(runs, self.run_queue.edge_ids.restarted_from(edge_state), further_roots)
         self.deliver(sender, credited, rows, unread, targets, sources, spans, trees)
@@ -205,6 +211,7 @@ class Inbound:
         # Another root may have replaced it in the table since.
         if tree.root != root or tree.failed:
             tree = Tree(root)
+            tree.started = self.read_at
             self.proxies[place] = tree
         return tree
 

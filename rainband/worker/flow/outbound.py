@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -16,8 +17,9 @@ from rainband.messaging.pieces import bytes_header
 from rainband.messaging.values import encode_large_rows, encode_rows
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.outbox import BATCH_BYTES, Outbox, TupleBatch
+from rainband.worker.flow.read_times import ReadStamps, read_at
 from rainband.worker.flow.run_queue import RunQueue
-from rainband.worker.flow.wire import IdBuffer, UnconfirmedAcks
+from rainband.worker.flow.wire import READ_STAMP, IdBuffer, UnconfirmedAcks
 
 if TYPE_CHECKING:
     from rainband.worker.trees.tracker import TreeTracker
@@ -44,6 +46,7 @@ class Outbound:
         self.bytes_max = bytes_max
         self.on_refused = on_refused
         self.sent: i64 = 0
+        self.stamps: ReadStamps | None = None  # only in a stateful topology
 
     def send_tuples(self, outbox: Outbox, link: Link) -> None:
         """Move the tuples in `outbox` into `link`, and release their trees, which may complete them."""
@@ -97,6 +100,9 @@ class Outbound:
         """Send the tuples between two positions, and release their trees. `pieces` are the rows that are not plain."""
         columns = TreeColumns()
         if batch.tracked:
+            first = batch.anchors[start]
+            if self.stamps is not None and first is not None and (at := read_at(first)) != inf:
+                columns.further_roots[READ_STAMP] = self.stamps.stamp_of(at)
             columns.add(batch.anchors, start, end, self.tracker.run_queue)
         runs = columns.runs.take()
         parts = [

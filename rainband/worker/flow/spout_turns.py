@@ -15,11 +15,13 @@ class Turn:
     """The emits of a spout in one turn, in a topology with state. They share one tree, because rows are not replayed.
 
     `watermark` is that of the spout before the turn, which is the lowest event time that the rows may have.
+    `collected_s` is for how long the spout had held its oldest row before the turn, as SQL does to fill a batch.
     """
 
     def __init__(self, tree: Tree, watermark: float) -> None:
         self.tree = tree
         self.watermark = watermark
+        self.collected_s = 0.0
         self.message_ids: list[object] = []
 
 

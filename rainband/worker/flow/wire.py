@@ -10,7 +10,8 @@ emits c, which belongs to the trees 200 and 300. All go to task 9:
     runs             100, 2, 200, 1      the root and the length of each run; empty if no tuple is tracked
     edge state       77                  from this an EdgeIdGenerator makes the edge of each run whose root is not 0
     further roots    {1: [300]}          by the position of the run. A run with the same several roots as an earlier one
-                                         has the root 0, no edge, and here the position of that run
+                                         has the root 0, no edge, and here the position of that run. With state, the
+                                         position READ_STAMP has the time at which the first run was read
     plain rows       as messaging/packing.py writes them
     other rows       as messaging/values.py encodes them. A batch has rows of one sort only
 
@@ -33,6 +34,7 @@ from rainband.errors import WireError
 from rainband.messaging.packing import number_at, put_number
 
 ASK: Final = 0
+READ_STAMP: Final = (1 << 31) - 1  # no run has this position, so workers of earlier releases ignore the entry
 ID_BYTES: Final = 8
 LENGTH_BYTES: Final = 2
 REPORT_BYTES: Final = 2 * ID_BYTES

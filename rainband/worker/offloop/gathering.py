@@ -7,11 +7,16 @@ a newer one has replaced is kept only in that form. It is needed again only if t
 from __future__ import annotations
 
 from collections.abc import Sequence
+from math import inf
 from typing import Any, Final
 
+from mypy_extensions import i64
+
+from rainband.acker.tree import Tree
 from rainband.state.inputs import inputs_of, unpacked_inputs
 from rainband.topology.tuples import Source, Tuple, make_tuple
 from rainband.worker.flow.bulk import Bulk
+from rainband.worker.flow.read_times import read_at
 
 PACK_AT_ONCE: Final = 512
 TUPLE_BYTES: Final = 128  # what even a small tuple takes in memory
@@ -38,6 +43,7 @@ class Gathering:
         self.packed_bytes = 0
         self.sources: set[Source] = set()
         self.bulk = Bulk()
+        self.read_times: dict[float, int] = {}  # how many of the tuples go back to rows that were read at each time
 
     @property
     def weight(self) -> int:
@@ -49,8 +55,15 @@ class Gathering:
     def add(self, tups: list[Tuple]) -> None:
         self.count += len(tups)
         self.loose += tups
+        anchor: object = None
+        run: i64 = 0
         for tup in tups:
             self.bulk.weigh(tup._values)
+            if tup._anchor is not anchor:
+                self.note_read_time(anchor, run)
+                anchor, run = tup._anchor, 0
+            run += 1
+        self.note_read_time(anchor, run)
         if len(self.loose) < PACK_AT_ONCE:
             return
         loose, self.loose = self.loose, []
@@ -62,6 +75,10 @@ class Gathering:
             self.replace_older(loose)
         else:
             self.keep(loose)
+
+    def note_read_time(self, anchor: object, count: i64) -> None:
+        if isinstance(anchor, Tree) and (at := read_at(anchor)) != inf:
+            self.read_times[at] = self.read_times.get(at, 0) + int(count)
 
     def replace_older(self, tups: list[Tuple]) -> None:
         source: Source | None = None

@@ -5,6 +5,8 @@
 
 A batch stays in the checkpoints until it has been written. So after any crash, the same tuples are written again under
 the same name, and a rollback never affects rows that were written.
+
+An at-least-once sink also ends a batch whenever its last write has returned, and writes it at once: see `EarlyWrites`.
 """
 
 from __future__ import annotations
@@ -17,11 +19,13 @@ from typing import Any
 from rainband.checkpoints.files import SINK, encode_record
 from rainband.checkpoints.snapshot import Restoring, Snapshot
 from rainband.errors import FailTuple, RetryLater, UsageError, describe_error
+from rainband.metrics.histogram import Histogram
 from rainband.state.inputs import inputs_of
 from rainband.topology.batches import Batch
 from rainband.topology.tuples import Tuple
 from rainband.worker.failures.retries import RetryQueue, retry_delay_s
 from rainband.worker.offloop.call import CallsInFlight, OffLoopCall
+from rainband.worker.offloop.early_writes import EarlyWrites
 from rainband.worker.offloop.gathering import Gathering, weight_of
 from rainband.worker.offloop.runners import CallRunner
 from rainband.worker.tasks.status import TaskStatus
@@ -49,6 +53,8 @@ class SinkBatch:
         self.weight = weight_of(tups) if weight is None else weight
         self.record = b""  # in a checkpoint. Encoded once, because a slow sink has the same batch in many checkpoints
         self.whole: Gathering | None = None  # if `tups` lacks the rows that newer ones have replaced
+        self.is_saved = True  # False while no snapshot has it, which is usual for an at-least-once sink
+        self.read_times: dict[float, int] = {}  # see Gathering. Empty after a restore
 
     @property
     def count(self) -> int:
@@ -100,6 +106,8 @@ class SinkTask(TransactionTask):
         self.merges = 0
         self.in_batches = 0
         self.weight_of_batches = 0
+        self.early: EarlyWrites | None = None  # if it delivers at least once
+        self.delays = Histogram()  # from reading a row to the end of the write of its result
 
     def count_batches(self) -> None:
         self.in_batches = sum([batch.count for batch in self.batches])
@@ -112,6 +120,8 @@ class SinkTask(TransactionTask):
     @property
     def wants_checkpoint(self) -> bool:
         """Once it is half full, so that one half is written while the other fills."""
+        if self.early is not None and self.early.needs_checkpoint(self.last_snapshot):
+            return True
         return 2 * self.gathered.weight >= UNWRITTEN_MAX
 
     def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
@@ -155,6 +165,7 @@ class SinkTask(TransactionTask):
             "call_s": call_s,
             "call_age_s": call_s,
             "longest_call_s": self.longest_call_s,
+            "delay": self.delays.counts(),
             "row_age_s": now - self.batches[0].made_at if self.batches else 0.0,
         }
 
@@ -177,34 +188,48 @@ class SinkTask(TransactionTask):
         """End a batch, and save all batches that may not have been written yet."""
         TransactionTask.take_snapshot(self, snapshot)
         self.last_snapshot = number = snapshot.number
-        if self.gathered.count:
-            gathered, self.gathered = self.gathered, Gathering(self.gathered.key)
-            # The same tuples get the same name after a restart, because the number belongs to this snapshot.
-            batch = SinkBatch(number, f"{self.writer}-{number}", gathered.to_write(), snapshot.now, gathered.weight)
-            batch.encode(self.task, gathered.to_save())
-            if len(batch.tups) < gathered.count:
-                batch.whole = gathered
-            self.batches.append(batch)
-            self.count_batches()
+        is_early = self.early is not None and self.early.is_allowed(snapshot.now)
+        if self.early is not None:
+            self.early.snapshot_taken(number, snapshot.now)
+        if (gathered := self.gathered).count:
+            self.end_batch(self.complete if is_early else number, snapshot.now).encode(self.task, gathered.to_save())
         if self.last_written:
             snapshot.records.append(encode_record((self.task, SINK, [(number, self.last_written, [])])))
         for batch in self.batches:
             if not batch.record:
-                batch.encode(self.task, inputs_of(batch.tups))
+                batch.encode(self.task, inputs_of(batch.tups if batch.is_saved else batch.all_tuples()))
+            batch.is_saved = True
             snapshot.records.append(batch.record)
+
+    def end_batch(self, checkpoint: int, now: float) -> SinkBatch:
+        """Make a batch of the gathered tuples, which may be written once that checkpoint is complete."""
+        gathered, self.gathered = self.gathered, Gathering(self.gathered.key)
+        # Exactly once, the same tuples get the same name after a restart, because the number is that of their snapshot.
+        number = checkpoint if self.early is None else self.early.next_number(now)
+        batch = SinkBatch(checkpoint, f"{self.writer}-{number}", gathered.to_write(), now, gathered.weight)
+        batch.is_saved, batch.read_times = False, gathered.read_times
+        if len(batch.tups) < gathered.count:
+            batch.whole = gathered
+        self.batches.append(batch)
+        self.count_batches()
+        return batch
 
     def confirm(self, number: int) -> None:
         """Allow writing the batches before checkpoint `number`, which is complete."""
         # After a restart, an old confirmation may still arrive.
         self.complete = max(self.complete, number)
+        if self.early is not None:
+            self.early.confirm(number)
         self.write_next()
 
     def next_call_at(self) -> float:
+        if self.early is not None and self.gathered.count and not self.batches:
+            return self.early.due_at(self.run_queue.now)
         # Before the checkpoint is complete, a restart could go back behind it, and the rows would be written twice.
         return self.again_at if self.batches and self.batches[0].number <= self.complete else NEVER
 
     def next_call(self) -> OffLoopCall:
-        batch = self.batches[0]
+        batch = self.batches[0] if self.batches else self.end_batch(self.complete, self.run_queue.now)
         name = Batch(batch.name)
         name.previous = self.last_written
         return OffLoopCall(self, partial(self.write, batch.tups, name), self.emitter.component, WRITE)
@@ -257,6 +282,7 @@ class SinkTask(TransactionTask):
             self.failures = 0
             self.retries.succeeded(WRITE)
             self.written += batch.count
+            self.note_delays(batch, call)
             self.last_written = self.batches.popleft().name
             kept = min(LAST_ROWS, LAST_WEIGHT * batch.count // max(1, batch.weight))
             self.last_rows = (self.last_rows + batch.tups[-kept:])[-kept:] if kept else []
@@ -271,6 +297,11 @@ class SinkTask(TransactionTask):
             self.wait(UsageError(f"write raised FailTuple({str(error)!r}) without tuples of its batch", NAME_TUPLES))
         else:
             self.wait(error)
+
+    def note_delays(self, batch: SinkBatch, call: OffLoopCall) -> None:
+        written_at = self.clock() if call.began is None else call.began + call.took_s
+        for read_at, count in batch.read_times.items():
+            self.delays.add(written_at - read_at, count)
 
     def wait(self, error: BaseException) -> None:
         """Make the same call again later."""
@@ -304,14 +335,18 @@ class SinkTask(TransactionTask):
         if len(self.batches) > 1 and not self.delays_checkpoints:
             tups = [tup for batch in self.batches for tup in batch.all_tuples()]
             number = max(self.last_snapshot, self.complete) + 1
-            self.batches = deque([SinkBatch(number, self.batches[-1].name, tups, self.batches[0].made_at)])
+            merged = SinkBatch(number, self.batches[-1].name, tups, self.batches[0].made_at)
+            for batch in self.batches:
+                merged.read_times |= batch.read_times
+            self.batches = deque([merged])
             self.merges += 1
 
     def remove_refused(self, batch: SinkBatch, refused: set[int], error: FailTuple) -> None:
         """Send the rows that can never be written as dead letters, and write the others under the same name.
 
         The others wait for a checkpoint that has the dead letters. Otherwise a restart could lose those, because the
-        batch would count as written. But a moved batch cannot wait, because that checkpoint waits for it.
+        batch would count as written. But a moved batch cannot wait, because that checkpoint waits for it. And
+        one that is in no checkpoint need not, because a restart makes its rows and its dead letters again.
         """
         named: Sequence[Any] = error.tups if error.were_staged else batch.tups
         for tup in named:
@@ -322,8 +357,10 @@ class SinkTask(TransactionTask):
             self.written += len(kept)
             kept = []
         batch.tups, batch.record = kept, b""
-        if batch.number != MOVED:
+        if batch.number != MOVED and batch.is_saved:
             batch.number = max(self.last_snapshot, self.complete) + 1
+            if self.early is not None:
+                self.early.wait_for(batch.number)
         if not batch.tups:
             self.batches.popleft()
 
@@ -334,6 +371,8 @@ class SinkTask(TransactionTask):
     def run(self, begin: float) -> float:
         self.write_next()
         at = TransactionTask.run(self, begin)
+        if self.early is not None:
+            self.write_next()
         if not self.is_writing:
             self.due_at = self.next_call_at()  # the base class knows only retries of calls
         return at
