@@ -94,7 +94,7 @@ def test_every_attribute_in_seconds_takes_a_timedelta():
         lambda duration: FileSpout("in.csv", outputs=["a"], follow=True, settle_s=duration),
         lambda duration: MqttSpout("topic", url="mqtt://127.0.0.1", outputs=["a"], session_s=duration),
         lambda duration: SocketSpout("127.0.0.1", 1, timeout_s=duration),
-        lambda duration: SqlSpout("orders", url="sqlite://", outputs=["id"], growing="id", poll_s=duration),
+        lambda duration: SqlSpout("SELECT 1", url="sqlite://", outputs=["id"], growing="id", poll_s=duration),
     ],
 )
 def test_the_stored_form_is_that_of_the_number(make):
