@@ -7,7 +7,7 @@ is the runtime's record of its tuple tree. A ManualBolt may keep millions of tup
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, ItemsView, Iterator, KeysView, Sequence
 from difflib import get_close_matches
 from functools import lru_cache
 from sys import intern
@@ -67,11 +67,16 @@ class Source:
 class Tuple:
     """The values that a bolt receives. Supports `tup["word"]`, `tup[0]`, unpacking, `len` and iteration.
 
+    It can also be read like a dict: with `get`, `keys`, `items`, `dict(tup)` and `{**tup}`. `x in tup` is true for the
+    name of a field, and for a value. Iteration gives the values, as it does for a tuple.
+
     Raises UnknownField (a KeyError) for an unknown field, and IndexError for a position that does not exist.
 
     >>> tup = Tuple.of(["tea", 300], ["item", "cents"])
     >>> tup["cents"], tup[0]
     (300, 'tea')
+    >>> "cents" in tup, tup.get("tip", 0), {**tup, "vat": 7}
+    (True, 0, {'item': 'tea', 'cents': 300, 'vat': 7})
     """
 
     __slots__ = ("_anchor", "_source", "_values")  # prefetching.h relies on their order in `__init__`
@@ -110,6 +115,28 @@ class Tuple:
 
     def __iter__(self) -> Iterator[Any]:
         return iter(self._values)
+
+    def __contains__(self, name_or_value: object) -> bool:
+        if isinstance(name_or_value, str) and name_or_value in self._source.index:
+            return True
+        return name_or_value in self.values
+
+    def get(self, name: object, default: Any = None) -> Any:
+        """The value of the field `name`, or `default` if there is no such field."""
+        position = self._source.index.get(name) if isinstance(name, str) else None
+        return default if position is None else self._values[position]
+
+    def keys(self) -> KeysView[str]:
+        """The names of the fields."""
+        return self._source.index.keys()
+
+    def items(self) -> ItemsView[str, Any]:
+        """The pairs of a field's name and its value."""
+        return self.as_dict().items()
+
+    def as_dict(self) -> dict[str, Any]:
+        """A new dict of its fields. The same as `dict(tup)`, but faster."""
+        return dict(zip(self._source.fields, self._values, strict=False))  # a time may follow the fields
 
     @property
     def values(self) -> tuple[Any, ...]:
