@@ -6,6 +6,7 @@ import json
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import date, datetime
 from decimal import Decimal
 from functools import cached_property
 from typing import Any
@@ -17,6 +18,7 @@ from rainband.formats.converting import converters_of
 from rainband.formats.csv_rows import CsvDecoder
 from rainband.formats.fields import Decoded, Fields, Row, attempt, plain_name
 from rainband.formats.kinds import Csv, Format, Json, Lines, Raw
+from rainband.formats.spelling import Spelling
 from rainband.models import family_of, field_names
 
 
@@ -38,6 +40,19 @@ class Decoder:
                 f"{type(format).__name__}() gives one value for each row, but the fields are {list(fields.names)}",
                 "Name one field, or pass another format=, such as Csv() or Json()",
             )
+
+    def with_dates_of(self, sample: Sequence[Any]) -> Decoder:
+        """A decoder that knows from the first records of a JSON file whether the day or the month comes first."""
+        keys = {plain_name(each.field.key) for each in self.converters if each.kind in (date, datetime)}
+        if not keys:
+            return self
+        objects = [found for record in sample if isinstance(found := attempt(json.loads, record), dict)]
+        values = [value for found in objects for key, value in found.items() if plain_name(key) in keys]
+        spelling = Spelling().with_dates([value for value in values if isinstance(value, str)])
+        decoder = Decoder(self.fields, self.format, self.event_time)
+        for each in decoder.converters:
+            each.spelling = spelling
+        return decoder
 
     def decode(self, records: Sequence[Any]) -> list[Decoded]:
         """Decode messages in its format, or objects if it has none. Raises ConnectionError if a registry is away."""

@@ -151,6 +151,8 @@ class TextRecords:
             self.csv = CsvDecoder(layout.format, layout.header, self.decoder.fields, self.decoder.event_time, sample)
         elif layout.format != self.decoder.format:
             self.decoder = Decoder(self.decoder.fields, layout.format, self.decoder.event_time)
+        if isinstance(layout.format, Json):
+            self.decoder = self.decoder.with_dates_of([layout.text(record) for record in layout.sample])
         self.layout = layout
         if self.offset:
             self._return_to(self.offset)
