@@ -6,6 +6,7 @@ import re
 import typing
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from copy import deepcopy
 from functools import partial
 from types import NoneType, UnionType
 from typing import Any, NamedTuple
@@ -140,6 +141,33 @@ class Fields:
             exact.get(field.key) or similar.get(plain_name(field.key)) or similar.get(plain_name(field.name), [])
             for field in self.read
         ]
+
+
+class ConvertedFields(Fields):
+    """Fields without a model, of which those that the model `of` has too get its types and defaults.
+
+    The model's own code only checks a row, and does not change it, because the reader of the row makes the instance.
+    """
+
+    def __init__(self, given: Fields, of: type[Any]) -> None:
+        super().__init__(of=of)
+        self._own = Fields(of=of)
+        typed = {field.name: field for field in self.read}
+        if self.is_pydantic:  # which would fill in its defaults itself
+            defaults = {one.name: _alone(one.default) for one in model_fields(of)}
+            typed = {name: field._replace(default=defaults[name]) for name, field in typed.items()}
+        self.read = [typed.get(field.name, field) for field in given.read]
+        self.types = {field.name: field.type for field in self.read}
+        self.names = given.names
+        self._places = [self.names.index(name) for name in typed if name in self.names]
+        self._makes_model = self._makes_model and len(self._places) == len(typed)
+
+    def _through_model(self, row: Row) -> Row:
+        self._own.instance(deepcopy(tuple([row[place] for place in self._places])))
+        return row
+
+    def is_parsed_by_model(self, name: str) -> bool:
+        return name in self._own.types and self._own.is_parsed_by_model(name)
 
 
 def plain_name(name: str) -> str:

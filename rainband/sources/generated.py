@@ -12,7 +12,7 @@ from rainband import EventTime, UsageError
 from rainband.formats.fields import Fields
 from rainband.sources.contract import Block, Reader, Source
 from rainband.sources.plausible import PlausibleField
-from rainband.sources.spout import SourceSpout
+from rainband.sources.spout import Model, SourceSpout
 
 RATE = 10
 BOUNDED_ROWS = 1000
@@ -50,7 +50,7 @@ class Reading:
 EXAMPLES: dict[str, type[Any]] = {"orders": Order, "clicks": Click, "readings": Reading}
 
 
-class GeneratedSpout(SourceSpout):
+class GeneratedSpout(SourceSpout[Model]):
     """Makes up `rate` rows a second, and finishes after `rows` if that is given. Each counts exactly once.
 
     The fields are those of an `example`, which is "orders", "clicks" or "readings", or your own in `outputs` or `of`.
@@ -76,7 +76,7 @@ class GeneratedSpout(SourceSpout):
         start: str | datetime | None = None,
         choices: Mapping[str, Sequence[Any] | str] | None = None,
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         event_time: str | EventTime | None = None,
     ) -> None:
         if rate is not None and not (type(rate) in (int, float) and 0 < rate < inf):

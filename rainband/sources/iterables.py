@@ -18,14 +18,14 @@ from rainband.formats import Decoder, Format
 from rainband.formats.decoding import named_values
 from rainband.formats.plain import missing_as_none
 from rainband.sources.contract import Block, Reader, Source
-from rainband.sources.spout import SourceSpout
+from rainband.sources.spout import Model, SourceSpout
 
 AHEAD_MAX = 1000
 WAIT_S = 0.05
 SAMPLE = 1000
 
 
-class IterableSpout(SourceSpout):
+class IterableSpout(SourceSpout[Model]):
     """Emits `items`: a collection, a data frame, or a function that returns an iterator or an async iterator.
 
     An item is a dict, a model, a sequence of values, or the value of the only field. One task reads them all, in order.
@@ -44,7 +44,7 @@ class IterableSpout(SourceSpout):
         items: Collection[Any] | Callable[[], Iterable[Any] | AsyncIterable[Any]],
         *,
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         format: Format | None = None,
         event_time: str | EventTime | None = None,
         repeatable: bool = False,

@@ -12,7 +12,7 @@ from rainband.formats import Format, Json, Lines, Raw
 from rainband.formats.fields import Decoded
 from rainband.formats.schemas import check_for_messages
 from rainband.sources.contract import Block, Reader, Source, SourceContext
-from rainband.sources.spout import SourceSpout
+from rainband.sources.spout import Model, SourceSpout
 
 Metadata = Mapping[str, Callable[[Any], object]]
 
@@ -44,14 +44,14 @@ class MessageSource(Source):
         return (*row, *map(state.get, self.metadata)) if isinstance(row, tuple) else row
 
 
-class MessageSpout(SourceSpout):
+class MessageSpout(SourceSpout[Model]):
     """The fields in `metadata` follow those of the message."""
 
     def __init__(
         self,
         source: MessageSource,
         outputs: Sequence[str],
-        of: type[Any] | None,
+        of: type[Model] | None,
         format: Format | None,
         metadata: Sequence[str],
         event_time: str | EventTime | None,

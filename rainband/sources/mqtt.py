@@ -18,6 +18,7 @@ from rainband.formats.fields import Decoded
 from rainband.sources.contract import Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader
 from rainband.sources.mqtt_filters import Filters, identifier_of, is_shared
+from rainband.sources.spout import Model
 
 FILTER = re.compile(r"((\+|[^/+#]*)/)*(\+|#|[^/+#]*)")
 IN_FLIGHT = {"5": 10_000, "3.1.1": 20}  # with 3.1.1 it is a guess: the default of Mosquitto
@@ -25,7 +26,7 @@ ARRIVED_MAX = 100_000  # messages of QoS 0 come without any limit
 WEEK_S = 7 * 24 * 3600
 
 
-class MqttSpout(MessageSpout):
+class MqttSpout(MessageSpout[Model]):
     """Subscribes with QoS 1 to a `topic` filter or a list of them, and acknowledges each message when its row is safe.
 
     `url` is like `mqtt://user:password@host`, and `secret` names a secret with that URL. `mqtts://` uses TLS, with the
@@ -41,7 +42,7 @@ class MqttSpout(MessageSpout):
         url: str = "",
         secret: str = "",
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         format: Format | None = None,
         metadata: Sequence[str] = (),
         event_time: str | EventTime | None = None,

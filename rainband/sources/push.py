@@ -15,7 +15,7 @@ from rainband import EventTime, TopologyContext, UsageError
 from rainband.formats import Decoder, Fields
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.iterables import AsTheyAre
-from rainband.sources.spout import SourceSpout
+from rainband.sources.spout import Model, SourceSpout
 
 LOOK_S = 0.01
 UNREAD_S = 30.0  # after which `put` stops waiting for a job to start
@@ -24,7 +24,7 @@ USE_WEBHOOK = "On a cluster, send the rows to a WebhookSpout"
 BUFFERS: WeakValueDictionary[str, Buffer] = WeakValueDictionary()
 
 
-class PushSource(SourceSpout):
+class PushSource(SourceSpout[Model]):
     """Emits the rows that the program gives to `put`, from any thread or coroutine. It cannot run on a cluster.
 
     With `outputs` or `of`, a row is a dict, a model or a sequence of values. Otherwise it is emitted whole, as `value`.
@@ -37,7 +37,7 @@ class PushSource(SourceSpout):
         self,
         *,
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         event_time: str | EventTime | None = None,
         size: int = 1000,
     ) -> None:

@@ -12,11 +12,12 @@ from rainband.connections.rabbit import RabbitConnection
 from rainband.formats import Format, Json
 from rainband.sources.contract import Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader
+from rainband.sources.spout import Model
 
 PREFETCH_MAX = 65_535
 
 
-class RabbitSpout(MessageSpout):
+class RabbitSpout(MessageSpout[Model]):
     """Reads `queue`, which must exist, and acknowledges each message when its row is safe: at least once.
 
     `url` is like `amqp://user:password@host/vhost`, and `secret` names a secret with that URL. `amqps://` uses TLS,
@@ -32,7 +33,7 @@ class RabbitSpout(MessageSpout):
         url: str = "",
         secret: str = "",
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         format: Format | None = None,
         metadata: Sequence[str] = (),
         event_time: str | EventTime | None = None,

@@ -17,12 +17,13 @@ from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata, text_or_bytes
 from rainband.sources.redis_identity import Extent, Kinship, Marks, id_in, kinship, mark_of, order, pairs
+from rainband.sources.spout import Model
 
 BEGINNING = "0-0"
 COUNT_MAX = 10_000  # Redis serves nobody else meanwhile
 
 
-class RedisStreamSpout(MessageSpout):
+class RedisStreamSpout(MessageSpout[Model]):
     """Reads a `stream` or a list of them, exactly once. Entries that were trimmed before they were read are reported.
 
     `url` is like `redis://:password@host/0`, and `secret` names a secret with that URL. `rediss://` uses TLS, with the
@@ -38,7 +39,7 @@ class RedisStreamSpout(MessageSpout):
         url: str = "",
         secret: str = "",
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         format: Format | None = None,
         field: str = "data",
         metadata: Sequence[str] = (),

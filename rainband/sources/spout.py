@@ -4,17 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from copy import copy
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 
 from rainband import EventTime, Feed, ReliableSpout, TopologyContext, UsageError
 from rainband.formats import Format
 from rainband.formats.decoding import Decoder
-from rainband.formats.fields import Fields, Row
+from rainband.formats.fields import ConvertedFields, Fields, Row
 from rainband.sources.bounding import BoundedSource
 from rainband.sources.contract import Source, SourceContext, refuse_async
 from rainband.sources.dating import Dating
 from rainband.sources.deletions import Deletions
 from rainband.sources.partitions import Partitions
+
+# The class that a spout was given as `of=`. Only type checkers need its default, which `typing` has since Python 3.13.
+if TYPE_CHECKING:
+    import typing_extensions
+
+    Model = typing_extensions.TypeVar("Model", default=Any)
+else:
+    Model = TypeVar("Model")
 
 LEFT_OUT = (
     "left out of every row: {}. The fields were taken from the first records, which lack this. "
@@ -22,7 +30,7 @@ LEFT_OUT = (
 )
 
 
-class SourceSpout(ReliableSpout):
+class SourceSpout(ReliableSpout, Generic[Model]):
     """Emits the rows of `source`. It spreads the partitions over its tasks, finds new ones, keeps their positions and
     clocks, reports lag and outages, and makes dead letters of records that cannot be decoded.
 
@@ -35,6 +43,7 @@ class SourceSpout(ReliableSpout):
     __model: type[Any] | None = None
     __format: Format | None = None
     __guessed = False
+    __converts_to: type[Any] | None = None
     __is_bounded = False
     __rows_max: int | None = None
 
@@ -43,7 +52,7 @@ class SourceSpout(ReliableSpout):
         source: Source | None = None,
         *,
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         format: Format | None = None,
         event_time: str | EventTime | None = None,
     ) -> None:
@@ -98,6 +107,24 @@ class SourceSpout(ReliableSpout):
         """The class that it was given as `of`."""
         return self.__model
 
+    def converting_to(self, model: type[Any]) -> Self:
+        """For a spout without `of`: a copy that converts its values to the types of the model's fields.
+
+        It keeps its other fields, because its event time and its other readers may need them. Raises UsageError.
+        """
+        spout, wanted, names = copy(self), Fields(of=model), list(self.default_fields())
+        spout.__converts_to = model
+        if isinstance(self.outputs, Mapping) or (names and not self.__guessed):
+            return spout
+        places = wanted.places_in(names)
+        for field, found in zip(wanted.read, places, strict=True):
+            if found and field.name not in names:
+                names[found[0]] = field.name
+            elif not found and field.default is not None:
+                names.append(field.name)
+        spout.outputs = tuple(names) if any(places) else tuple([field.name for field in wanted.read])
+        return spout
+
     def reads_from(self) -> Mapping[str, str | Sequence[str]]:
         return self.make_source().reads_from()
 
@@ -109,7 +136,9 @@ class SourceSpout(ReliableSpout):
         """What its source is started with. `without` are fields that the source fills itself."""
         names = [name for name in self.default_fields() if name not in without]
         fields = Fields(names, self.__model, optional=self.__guessed)
-        if self.__guessed:
+        if self.__converts_to is not None:
+            fields = ConvertedFields(fields, self.__converts_to)
+        elif self.__guessed:
             fields.on_left_out = lambda found: task.report_notice(LEFT_OUT.format(", ".join(map(repr, found))))
         event_time = self.event_time if isinstance(self.event_time, EventTime) else None
         return SourceContext(task, Decoder(fields, self.__format, event_time))

@@ -22,7 +22,7 @@ from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.copies import is_copied
 from rainband.sources.late_commits import LateCommits
-from rainband.sources.spout import SourceSpout
+from rainband.sources.spout import Model, SourceSpout
 
 if TYPE_CHECKING:
     from sqlalchemy import Select
@@ -43,7 +43,7 @@ BEFORE_STREAMING = {
 TABLES = re.compile(r'\b(?:from|join)\s+([\w."`]+)', re.IGNORECASE)
 
 
-class SqlSpout(SourceSpout):
+class SqlSpout(SourceSpout[Model]):
     """Runs `query` once, and finishes. With `growing`, it asks every `poll_s` for rows with higher values there.
 
     `growing` is a column of the result, such as an id or the time of the last change, or a list of columns. A row that
@@ -58,7 +58,7 @@ class SqlSpout(SourceSpout):
         url: str = "",
         secret: str = "",
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         event_time: str | EventTime | None = None,
         growing: str | Sequence[str] = (),
         poll_s: Seconds = 1.0,

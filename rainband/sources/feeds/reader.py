@@ -17,6 +17,7 @@ from rainband.sources.contract import Block, Reader
 from rainband.sources.feeds.lines import TooLong
 from rainband.sources.messages import MessageSource, MessageSpout
 from rainband.sources.partitions import PAUSE_MAX_S, PAUSE_MIN_S
+from rainband.sources.spout import Model
 
 MESSAGE_BYTES = 8 << 20
 PIECE_BYTES = 1 << 16
@@ -78,14 +79,14 @@ class FeedSource(MessageSource):
         return super().decode_again(raw, state)
 
 
-class FeedSpout(MessageSpout):
+class FeedSpout(MessageSpout[Model]):
     """Without a `format`, messages are JSON objects, or else text for the only field, "line"."""
 
     def __init__(
         self,
         source: FeedSource,
         outputs: Sequence[str],
-        of: type[Any] | None,
+        of: type[Model] | None,
         format: Format | None,
         metadata: Sequence[str],
         event_time: str | EventTime | None,

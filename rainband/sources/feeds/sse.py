@@ -16,6 +16,7 @@ from rainband.sources.feeds.event_stream import Event, EventParser
 from rainband.sources.feeds.reader import MESSAGE_BYTES, STALL_S, FeedReader, FeedSpout, Stalled
 from rainband.sources.feeds.web import WebSource
 from rainband.sources.messages import Metadata
+from rainband.sources.spout import Model
 
 MEDIA_TYPE = "text/event-stream"
 NO_CONTENT = 204
@@ -26,7 +27,7 @@ WITHOUT_IDS = "the spout connects anew, but the events have no ids, so some may 
 UNFINISHED = "its answer ends inside its first event. Each event must end with an empty line"
 
 
-class SseSpout(FeedSpout):
+class SseSpout(FeedSpout[Model]):
     """Emits the data of each server-sent event from `url`. After a failure, it continues by `Last-Event-ID`.
 
     `event` names the types to emit; by default these are all. Without `outputs` and `of`, the data is the field "line".
@@ -46,7 +47,7 @@ class SseSpout(FeedSpout):
         token_header: str = "",
         headers: Mapping[str, str] | None = None,
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         format: Format | None = None,
         metadata: Sequence[str] = (),
         event_time: str | EventTime | None = None,

@@ -26,9 +26,10 @@ from rainband.sources.feeds.reader import (
     Stalled,
     keep_alive,
 )
+from rainband.sources.spout import Model
 
 
-class SocketSpout(FeedSpout):
+class SocketSpout(FeedSpout[Model]):
     """Connects to `host` and `port`, and emits each line that the server sends. It reconnects, but cannot read again.
 
     Without `outputs` and `of`, a line is the field "line". With them, it is a JSON object, unless `format` says
@@ -42,7 +43,7 @@ class SocketSpout(FeedSpout):
         port: int,
         *,
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         format: Format | None = None,
         event_time: str | EventTime | None = None,
         timeout_s: Seconds | None = None,

@@ -29,6 +29,7 @@ from rainband.sources.feeds.reader import (
     checked_seconds,
 )
 from rainband.sources.feeds.web import PUBLIC_HEADERS, WAIT_MAX_S, WebSource, keeps_credentials
+from rainband.sources.spout import Model
 
 Message = str | bytes | Mapping[str, Any]
 FRAMES_AHEAD = 8
@@ -37,7 +38,7 @@ TOO_BIG = 1009
 REDIRECTS, REDIRECTS_MAX = (300, 301, 302, 303, 307, 308), 10
 
 
-class WebSocketSpout(FeedSpout):
+class WebSocketSpout(FeedSpout[Model]):
     """Emits each message from the WebSocket server at `url`. It reconnects, but cannot read again.
 
     `send` is sent after each connect, as to subscribe: a text, bytes, a dict for JSON, or a list of these. Without
@@ -61,7 +62,7 @@ class WebSocketSpout(FeedSpout):
         token_header: str = "",
         headers: Mapping[str, str] | None = None,
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         format: Format | None = None,
         event_time: str | EventTime | None = None,
         timeout_s: Seconds | None = None,

@@ -25,14 +25,14 @@ from rainband.sources.files.source import TABLES, FileSource, format_of, records
 from rainband.sources.files.standard_input import StandardInput, pipe
 from rainband.sources.files.streams import PIECE, Content
 from rainband.sources.files.text import Layout, TextOptions
-from rainband.sources.spout import SourceSpout
+from rainband.sources.spout import Model, SourceSpout
 
 Path = str | os.PathLike[str]
 JSON_HEAD = 16 * PIECE
 NAME_FIELDS = "Name the fields with outputs=[...] or of=Model"
 
 
-class FileSpout(SourceSpout):
+class FileSpout(SourceSpout[Model]):
     """Reads a file, a glob, a folder or an fsspec URL, or a list of those. "-" is standard input.
 
     The name of a file decides its format and compression. Without `outputs` and `of`, the fields are those of the first
@@ -59,7 +59,7 @@ class FileSpout(SourceSpout):
         path: Path | Sequence[Path],
         *,
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         format: Format | None = None,
         event_time: str | EventTime | None = None,
         follow: bool = False,

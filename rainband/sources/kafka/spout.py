@@ -19,7 +19,7 @@ from rainband.sources.kafka.messages import METADATA, Messages
 from rainband.sources.kafka.source import KafkaSource
 from rainband.sources.kafka.watching import COMMITTED, EARLIEST, LATEST, Subscription
 from rainband.sources.messages import with_metadata
-from rainband.sources.spout import SourceSpout
+from rainband.sources.spout import Model, SourceSpout
 
 TOPIC = re.compile(r"[\w.-]{1,249}", re.ASCII)
 HISTORY = " history"  # ends the name of the note with the rest of a position, which earlier releases did not store
@@ -30,7 +30,7 @@ def written_at(spout: KafkaSpout, values: Sequence[object], stream: str) -> floa
     return spout.written_at if spout.written_at is not None else datetime.now(UTC).timestamp()
 
 
-class KafkaSpout(SourceSpout):
+class KafkaSpout(SourceSpout[Model]):
     """Reads a `topic`, a list of them, or all that match a pattern: `re.compile(...)`, or text that begins with "^".
 
     Messages are JSON objects unless `format` says otherwise. `metadata` adds the fields "key", "headers", "topic",
@@ -57,7 +57,7 @@ class KafkaSpout(SourceSpout):
         *,
         servers: str,
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         format: Format | None = None,
         metadata: Sequence[str] = (),
         tombstones: bool = False,

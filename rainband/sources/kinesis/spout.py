@@ -16,12 +16,13 @@ from rainband.formats import Format, Json
 from rainband.sources.contract import Reader, SourceContext
 from rainband.sources.kinesis.reader import BEHIND_POLL_S, Position, ShardReader
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata
+from rainband.sources.spout import Model
 
 FRESH_S = 1.0  # nobody deletes and creates a stream in less
 SINCE_NOTE = "began"  # negative, because the notes of several tasks are merged into the highest
 
 
-class KinesisSpout(MessageSpout):
+class KinesisSpout(MessageSpout[Model]):
     """Reads a `stream` of Amazon Kinesis exactly once, and follows its splits and merges in order.
 
     `stream` is a name or an ARN. `region` and `endpoint` replace those that boto3 finds itself, and so does `secret`,
@@ -38,7 +39,7 @@ class KinesisSpout(MessageSpout):
         endpoint: str = "",
         secret: str = "",
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         format: Format | None = None,
         metadata: Sequence[str] = (),
         event_time: str | EventTime | None = None,

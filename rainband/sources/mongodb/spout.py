@@ -15,6 +15,7 @@ from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.sources.deletions import Deletions
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata
 from rainband.sources.postgres.rows import WHOLE, RowMaker
+from rainband.sources.spout import Model
 
 
 class Change(NamedTuple):
@@ -34,7 +35,7 @@ class Change(NamedTuple):
         return {"table": self.table, "op": self.op, "is_whole": self.is_whole, "values": values}
 
 
-class MongoChanges(MessageSpout):
+class MongoChanges(MessageSpout[Model]):
     """Reads a `collection` or a list of them by a change stream, exactly once. With `snapshot`, documents come first.
 
     The fields are those in `outputs` or `of`, or else "table" and the dict "row". Then `op_field` follows, which is
@@ -52,7 +53,7 @@ class MongoChanges(MessageSpout):
         url: str = "",
         secret: str = "",
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         metadata: Sequence[str] = (),
         event_time: str | EventTime | None = None,
         snapshot: bool = True,

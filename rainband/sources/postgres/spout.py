@@ -18,6 +18,7 @@ from rainband.sources.deletions import Deletions
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata
 from rainband.sources.postgres.pgoutput import Change, lsn_text
 from rainband.sources.postgres.rows import WHOLE, RowMaker, values_of
+from rainband.sources.spout import Model
 
 if TYPE_CHECKING:
     from rainband.sources.postgres.catalog import Table
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 SLOT = re.compile(r"[a-z0-9_]{0,63}")
 
 
-class PostgresChanges(MessageSpout):
+class PostgresChanges(MessageSpout[Model]):
     """Reads a `table` or a list of them by logical replication, exactly once. With `snapshot`, their rows come first.
 
     The fields are the columns in `outputs` or `of`, or else "table" and the dict "row". Then `op_field` follows, which
@@ -48,7 +49,7 @@ class PostgresChanges(MessageSpout):
         url: str = "",
         secret: str = "",
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         metadata: Sequence[str] = (),
         event_time: str | EventTime | None = None,
         snapshot: bool = True,

@@ -15,12 +15,13 @@ from rainband.formats import Csv, Format, Json
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader
+from rainband.sources.spout import Model
 from rainband.sources.webhook.bodies import decode_csv
 
 PATIENCE_S = 1.0  # many senders give up after a few seconds, and send the same rows again
 
 
-class WebhookSpout(MessageSpout):
+class WebhookSpout(MessageSpout[Model]):
     """Listens on `host` and `port` for POSTs to `path`, and answers 200 when their rows are safe.
 
     A body is a JSON object, an array or lines of them, unless `format` says otherwise, and has at most `max_bytes`.
@@ -37,7 +38,7 @@ class WebhookSpout(MessageSpout):
         path: str = "/",
         secret: str = "",
         outputs: Sequence[str] = (),
-        of: type[Any] | None = None,
+        of: type[Model] | None = None,
         format: Format | None = None,
         metadata: Sequence[str] = (),
         event_time: str | EventTime | None = None,
