@@ -26,6 +26,7 @@ from rainband.clock import SystemClock
 from rainband.cluster.savepoint_folder import SavepointFolder
 from rainband.errors import RainbandError, Refused, SavepointOutdated, StoreError, TopologyNotFound, UsageError
 from rainband.records.backups import GetBackup, TopologyBackup
+from rainband.records.lineage import Lineage, lineage_or_implied
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import GetTopology, Restore, TakeSavepoint
 from rainband.records.statistics import TopologySummary
@@ -131,6 +132,10 @@ def read_backup(path: Path) -> tuple[list[TopologyBackup], bool]:
         raise StoreError(f"{path} is not a backup, or it is damaged: {error}", "Use another backup") from None
 
 
+def lineage_of(topology: TopologyBackup) -> Lineage:
+    return lineage_or_implied(topology.lineage, topology.topology_id)
+
+
 def cannot_go_back(plan: Plan) -> Iterator[str]:
     """A warning for each spout whose source no longer has what the old cluster read after the savepoint."""
     for spout in [one for one in plan.components.values() if one.kind == "spout"]:
@@ -171,7 +176,8 @@ class Restorer:
         request = Restore(
             found.name, found.plan, active=active and found.active, token=secrets.token_hex(16),
             start_from=found.savepoint and replace(found.savepoint, sent_by=()),  # those hosts are gone
-            version=found.version, earlier=tuple(earlier), positions=found.positions,
+            version=found.version, earlier=tuple(earlier), positions=found.positions, lineage=lineage_of(found),
+            starts_over=start_over,
         )  # fmt: skip
         self.control.call(request)
         for line in () if start_over else cannot_go_back(Plan.decode(found.plan)):
@@ -191,11 +197,13 @@ class Restorer:
             return None
         with self._passed_over(topology), tempfile.TemporaryDirectory() as directory:
             folder = SavepointFolder(url, topology.name)
-            if not (times := folder.times()):
+            if not (stored := folder.of_all_lineages()):
                 raise StoreError(f"there is none in {folder.url}")
-            for at in [at for at in reversed(times) if topology.lacks_state or at > topology.at]:
+            for at, lineage in reversed(stored):
+                if lineage not in ("", lineage_of(topology).id) or not (topology.lacks_state or at > topology.at):
+                    continue
                 with self._passed_over(topology):
-                    path = folder.get(at, Path(directory, "downloaded.savepoint"))
+                    path = SavepointFolder(url, topology.name, lineage).get(at, Path(directory, "downloaded.savepoint"))
                     for found in read_backup(path)[0]:
                         if found.name == topology.name:
                             self._upload(path, found)

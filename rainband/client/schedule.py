@@ -34,6 +34,8 @@ LOOK_S = 1.0
 RETRY_S = 300.0  # a savepoint that fails may have paused the spouts for a minute
 CALL_S = 30.0
 
+Scheduled = Sequence[tuple[Plan, str]]  # each plan with the id of its lineage
+
 
 @dataclass
 class Progress:
@@ -52,32 +54,32 @@ class SavepointSchedule:
         self._control = control
         self._spare = spare
         self._clock = clock
-        self._progress: dict[tuple[str, str], Progress] = {}
+        self._progress: dict[tuple[str, str, str], Progress] = {}
 
-    def look(self, plans: Sequence[Plan]) -> None:
+    def look(self, plans: Scheduled) -> None:
         """Take the savepoints that are due, one after the other, and tell Nimbus the results."""
         before, self._progress = self._progress, {}
-        for plan in plans:
+        for plan, lineage in plans:
             config = Config(plan.config)
-            key = plan.name, config["topology.savepoint.url"]
+            key = plan.name, lineage, config["topology.savepoint.url"]
             progress = self._progress[key] = before.get(key, Progress())
             retry_s = min(RETRY_S, config["topology.savepoint.interval.secs"])
             if not progress.problem or self._clock.wall() >= progress.failed_at + retry_s:
-                self._attempt(plan.name, config, progress)
+                self._attempt(plan.name, lineage, config, progress)
             report = ScheduleReport(plan.name, progress.saved_at or 0.0, progress.problem)
             if report != progress.reported:
                 with contextlib.suppress(RainbandError):  # it is sent again at the next look
                     self._control.call(report)
                     progress.reported = report
 
-    def _attempt(self, name: str, config: Config, progress: Progress) -> None:
+    def _attempt(self, name: str, lineage: str, config: Config, progress: Progress) -> None:
         try:
             if progress.saved_at is None:
-                times = SavepointFolder(config["topology.savepoint.url"], name).times()
+                times = SavepointFolder(config["topology.savepoint.url"], name, lineage).times()
                 progress.saved_at, progress.problem = min(max(times, default=0.0), self._clock.wall()), ""
             is_due = self._clock.wall() >= progress.saved_at + config["topology.savepoint.interval.secs"]
             if (is_due or progress.problem) and self._can_be_saved(name):
-                self._save(name, config, progress)
+                self._save(name, lineage, config, progress)
         except (SavepointOutdated, TopologyNotFound):
             pass  # an order of a user has come first
         except Exception as error:  # whatever it is, the other topologies still need their savepoints
@@ -91,14 +93,16 @@ class SavepointSchedule:
         slots = {one.slot for one in summary.assignment.placements} if summary.assignment is not None else ()
         return is_settled and summary.workers_running >= len(slots) > 0
 
-    def _save(self, name: str, config: Config, progress: Progress) -> None:
-        folder = SavepointFolder(config["topology.savepoint.url"], name)
+    def _save(self, name: str, lineage: str, config: Config, progress: Progress) -> None:
+        folder = SavepointFolder(config["topology.savepoint.url"], name, lineage)
         try:
             found = with_savepoint(self._control, name, SCHEDULED + secrets.token_hex(16))
         except Refused:
             if self._can_be_saved(name):
                 raise
             return  # a user's order has begun meanwhile, or a worker has died
+        if found.lineage is not None and found.lineage.id != lineage:
+            return  # another topology has taken the name meanwhile
         self._spare.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         try:
             write_scheduled(self._spare, found, self._control)
@@ -113,7 +117,7 @@ class SavepointSchedule:
 
 
 @contextlib.contextmanager
-def saving_on_schedule(plans: Callable[[], Sequence[Plan]], address: str, config: Config) -> Iterator[None]:
+def saving_on_schedule(plans: Callable[[], Scheduled], address: str, config: Config) -> Iterator[None]:
     """Inside this block, take savepoints of the `plans` through the Nimbus at `address`, whose `config` this is."""
     stopping = threading.Event()
     spare, keys = expand_home(config["state.dir"]) / "nimbus" / "scheduled.savepoint", cluster_keys(config["keys.dir"])

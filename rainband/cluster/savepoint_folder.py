@@ -1,9 +1,10 @@
-"""The scheduled savepoints of one topology, in a folder or a bucket. Each file is named by its time."""
+"""The scheduled savepoints of one lineage, in a folder or a bucket. Each file is named by its time and its lineage."""
 
 from __future__ import annotations
 
 import contextlib
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -14,14 +15,19 @@ from rainband.buckets import file_system_at, has_buckets, make_folders
 from rainband.cluster.sqlite_store import sync_directory
 from rainband.errors import RainbandError, StoreError, without_passwords
 
-NAME = "%Y-%m-%dT%H-%M-%S.%fZ.savepoint"
-PART = "upload.part"
+TIME = "%Y-%m-%dT%H-%M-%S.%fZ"
+NAME = re.compile(r"(?P<time>.+Z)(?:\.(?P<lineage>\w+))?\.savepoint")
 
 
 class SavepointFolder:
-    """The folder `topology` below `url`. A plain path needs no fsspec. All methods may wait, and raise StoreError."""
+    """The folder `topology` below `url`. A plain path needs no fsspec. All methods may wait, and raise StoreError.
 
-    def __init__(self, url: str, topology: str) -> None:
+    Topologies of the same name share the folder. Without a `lineage`, these are the files of release 0.3.0.
+    """
+
+    def __init__(self, url: str, topology: str, lineage: str = "") -> None:
+        self._lineage = lineage
+        self._suffix = f".{lineage}" if lineage else ""
         self.url = f"{url.rstrip('/')}/{topology}"
         self._files: Any = None
         self._root = self.url
@@ -30,7 +36,11 @@ class SavepointFolder:
                 self._files, self._root = file_system_at("topology.savepoint.url", self.url)
 
     def times(self) -> list[float]:
-        """The wall times of the savepoints, oldest first. Other files are ignored."""
+        """The wall times of the savepoints of this lineage, oldest first."""
+        return [at for at, lineage in self.of_all_lineages() if lineage == self._lineage]
+
+    def of_all_lineages(self) -> list[tuple[float, str]]:
+        """The wall time and the lineage of each savepoint, oldest first. Other files are ignored."""
         paths: list[str] = []
         with self._trouble("cannot list"), contextlib.suppress(FileNotFoundError):
             if self._files is None:
@@ -40,13 +50,15 @@ class SavepointFolder:
                 paths = self._files.ls(self._root, detail=False)
         found = []
         for path in paths:
-            with contextlib.suppress(ValueError):
-                found.append(datetime.strptime(path.rpartition("/")[2], NAME).replace(tzinfo=UTC).timestamp())
+            if name := NAME.fullmatch(path.rpartition("/")[2]):
+                with contextlib.suppress(ValueError):
+                    at = datetime.strptime(name["time"], TIME).replace(tzinfo=UTC).timestamp()
+                    found.append((at, name["lineage"] or ""))
         return sorted(found)
 
     def put(self, file: Path, at: float) -> None:
         """Copy a savepoint there. It gets its name only when it is complete."""
-        part = f"{self._root}/{PART}"
+        part = f"{self._root}/upload{self._suffix}.part"
         with self._trouble("cannot write to"):
             if self._files is None:
                 os.makedirs(self._root, exist_ok=True)
@@ -74,8 +86,11 @@ class SavepointFolder:
         with self._trouble("cannot delete from"), contextlib.suppress(FileNotFoundError):
             (os.unlink if self._files is None else self._files.rm_file)(self._path(at))
 
+    def file_name(self, at: float) -> str:
+        return f"{datetime.fromtimestamp(at, UTC):{TIME}}{self._suffix}.savepoint"
+
     def _path(self, at: float) -> str:
-        return f"{self._root}/{datetime.fromtimestamp(at, UTC):{NAME}}"
+        return f"{self._root}/{self.file_name(at)}"
 
     @contextlib.contextmanager
     def _trouble(self, what: str) -> Iterator[None]:

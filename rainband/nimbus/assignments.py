@@ -55,7 +55,7 @@ def with_schedule(
     positions = {**entry.positions, **reached}
     row = entry.row
     new = Assignment(
-        row.topology_id, version, row.status, placements, hosts, epoch, keys, positions, row.resume
+        row.topology_id, version, row.status, placements, hosts, epoch, keys, positions, row.resume, on_hold=row.on_hold
     )
     if entry.plan.has_state:
         # If any executor moves, all workers restart from the checkpoint, because its state belongs to one moment.
@@ -131,7 +131,7 @@ def with_new_generation(entry: TopologyEntry, checkpoint: Checkpoint | None, epo
     assert old is not None
     new = msgspec.structs.replace(
         old, version=old.version + 1, epoch=epoch, generation=old.generation + 1, checkpoint=checkpoint,
-        tallies=tallies_at(checkpoint),
+        tallies=tallies_at(checkpoint), on_hold=entry.row.on_hold,
     )  # fmt: skip
     return replace(entry, assignment=new)
 

@@ -16,14 +16,13 @@ from rainband.records.deploys import CopyEarly
 from rainband.records.health import Finding
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import Activate, Deactivate, Done, Rebalance, Request, Response, TakeSavepoint
-from rainband.topology.plan import Plan
 
 GRACE_S = 60.0
 
 
-def is_scheduled(plan: Plan) -> bool:
+def is_scheduled(entry: TopologyEntry) -> bool:
     """Whether savepoints of it are taken on a schedule."""
-    return bool(plan.config.get("topology.savepoint.url")) and plan.has_state
+    return bool(entry.plan.config.get("topology.savepoint.url")) and entry.plan.has_state and not entry.row.on_hold
 
 
 class Backups:
@@ -49,7 +48,7 @@ class Backups:
         is_active = row.resume is TopologyStatus.ACTIVE
         return TopologyBackup(
             row.name, row.topology_id, wall, entry.plan.encode(), is_active, row.version, row.earlier, positions, start,
-            lacks_state,
+            lacks_state, entry.lineage,
         )  # fmt: skip
 
     def _hear(self, report: ScheduleReport, now: float, wall: float) -> Response:
@@ -59,7 +58,7 @@ class Backups:
 
     def findings(self, entry: TopologyEntry, now: float, wall: float) -> list[Finding]:
         """What is wrong with the scheduled savepoints of a topology."""
-        if not self._has_schedule or not is_scheduled(entry.plan):
+        if not self._has_schedule or not is_scheduled(entry):
             return []
         report = self._reports.get(entry.name)
         if report is not None and report.problem:

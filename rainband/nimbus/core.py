@@ -19,7 +19,7 @@ from rainband.cluster.blobs import Blobs
 from rainband.cluster.store import Put, Store
 from rainband.config.settings import Config
 from rainband.errors import NotUploaded, RainbandError, Refused, StoreError, TopologyExists, TopologyUnreadable
-from rainband.nimbus import admission, assignments, ending, rescaling, savepoints, versions, views
+from rainband.nimbus import admission, assignments, ending, lineage, rescaling, savepoints, versions, views
 from rainband.nimbus.backups import Backups, is_scheduled
 from rainband.nimbus.bundle_store import BundleStore
 from rainband.nimbus.checkpoints import TopologyCheckpoints
@@ -240,9 +240,10 @@ class NimbusCore:
         """What the next Nimbus needs to count on, by topology id."""
         return {topology_id: known.statistics.saved() for topology_id, known in self._topologies.by_id.items()}
 
-    def scheduled_plans(self) -> list[Plan]:
-        """The plans of the topologies that want savepoints on a schedule. Any thread may call this."""
-        return [known.entry.plan for known in self._topologies.by_id.copy().values() if is_scheduled(known.entry.plan)]
+    def scheduled_plans(self) -> list[tuple[Plan, str]]:
+        """The plan and lineage id of each topology that wants savepoints on a schedule. Any thread may call this."""
+        entries = [known.entry for known in self._topologies.by_id.copy().values()]
+        return [(entry.plan, entry.lineage.id) for entry in entries if is_scheduled(entry)]
 
     def paused(self, seconds: float) -> None:
         """Extend all leases by the time for which this process was stopped."""
@@ -283,6 +284,7 @@ class NimbusCore:
         row = TopologyRow(request.name, topology_id, number, status, status, wall, token=request.token, start=start)
         if isinstance(request, Restore):
             row = versions.restored(row, request)
+        row = lineage.started(row, plan, request, before, self._store.cluster_id)
         self._capacity.check_new(TopologyEntry(row, plan))
         if before is not None:
             kept = self.config["nimbus.versions.kept"]
@@ -436,9 +438,10 @@ class NimbusCore:
         entry = self._topologies.find(request.name).entry
         status, _ = entry.step(event)
         new = entry.with_row(status=status, resume=status)
-        if entry.row.failure and event is TopologyEvent.ACTIVATE and entry.assignment is not None:
-            last = self._topologies.last_checkpoint(entry)
-            new = assignments.with_new_generation(new.with_row(failure=""), last, self.epoch)
+        if event is TopologyEvent.ACTIVATE and (entry.row.failure or entry.row.on_hold):
+            new = new.with_row(failure="", on_hold=False)
+            if entry.assignment is not None:
+                new = assignments.with_new_generation(new, self._topologies.last_checkpoint(entry), self.epoch)
         self._topologies.write(entry, assignments.with_new_status(new, self.epoch))
         return Done(entry.topology_id)
 

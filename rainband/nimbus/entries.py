@@ -18,6 +18,7 @@ from rainband.errors import InvalidTopology
 from rainband.nimbus.lifecycle import Phase, TopologyAction, TopologyEvent, step
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import KeptVersion
+from rainband.records.lineage import Lineage, lineage_or_implied
 from rainband.records.placement import Assignment, Executor, Slot, TopologyStatus
 from rainband.records.record import Record
 from rainband.records.tallies import Tally
@@ -78,6 +79,8 @@ class TopologyRow(Record, frozen=True):
     pause_s: float | None = None  # only while a rebalance copies its state: the wait that follows
     failure: str = ""  # why it has failed, until it is activated again
     started_over_at: float = 0.0  # see `Versions`
+    lineage: Lineage | None = None
+    on_hold: bool = False  # see `lineage.py`
 
 
 @dataclass(frozen=True)
@@ -95,6 +98,10 @@ class TopologyEntry:
     @property
     def name(self) -> str:
         return self.row.name
+
+    @property
+    def lineage(self) -> Lineage:
+        return lineage_or_implied(self.row.lineage, self.topology_id)
 
     @cached_property
     def where(self) -> dict[Executor, Slot]:

@@ -24,6 +24,7 @@ from rainband.messaging.positions import is_by_partition
 from rainband.metrics.sums import lasting, plus
 from rainband.nimbus import admission, assignments
 from rainband.nimbus.entries import Successor, TopologyEntry
+from rainband.nimbus.lineage import next_run
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.heartbeats import TaskCount
 from rainband.topology.plan import PARALLELISM_MAX, ComponentPlan, Plan
@@ -74,6 +75,7 @@ def keeps_keys_together(sink: ComponentPlan) -> bool:
 
 def with_successor(entry: TopologyEntry, plan: Plan, number: int, wall: float) -> TopologyEntry:
     row = structs.replace(entry.row, topology_id=f"{entry.name}-{number}-{int(wall)}", number=number, saving="")
+    row = structs.replace(row, lineage=next_run(entry.lineage, wall))
     if entry.assignment is not None:  # or else it has never run, and still starts from the same savepoint
         row = structs.replace(row, start=None)
     return replace(entry, row=structs.replace(entry.row, successor=Successor(row, plan.encode(), plan.bundle)))

@@ -97,8 +97,9 @@ class SavepointUpload:
         ])
         plan, hosts = entry.plan.encode(), tuple(sorted({*self.hosts.values()}))
         return msgspec.structs.replace(
-            self.checkpoint, parts=parts, plan=plan, before=None, taken_from=entry.topology_id, sent_by=hosts
-        )
+            self.checkpoint, parts=parts, plan=plan, before=None, taken_from=entry.topology_id, sent_by=hosts,
+            lineage=entry.lineage,
+        )  # fmt: skip
 
 
 class Savepoints:
@@ -178,6 +179,8 @@ class Savepoints:
     def result(self, entry: TopologyEntry, now: float) -> Checkpoint | None:
         """The savepoint, if it is complete. Starts again if an earlier leader had started it."""
         upload = self._uploads.setdefault(entry.topology_id, SavepointUpload(now + PAUSE_S, now + 2 * PAUSE_S))
+        if entry.row.on_hold:  # it takes no checkpoints, and still has the state that it started from
+            upload.checkpoint = entry.row.start or Checkpoint(0, 0, (), plan=entry.plan.encode())
         return upload.savepoint(entry)
 
     def complete(
@@ -230,6 +233,8 @@ class Savepoints:
 
     def may_follow(self, entry: TopologyEntry) -> bool:
         """Whether another checkpoint may become complete now."""
+        if entry.row.on_hold:
+            return False
         if entry.row.status is TopologyStatus.KILLED:
             return not entry.row.saving
         if entry.is_rescaling and not entry.awaits_savepoint:

@@ -167,7 +167,7 @@ class NimbusService:
     def leads(self) -> bool:
         return self._nimbus is not None
 
-    def scheduled_plans(self) -> list[Plan]:
+    def scheduled_plans(self) -> list[tuple[Plan, str]]:
         """The topologies of which this Nimbus must take savepoints, because it leads. Any thread may call this."""
         nimbus = self._nimbus
         return nimbus.scheduled_plans() if nimbus is not None else []

@@ -17,7 +17,7 @@ from rainband.records.requests import Restore, Submit
 def versions_of(entry: TopologyEntry) -> Versions:
     row = entry.row
     running = Version(row.version, row.topology_id, row.submitted_at, None, entry.plan.bundle, False, row.rollback_to)
-    return Versions(running, row.earlier, row.started_over_at)
+    return Versions(running, row.earlier, row.started_over_at, entry.lineage)
 
 
 def start_of(request: Submit, old: TopologyEntry | None) -> Checkpoint | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import KeptVersion
+from rainband.records.lineage import Lineage
 from rainband.records.record import Record, Sender
 
 SCHEDULED = "scheduled-"
@@ -31,6 +32,7 @@ class TopologyBackup(Record, frozen=True, tag="topology_backup"):
     positions: dict[int, bytes] = {}
     savepoint: Checkpoint | None = None
     lacks_state: bool = False
+    lineage: Lineage | None = None
 
 
 class ScheduleReport(Record, frozen=True, tag="schedule_report"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from rainband.records.lineage import Lineage
 from rainband.records.record import Record
 from rainband.records.tallies import Tally
 
@@ -161,6 +162,9 @@ class Checkpoint(Record, frozen=True):
     taken_from: str = ""
     has_bad_values: bool = False  # the new code cannot load a few values, so workers must decode all to find them
     sent_by: tuple[str, ...] = ()
+    lineage: Lineage | None = None  # of the topology that a savepoint was taken from
+    is_final: bool = False  # that topology was killed with this savepoint, so its sinks have written nothing newer
+    goes_back: bool = False  # sinks may have written newer results than the topology that starts from it knows of
 
     @property
     def is_still(self) -> bool:

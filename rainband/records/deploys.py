@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from rainband.records.checkpoints import Checkpoint
+from rainband.records.lineage import Lineage
 from rainband.records.record import Record, Token
 
 
@@ -116,3 +117,4 @@ class Versions(Record, frozen=True, tag="versions"):
     running: Version
     earlier: tuple[KeptVersion, ...] = ()
     started_over_at: float = 0.0
+    lineage: Lineage | None = None

@@ -73,6 +73,7 @@ class Assignment(Record, frozen=True):
     checkpoint: Checkpoint | None = None
     end_level: int | None = None
     tallies: dict[str, Tally] = {}  # the rows that were given up before this generation
+    on_hold: bool = False  # a restored copy that has never been active: see `nimbus/lineage.py`
 
     def slots(self) -> list[Slot]:
         """Slots in use, sorted."""

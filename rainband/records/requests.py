@@ -13,6 +13,7 @@ from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersi
 from rainband.records.drains import Drain, DrainProgress
 from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat
 from rainband.records.history import History
+from rainband.records.lineage import Lineage
 from rainband.records.logs import FoundLogs, GetLogs, Logs
 from rainband.records.questions import Answers, GetAnswers
 from rainband.records.record import Record, Sender, Token
@@ -85,11 +86,16 @@ class Submit(Record, frozen=True, tag="submit"):
 
 
 class Restore(Submit, frozen=True, tag="restore"):
-    """Submit a topology from a backup, with its `version`, the `earlier` ones, and the `positions` of its spouts."""
+    """Submit a topology from a backup, with its `version`, the `earlier` ones, and the `positions` of its spouts.
+
+    It continues the `lineage`, unless it `starts_over`.
+    """
 
     version: int = 1
     earlier: tuple[KeptVersion, ...] = ()
     positions: dict[int, bytes] = {}
+    lineage: Lineage | None = None
+    starts_over: bool = False
 
 
 class Kill(Record, frozen=True, tag="kill"):

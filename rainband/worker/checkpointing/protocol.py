@@ -48,6 +48,7 @@ class WorkerCheckpoints:
     ) -> None:
         self.files = files
         self.assignment = assignment
+        self.on_hold = assignment.on_hold  # for the whole generation, because its sinks discard rows
         self.wiring = wiring
         self.tasks = wiring.tasks
         self.flusher = flusher
@@ -168,6 +169,9 @@ class WorkerCheckpoints:
 
     def step(self, now: float) -> None:
         """Continue the copy for a short time. Start another checkpoint when it is due."""
+        if self.on_hold:
+            self.work_covered = self.work_done()
+            return
         if not self.is_snapshotting:
             has_news = now >= self.next_at and self.work_done() != self.work_covered
             is_wanted = self.confirmed == self.number and any(each.wants_checkpoint for each in self.impatient)

@@ -14,6 +14,7 @@ from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import TaskCount
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.worker.checkpointing.disk_state import DiskState
+from rainband.worker.checkpointing.on_hold import without_sinks
 from rainband.worker.checkpointing.protocol import BARRIER, WorkerCheckpoints
 from rainband.worker.checkpointing.restoring import restore_tasks, saved_state
 from rainband.worker.flow.flush import Flusher
@@ -46,6 +47,8 @@ class StateKeeper:
                 surroundings.state_files, slot, assignment, wiring, flusher, interval_s
             )
             self.inbound.give_up = self.checkpoints.give_up_received
+            if assignment.on_hold:
+                wiring.load = without_sinks(wiring.load)
 
     def place(self, assignment: Assignment) -> None:
         """Adapt to an assignment, whose tasks may have moved."""
