@@ -7,7 +7,6 @@ import math
 from collections.abc import Sequence
 from typing import Any
 
-from rainband import TopologyContext, UsageError
 from rainband.formats import text_of
 
 CONTAINERS = (list, tuple, dict, set, frozenset)
@@ -16,22 +15,6 @@ CONTAINERS = (list, tuple, dict, set, frozenset)
 def field_names(given: Sequence[str]) -> tuple[str, ...]:
     """An argument that names fields. A single name is not a sequence of letters."""
     return tuple([given] if isinstance(given, str) else given)
-
-
-def check_deletions(who: str, key: Sequence[str], delete_if: Any, truncate_if: Any = None) -> None:
-    """Raises UsageError unless these arguments of a sink fit together."""
-    if delete_if and not (key and hasattr(delete_if, "keys") and delete_if.keys().isdisjoint(key)):
-        problem = f"{who}: delete_if needs a key, and values of fields that are not part of it"
-        raise UsageError(problem, 'Write key=["id"], delete_if={"op": "delete"}')
-    if truncate_if and not (hasattr(truncate_if, "keys") and truncate_if.keys() <= set(delete_if or ())):
-        problem = f"{who}: truncate_if needs values of the fields in delete_if"
-        raise UsageError(problem, 'Write delete_if={"op": "delete"}, truncate_if={"op": "truncate"}')
-
-
-def check_single_task(who: str, context: TopologyContext) -> None:
-    """For a sink with `truncate_if`. Raises UsageError."""
-    if len(context.tasks()) > 1:
-        raise UsageError(f"{who}: truncate_if would delete newer rows of its other tasks", "Give it one task")
 
 
 def key_text(value: object) -> str:

@@ -10,23 +10,22 @@ written nothing, so it is tried anew.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
 from itertools import groupby
 from operator import attrgetter
 from typing import Any, NamedTuple
 
 from msgspec import UNSET
 
-from rainband import Batch, FailTuple, Sink, TopologyContext, Tuple, UsageError
+from rainband import Batch, FailTuple, TopologyContext, Tuple, UsageError
 from rainband.connections.mongodb import MongoAddress, MongoConnection, collection_names, key_fields
 from rainband.formats.bson_values import SAME, bson_value, object_id
-from rainband.sinks.earlier_rows import EarlierRows
-from rainband.sinks.keys import check_deletions, check_single_task, field_names
-from rainband.sinks.lost_rows import report_lost_rows
+from rainband.sinks.keys import field_names
+from rainband.sinks.table_sink import TableSink
 
 BATCHES = "rainband_batches"
 ROWS_MAX, BYTES_MAX = 2000, 4 << 20  # of one transaction
 DOCUMENT_BYTES_MAX = 16 << 20
+UNAUTHORIZED = 13
 LISTS = {"insert": "documents", "update": "updates", "delete": "deletes"}
 # Codes of the errors that are about one document: duplicate keys, validation, and what an index or an _id cannot hold.
 REFUSALS = {2, 14, 15, 52, 53, 54, 56, 57, 66, 121, 171, 10334, 11000, 16755, 16756, 16766, 17261, 17262, 17419, 17420}
@@ -45,7 +44,7 @@ def refusal_of(reason: str) -> Step:
     return Step("refuse", reason[:500].encode(errors="replace").decode())
 
 
-class MongoSink(Sink, EarlierRows):
+class MongoSink(TableSink):
     """Inserts each tuple once into `collection`, as a document with its fields.
 
     With `key`, a tuple replaces the document with the same key. It deletes that document instead if its fields have the
@@ -56,7 +55,8 @@ class MongoSink(Sink, EarlierRows):
     an ObjectId is stored as one. A time that is finer than a millisecond is refused, unless you allow `cut_times`.
     """
 
-    blocking = True
+    _store = "MongoDB"
+    delete_if: Mapping[str, object]
 
     def __init__(
         self,
@@ -77,34 +77,40 @@ class MongoSink(Sink, EarlierRows):
             raise UsageError(f"{who}: collection is {collection!r:.80}", "Write one name")
         (self.collection,) = collection_names(who, collection)
         self.address = MongoAddress(who, url, secret)
-        self.key = tuple(key_fields(who, key) if key else ())
-        check_deletions(who, self.key, delete_if, truncate_if)
+        self._set_table_options(who, tuple(key_fields(who, key) if key else ()), delete_if, truncate_if, owns_table)
         if type(cut_times) is not bool:
             raise UsageError(f"{who}: cut_times is {cut_times!r:.80}", "Write true or false, without quotes")
-        self._set_owns_table(owns_table)
-        self.delete_if, self.truncate_if = dict(delete_if or {}), dict(truncate_if or {})
         self.document_field = document_field
         self.object_ids = field_names(object_ids)
         self.cut_times = cut_times
-        self.required_input_fields = (*self.delete_if, *([document_field] if document_field else self.object_ids))
+        needed = [document_field] if document_field else self.object_ids
+        self.required_input_fields = (*self.required_input_fields, *needed)
         self._writer: DocumentWriter | None = None
 
     def prepare(self, context: TopologyContext) -> None:
-        if self.truncate_if:
-            check_single_task("MongoSink", context)
         self.address.check(context)
         self.context = context
-        has_rows, clear = partial(self._call, "find_one"), partial(self._call, "delete_many")
-        self._deal_with_earlier_rows(context, self.collection, bool(self.delete_if), has_rows, clear)
+        self._start_table(context)
+
+    @property
+    def _table_name(self) -> str:
+        return self.collection
+
+    def _table_has_rows(self) -> bool:
+        return self._call("find_one") is not None
+
+    def _empty_table(self) -> None:
+        self._call("delete_many")
 
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
         self._writer = writer = self._writer or DocumentWriter(self, self.address.connect(self.context))
         try:
             with writer.mongo.asking():
                 previous = Batch(getattr(batch, "previous", ""))
-                if previous and writer.progress(previous) is not None:
-                    report_lost_rows(self.context, "MongoDB", self.collection)
+                if previous and not writer.has_written(previous):
+                    self._report_lost_rows(self.context)
                 refused = writer.write(tups, Batch(batch))
+                writer.note_collection(Batch(batch))
         except BaseException:
             self.cleanup()
             raise
@@ -119,10 +125,11 @@ class MongoSink(Sink, EarlierRows):
     def statement(self, row: dict[str, Any]) -> tuple[str, dict[str, Any]]:
         """The command for a row, and its part of that. Raises ValueError or TypeError."""
         if self.delete_if:
+            deletions = self._deletions
             marks = {name: row.pop(name) for name in self.delete_if}
-            if self.truncate_if and self.truncate_if.items() <= marks.items():
+            if deletions.truncates(marks):
                 return "truncate", {}
-            if marks == self.delete_if:
+            if deletions.deletes(marks):
                 return "delete", {"q": self._query(self._document({name: row[name] for name in self.key})), "limit": 1}
         if self.document_field:
             if not isinstance(whole := row[self.document_field], dict):
@@ -187,6 +194,7 @@ class DocumentWriter:
         self.session = mongo.client.start_session()
         self.writers: set[str] = set()
         self.rows_max = ROWS_MAX
+        self.noted: dict[str, object] = {}  # by writer, the collection's UUID as it is stored in BATCHES
 
     def write(self, tups: Sequence[Tuple], batch: Batch) -> dict[Tuple, str]:
         """Write what is not written yet. Returns all refused rows of the batch."""
@@ -207,6 +215,38 @@ class DocumentWriter:
         if mark is None or mark["number"] < batch.number:
             return 0
         return mark["done"] if mark["number"] == batch.number else None
+
+    def has_written(self, batch: Batch) -> bool:
+        """False for a batch that was written, if the database was restored or the collection dropped since."""
+        if self.progress(batch) is not None:
+            return False
+        note = self.batches.find_one({"_id": f"{batch.writer} collection"})
+        if note is not None and note["uuid"] != self._collection_uuid():
+            self.noted.clear()
+            return False
+        return True
+
+    def note_collection(self, batch: Batch) -> None:
+        """Store which collection has the writer's rows. One that is created again has another UUID."""
+        if self.noted.get(batch.writer) is None:
+            uuid = self.noted[batch.writer] = self._collection_uuid()
+            note = {"_id": f"{batch.writer} collection"}
+            if uuid is None:
+                self.batches.delete_one(note)
+            else:
+                self.batches.replace_one(note, {"uuid": uuid}, upsert=True)
+
+    def _collection_uuid(self) -> object:
+        """None if it does not exist, or if this user may not list collections."""
+        from pymongo.errors import OperationFailure
+
+        try:
+            found = list(self.mongo.database.list_collections(filter={"name": self.sink.collection}))
+        except OperationFailure as error:
+            if error.code != UNAUTHORIZED:
+                raise
+            return None
+        return found[0]["info"].get("uuid") if found else None
 
     def _take_over(self, writer: str) -> None:
         mongo, sink = self.mongo, self.sink

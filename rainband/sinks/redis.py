@@ -10,15 +10,15 @@ from typing import Any
 
 from msgspec import UNSET
 
-from rainband import Batch, FailTuple, Sink, TopologyContext, Tuple, UsageError
+from rainband import Batch, FailTuple, TopologyContext, Tuple, UsageError
 from rainband.connections.addresses import REDIS, Address, checked_count
 from rainband.connections.redis import RedisConnection
 from rainband.durations import in_seconds
 from rainband.formats import Format, MessageEncoder, text_of
 from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
-from rainband.sinks.earlier_rows import EarlierRows
 from rainband.sinks.keys import field_names
 from rainband.sinks.refusals import encode_batch
+from rainband.sinks.table_sink import TableSink
 
 BATCHES = "rainband:batches"
 # Redis serves nobody else during a script, and takes no command above 1 GB, or before version 7 a million arguments.
@@ -52,21 +52,28 @@ while at <= #ARGV do
 end
 redis.call('HSET', KEYS[1], ARGV[1], ARGV[2])
 """
+# Deletes keys for a batch that truncates, unless a part of that batch or a later one has been written.
+DELETE_BEFORE = """
+local stored = redis.call('HGET', KEYS[1], ARGV[1]) or '-1'
+if tonumber(string.match(stored, '%S+')) < tonumber(ARGV[2]) then redis.call('DEL', unpack(KEYS, 2)) end
+"""
 
 Command = tuple[Any, ...]
 
 
-class RedisSink(Sink, EarlierRows):
+class RedisSink(TableSink):
     """Adds each tuple once to the stream `name`. With `key`, it updates the hash `name:KEY` instead.
 
     `url` is like `redis://:password@host/0`, and `secret` names a secret with that URL. `rediss://` uses TLS, with the
     files in `tls`. Each field of the tuple becomes a field; with `format`, the whole tuple is a message in `field`.
     A stream is trimmed to about `maxlen` entries. A hash expires `ttl_s` after its last update, and is deleted by a
-    tuple whose fields have the values in `delete_if`. With `owns_table=True`, a new topology first deletes all hashes
-    `name:*`, and with False it does not report them.
+    tuple whose fields have the values in `delete_if`. One with the values in `truncate_if` deletes all hashes `name:*`.
+    With `owns_table=True`, a new topology first deletes them, and with False it does not report them.
     """
 
-    blocking = True
+    _store = "Redis"
+    _deletes_by_key_fields = True
+    delete_if: Mapping[str, object]
 
     def __init__(
         self,
@@ -82,21 +89,19 @@ class RedisSink(Sink, EarlierRows):
         delete_if: Mapping[str, object] | None = None,
         tls: Mapping[str, str] | None = None,
         owns_table: bool | None = None,
+        truncate_if: Mapping[str, object] | None = None,
     ) -> None:
-        self._set_owns_table(owns_table)
+        self._set_table_options("RedisSink", field_names(key), delete_if, truncate_if, owns_table)
         if owns_table and not key:
             raise UsageError("RedisSink: owns_table is for hashes, which need key=", "Leave it out")
         if maxlen if key else (ttl_s or delete_if):
             raise UsageError("RedisSink: maxlen is for a stream, and ttl_s and delete_if for hashes, which need key=")
         self.name = name
         self.address = Address("RedisSink", REDIS, url, secret, tls)
-        self.key = field_names(key)
         self.format = format and checked_format("RedisSink", format, MESSAGE_FORMATS)
         self.field = field
         self.trimming = () if maxlen is None else ("MAXLEN", "~", checked_count("RedisSink", "maxlen", maxlen))
         self.expiry_s = None if ttl_s is None else checked_count("RedisSink", "ttl_s", in_seconds(ttl_s))
-        self.delete_if = dict(delete_if or {})
-        self.required_input_fields = tuple(self.delete_if)
         self.redis: RedisConnection | None = None
 
     def prepare(self, context: TopologyContext) -> None:
@@ -104,12 +109,16 @@ class RedisSink(Sink, EarlierRows):
         self.context = context
         self.encoder = MessageEncoder(self.format, self.name, (*self.key, *self.delete_if))
         if self.key:
-            self._deal_with_earlier_rows(context, f"{self.name}:*", bool(self.delete_if), self._has_hashes, self._clear)
+            self._start_table(context)
 
-    def _has_hashes(self) -> bool:
+    @property
+    def _table_name(self) -> str:
+        return f"{self.name}:*" if self.key else self.name
+
+    def _table_has_rows(self) -> bool:
         return any(islice(self._hashes(), SCANS_MAX))
 
-    def _clear(self) -> None:
+    def _empty_table(self) -> None:
         for names in filter(None, self._hashes()):
             self._connected().run(("DEL", *names))
 
@@ -123,8 +132,15 @@ class RedisSink(Sink, EarlierRows):
             yield [name for name in names if name != BATCHES.encode()]
 
     def write(self, tups: Sequence[Tuple], batch: Batch) -> None:
+        truncates, tups = self._deletions.after_truncation(tups)
         try:
-            parts = encode_batch(tups, self._parts)
+            parts = encode_batch(tups, self._parts) or [[]]  # without rows, the number of the batch is still stored
+            if batch.previous and not self._has_written(Batch(batch.previous)):
+                self._report_lost_rows(self.context)
+            if truncates:
+                for names in filter(None, self._hashes()):
+                    keys = [BATCHES, *names]
+                    self._connected().run(("EVAL", DELETE_BEFORE, len(keys), *keys, batch.writer, batch.number))
             for done, commands in enumerate(parts, 1):
                 self._connected().run(self._script(commands, batch, len(parts) - done))
         except ConnectionError as error:
@@ -132,6 +148,14 @@ class RedisSink(Sink, EarlierRows):
             if self.key and "not a hash" in str(error):
                 self._refuse_other_types(tups[(done - 1) * PART_ROWS :])
             raise
+
+    def _has_written(self, batch: Batch) -> bool:
+        """False for a batch that was written, if Redis was flushed or restarted from an older file since."""
+        (stored,) = self._connected().run(("HGET", BATCHES, batch.writer))
+        if stored is None:
+            return False
+        number, _, parts_to_come = stored.partition(b" ")
+        return int(number) > batch.number or (int(number) == batch.number and not parts_to_come)
 
     def _refuse_other_types(self, unwritten: Sequence[Tuple]) -> None:
         """Without these tuples, the parts that were written already still begin and end at the same rows."""
@@ -180,7 +204,9 @@ class RedisSink(Sink, EarlierRows):
         else:
             rows = [{self.field: message} for message in self.encoder.encode(tups)]
         self._check_size(max(map(len, filter(None, chain.from_iterable(map(dict.values, rows)))), default=0))
-        return list(chain.from_iterable(map(self._to_hash, tups, rows)) if self.key else map(self._to_stream, rows))
+        if not self.key:
+            return list(map(self._to_stream, rows))
+        return list(chain.from_iterable(map(self._to_hash, tups, rows, self._deletions.deleted(tups))))
 
     def _fields(self, tup: Tuple) -> dict[str, bytes | None]:
         pairs = zip(tup.fields, tup.values, strict=True)
@@ -191,9 +217,9 @@ class RedisSink(Sink, EarlierRows):
             raise ValueError("an entry needs a field that is not None")
         return ("XADD", self.name, *self.trimming, "*", *filled)
 
-    def _to_hash(self, tup: Tuple, row: Mapping[str, bytes | None]) -> list[Command]:
+    def _to_hash(self, tup: Tuple, row: Mapping[str, bytes | None], deletes: bool) -> list[Command]:
         key = self._key_of(tup)
-        if self.delete_if and all(tup[name] == value for name, value in self.delete_if.items()):
+        if deletes:
             return [("DEL", key)]
         arguments: dict[str, Sequence[object]] = {
             "HSET": _filled(row),

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Required
 
 from rainband import Sink, UsageError, formats
 from rainband.connectors.registry import connector_named
-from rainband.sinks.earlier_rows import EarlierRows
+from rainband.sinks.table_sink import TableSink
 from rainband.sql.database import connect, empty
 from rainband.sql.plan import Columns, JsonForm, Table
 from rainband.sql.types import python_type
@@ -100,7 +100,7 @@ def sink_of(table: Table, columns: Columns, *, is_endless: bool = False) -> Sink
     given = {connector.named: table.name, **table.options}
     options = {connector.for_sink.get(name, name): value for name, value in given.items()}
     sink: Sink = _made(kind, table, {**options, "key": table.key, "of": _written_model(columns)})
-    if isinstance(sink, EarlierRows):
+    if isinstance(sink, TableSink):
         sink._is_result = is_endless
     return sink
 

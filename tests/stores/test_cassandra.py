@@ -12,6 +12,7 @@ from servers.cassandra import Cassandra
 
 from kit.column_stores import DELETE, check_losses, latest, run_to_end, survive_all, task, write
 from kit.connectors import check_query, serving
+from kit.table_sinks import InCassandra, TableSinkContract
 from rainband import UsageError
 from rainband.sinks import CassandraSink
 from rainband.sql import Query
@@ -64,6 +65,12 @@ NO_KEYS = ("duration", "set<", "map<", "frozen<map", "frozen<place", "frozen<lis
 @pytest.fixture(scope="module")
 def server():
     yield from serving(Cassandra)
+
+
+class TestContract(TableSinkContract):
+    @pytest.fixture
+    def store(self, server):
+        return InCassandra(server)
 
 
 def create(server, columns):
@@ -227,15 +234,6 @@ def test_mistakes_are_named(server):
         found([1])
     with pytest.raises(UsageError, match="PRIMARY KEY"):
         Query(f"CREATE TABLE t (n INT) WITH (connector = 'cassandra', url = '{server.url}'); INSERT INTO t SELECT 1")
-
-
-def test_rows_of_an_earlier_run(server):
-    table = create(server, "id int PRIMARY KEY")
-    server.session.execute(f"INSERT INTO {table} (id) VALUES (1)")
-    with task(sink_of(server, table, delete_if=DELETE), is_first_start=True) as sink:
-        assert "had rows before" in str(sink.said)
-    with task(sink_of(server, table, owns_table=True), is_first_start=True):
-        assert rows(server, table) == []
 
 
 def test_streams_and_sql(server, tmp_path):

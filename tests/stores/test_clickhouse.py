@@ -14,6 +14,7 @@ from servers.clickhouse import ClickHouse
 
 from kit.column_stores import DELETE, check_losses, latest, run_to_end, survive_all, task, write
 from kit.connectors import check_query, serving
+from kit.table_sinks import InClickHouse, TableSinkContract
 from rainband import UsageError
 from rainband.sinks import ClickHouseSink
 from rainband.streams import StreamBuilder, run_stream
@@ -68,6 +69,12 @@ NO_KEYS = ("Float", "Nullable(Float", "Array", "Map", "Tuple", "Simple")
 @pytest.fixture(scope="module")
 def server():
     yield from serving(ClickHouse)
+
+
+class TestContract(TableSinkContract):
+    @pytest.fixture
+    def store(self, server):
+        return InClickHouse(server)
 
 
 def create(server, columns, engine=PLAIN):
@@ -328,15 +335,6 @@ def test_nested_nanoseconds_and_a_key_too_long_to_ask_for_are_errors(server):
         stored = found([long, "a"])
     assert stored["a"] == {"n": 2}
     assert "too long for a query" in str(stored[long])
-
-
-def test_rows_of_an_earlier_run(server):
-    table = create(server, f"id UInt8, {MARKS}", f"{KEYED} id")
-    server.client.command(f"INSERT INTO {table} (id) VALUES (1)")
-    with task(sink_of(server, table, "id", delete_if=DELETE), is_first_start=True) as sink:
-        assert "had rows before" in str(sink.said)
-    with task(sink_of(server, table, owns_table=True), is_first_start=True):
-        assert rows(server, table) == []
 
 
 def test_streams_and_sql(server, tmp_path):

@@ -23,6 +23,7 @@ from kit.needs import started
 from kit.notes import Note, notes
 from kit.reading import keeping
 from kit.sinks import tuples
+from kit.table_sinks import InMongoDb, TableSinkContract
 from rainband import Batch, FailTuple, LocalCluster, TopologyBuilder, TopologyContext, UsageError, run_bolt
 from rainband.editor.previews import Previewer
 from rainband.editor.records import PreviewOrder
@@ -45,6 +46,12 @@ MIRROR = {"key": ["_id"], "delete_if": {"op": "delete"}, "truncate_if": {"op": "
 @pytest.fixture(scope="module")
 def server():
     yield from serving(MongoDb)
+
+
+class TestContract(TableSinkContract):
+    @pytest.fixture
+    def store(self, server):
+        return InMongoDb(server)
 
 
 @contextmanager

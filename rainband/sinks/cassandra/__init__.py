@@ -19,14 +19,12 @@ from uuid import NAMESPACE_URL, uuid5
 
 from msgspec import UNSET
 
-from rainband import Batch, FailTuple, Sink, TopologyContext, Tuple, UsageError
+from rainband import Batch, FailTuple, TopologyContext, Tuple, UsageError
 from rainband.connections.addresses import Address, checked_names
 from rainband.connections.cassandra import CASSANDRA, CassandraConnection, Request, quoted
 from rainband.sinks.cassandra.values import columns_of, warn_of_decimal_keys
-from rainband.sinks.earlier_rows import EarlierRows
-from rainband.sinks.keys import check_deletions
-from rainband.sinks.lost_rows import report_lost_rows
 from rainband.sinks.refusals import VALUE_ERRORS
+from rainband.sinks.table_sink import Deletions, TableSink
 
 BATCHES = "rainband_batches"
 ALL_WRITERS = ""
@@ -39,18 +37,19 @@ ABOUT_VALUE = re.compile(
 )
 
 
-class CassandraSink(Sink, EarlierRows):
+class CassandraSink(TableSink):
     """Writes each tuple into the row of `table` that has its `key`, with each field in the column of the same name.
 
     `key` names the columns of the table's primary key. A tuple deletes its row instead if its fields have the values in
-    `delete_if`, such as `{"op": "delete"}`. A repeated write changes nothing, and never replaces a newer one.
+    `delete_if`, such as `{"op": "delete"}`, and all rows if they have those in `truncate_if`. A repeated write changes
+    nothing, and never replaces a newer one.
 
     `url` is like `cassandra://user:password@host/keyspace`, and `secret` names a secret with that URL. `cassandras://`
     uses TLS, with the files in `tls`. With `owns_table=True`, a new topology first truncates the table. Otherwise a
     sink with `delete_if` reports that the table has rows already, unless `owns_table=False`.
     """
 
-    blocking = True
+    _store = "Cassandra"
     delivery_guarantee = "a repeated write changes nothing, and an old write never replaces a newer one"
 
     def __init__(
@@ -63,47 +62,54 @@ class CassandraSink(Sink, EarlierRows):
         delete_if: Mapping[str, object] | None = None,
         tls: Mapping[str, str] | None = None,
         owns_table: bool | None = None,
+        truncate_if: Mapping[str, object] | None = None,
     ) -> None:
         if not key:
             raise UsageError("CassandraSink needs a key", "Name the columns of the table's PRIMARY KEY")
-        self._set_owns_table(owns_table)
         (self.table,) = checked_names("CassandraSink", "table", [table])
-        self.key = tuple(checked_names("CassandraSink", "key", key))
+        key = tuple(checked_names("CassandraSink", "key", key))
         self.address = Address("CassandraSink", CASSANDRA, url, secret, tls)
-        check_deletions("CassandraSink", self.key, delete_if)
-        self.delete_if = dict(delete_if or {})
-        self.required_input_fields = tuple(self.delete_if)
+        self._set_table_options("CassandraSink", key, delete_if, truncate_if, owns_table)
         self._cassandra: CassandraConnection | None = None
 
     def prepare(self, context: TopologyContext) -> None:
         self.address.check(context)
         self.context = context
         self._said: set[str] = set()
-        self._deal_with_earlier_rows(context, self.table, bool(self.delete_if), self._has_rows, self._clear)
+        self._start_table(context)
 
     def writes_columns(self) -> bool:
         return True
 
     def write(self, tups: Sequence[Tuple], batch: Batch) -> None:
+        deletions = self._deletions
+        fields = dict.fromkeys([name for own in dict.fromkeys([tup.fields for tup in tups]) for name in own])
+        truncates, tups = deletions.after_truncation(tups)
         with self._connected() as cassandra:
-            fields = dict.fromkeys([name for own in dict.fromkeys([tup.fields for tup in tups]) for name in own])
-            rows = Rows(cassandra, self.key, [name for name in fields if name not in self.delete_if])
+            rows = Rows(cassandra, self.key, [name for name in fields if name not in deletions.delete_if])
             warn_of_decimal_keys(cassandra.table, self.context, self._said)
-            changes = rows.changes_by_key(tups, self.delete_if)
-            on_loss = partial(report_lost_rows, self.context, "Cassandra", self.table)
-            if (stamp := timestamp_of(batch, cassandra, on_loss)) is not None:
-                rows.write(changes, stamp)
+            changes = rows.changes_by_key(tups, deletions)
+            stamp = timestamp_of(batch, cassandra, partial(self._report_lost_rows, self.context))
+            if stamp is None:
+                return
+            if truncates:
+                rows.delete_all(stamp)
+            rows.write(changes, stamp)
 
     def cleanup(self) -> None:
         if self._cassandra is not None:
             self._cassandra.close()
             self._cassandra = None
 
-    def _has_rows(self) -> bool:
+    @property
+    def _table_name(self) -> str:
+        return self.table
+
+    def _table_has_rows(self) -> bool:
         with self._connected() as cassandra:
             return bool(cassandra.run(f"SELECT * FROM {cassandra.name} LIMIT 1"))
 
-    def _clear(self) -> None:
+    def _empty_table(self) -> None:
         with self._connected() as cassandra:
             cassandra.run(f"TRUNCATE {cassandra.name}")
 
@@ -175,12 +181,11 @@ class Rows:
         self.delete = cassandra.prepare(f"DELETE FROM {cassandra.name} USING TIMESTAMP ? WHERE {where}")
         self.columns = columns_of(self.insert, cassandra.table)
 
-    def changes_by_key(self, tups: Sequence[Tuple], delete_if: Mapping[str, object]) -> list[list[Change]]:
+    def changes_by_key(self, tups: Sequence[Tuple], deletions: Deletions) -> list[list[Change]]:
         """Raises FailTuple for values that do not fit."""
         by_key, refused, columns = dict[object, list[Change]](), dict[Tuple, str](), self.columns
-        for tup in tups:
+        for tup, deletes in zip(tups, deletions.deleted(tups), strict=True):
             try:
-                deletes = bool(delete_if) and all(tup[name] == value for name, value in delete_if.items())
                 values = {name: columns[name].stored(tup[name]) for name in self.key}
                 key = tuple(values.values())
                 for name, value in () if deletes else zip(tup.fields, tup.values, strict=True):
@@ -207,6 +212,18 @@ class Rows:
             changes = [rest for own in failed.values() if (rest := [one for one in own if one.tup not in refused])]
         if refused:
             raise FailTuple("Cassandra refuses it", tups=refused)
+
+    def delete_all(self, stamp: int) -> None:
+        """Delete each partition as of `stamp`. TRUNCATE has no timestamp, so a late repeat would delete newer rows."""
+        cassandra = self.cassandra
+        names = [quoted(column.name) for column in cassandra.table.partition_key]
+        where = " AND ".join([f"{name} = ?" for name in names])
+        delete = cassandra.prepare(f"DELETE FROM {cassandra.name} USING TIMESTAMP ? WHERE {where}")
+        with cassandra.failing():
+            partitions = cassandra.session.execute(f"SELECT DISTINCT {', '.join(names)} FROM {cassandra.name}")
+            for result in cassandra.results((delete, [stamp, *key]) for key in partitions):
+                if isinstance(result, Exception):
+                    raise result
 
     def _at_fault(self, changes: list[Change], error: Exception) -> list[Change]:
         if is_about_key(error):

@@ -6,8 +6,12 @@ from datetime import time, timedelta
 from typing import Any
 
 from rainband import TopologyContext, UsageError
+from rainband.connections.cassandra import quoted
+from rainband.formats.exactness import single_of
 from rainband.sinks import fits
 from rainband.sinks.fits import Column, Fit
+
+INDEXED_ITEM_MAX = single_of(1e17)
 
 
 def _ascii(value: Any) -> Any:
@@ -63,12 +67,36 @@ def _fit_of(kind: Any) -> Fit:
     return SIMPLE[kind.typename]
 
 
+def _similarity_of(column: str, table: Any) -> str:
+    """How the index on a column of vectors compares them, or "" if the column has no index."""
+    for index in table.indexes.values():
+        if index.index_options.get("target") in (column, quoted(column)):
+            return str(index.index_options.get("similarity_function", "cosine")).lower()
+    return ""
+
+
+def _indexable(vectors: Fit, similarity: str) -> Fit:
+    """For a vector that its index cannot take, Cassandra gives the same error as for an outage."""
+
+    def convert(value: Any) -> Any:
+        vector = vectors.convert(value)
+        if not all(abs(item) <= INDEXED_ITEM_MAX for item in vector):
+            raise ValueError("its index takes no NaN, and no number beyond 1e17")
+        if similarity == "cosine" and not any(vector):
+            raise ValueError("its index compares by cosine, which a vector of zeros does not have")
+        return vector
+
+    return Fit(convert)
+
+
 def columns_of(statement: Any, table: Any) -> dict[str, Column]:
     """The columns of `table` for which a prepared statement takes values. Those of the key take no None."""
     key, columns = [column.name for column in table.primary_key], {}
     for marker in statement.column_metadata:
         if marker.name in table.columns:
             fit = _fit_of(marker.type)
+            if hasattr(marker.type, "vector_size") and (similarity := _similarity_of(marker.name, table)):
+                fit = _indexable(fit, similarity)
             fit = fit if marker.name in key else fit.or_none()
             columns[marker.name] = Column(marker.name, table.columns[marker.name].cql_type, fit)
     return columns

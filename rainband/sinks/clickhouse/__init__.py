@@ -9,16 +9,15 @@ from functools import partial
 from operator import attrgetter
 from uuid import uuid4
 
-from rainband import Batch, FailTuple, RainbandError, Sink, TopologyContext, Tuple
+from rainband import Batch, FailTuple, RainbandError, TopologyContext, Tuple
 from rainband.connections.addresses import Address, checked_names
 from rainband.connections.clickhouse import CLICKHOUSE, ClickHouseConnection, ServerError
 from rainband.formats.plain import Columns
 from rainband.sinks.clickhouse.repeats import Turn, Window, begin
 from rainband.sinks.clickhouse.table import COPY, Table
-from rainband.sinks.earlier_rows import EarlierRows
-from rainband.sinks.keys import check_deletions, field_names
-from rainband.sinks.lost_rows import report_lost_rows
+from rainband.sinks.keys import field_names
 from rainband.sinks.refusals import encode_batch, find_refused
+from rainband.sinks.table_sink import TableSink
 
 # What constraints and the expressions of columns say about a value.
 ABOUT_ROW = re.compile(
@@ -27,19 +26,20 @@ ABOUT_ROW = re.compile(
 )
 
 
-class ClickHouseSink(Sink, EarlierRows):
+class ClickHouseSink(TableSink):
     """Inserts each tuple into `table`, with each field in the column of the same name.
 
     Each row is written exactly once if the table has a deduplication window. Otherwise the sink says so. With `key`,
     the table must be a ReplacingMergeTree, and a tuple replaces the row with the same key. It deletes that row instead
-    if its fields have the values in `delete_if`, such as `{"op": "delete"}`.
+    if its fields have the values in `delete_if`, such as `{"op": "delete"}`, and all rows if they have those in
+    `truncate_if`.
 
     `url` is like `clickhouse://user:password@host/database`, and `secret` names a secret with that URL.
     `clickhouses://` uses TLS, with the files in `tls`. With `owns_table=True`, a new topology first empties the table.
     Otherwise a sink with `delete_if` reports that the table has rows already, unless `owns_table=False`.
     """
 
-    blocking = True
+    _store = "ClickHouse"
     delivery_guarantee = "each row is written exactly once, unless the sink reports that its table cannot do that"
 
     def __init__(
@@ -52,14 +52,11 @@ class ClickHouseSink(Sink, EarlierRows):
         delete_if: Mapping[str, object] | None = None,
         tls: Mapping[str, str] | None = None,
         owns_table: bool | None = None,
+        truncate_if: Mapping[str, object] | None = None,
     ) -> None:
-        self._set_owns_table(owns_table)
         (self.table,) = checked_names("ClickHouseSink", "table", [table])
         self.address = Address("ClickHouseSink", CLICKHOUSE, url, secret, tls)
-        self.key = field_names(key)
-        check_deletions("ClickHouseSink", self.key, delete_if)
-        self.delete_if = dict(delete_if or {})
-        self.required_input_fields = tuple(self.delete_if)
+        self._set_table_options("ClickHouseSink", field_names(key), delete_if, truncate_if, owns_table)
         self._clickhouse: ClickHouseConnection | None = None
         self._said: set[str] = set()
         self._refused = ""  # the last batch of which the server has stored nothing, because it refused a row
@@ -67,23 +64,26 @@ class ClickHouseSink(Sink, EarlierRows):
     def prepare(self, context: TopologyContext) -> None:
         self.address.check(context)
         self.context = context
-        self._deal_with_earlier_rows(context, self.table, bool(self.delete_if), self._has_rows, self._clear)
+        self._start_table(context)
 
     def write(self, tups: Sequence[Tuple], batch: Batch) -> None:
         field_lists = list(dict.fromkeys(map(attrgetter("fields"), tups)))
+        truncates, tups = self._deletions.after_truncation(tups)
         with self._connected() as clickhouse:
             # The table is read for each batch, because the server would convert values for a changed column.
-            table = Table(clickhouse, self.key, self.delete_if, field_lists)
+            table = Table(clickhouse, self.key, self._deletions, field_lists)
             inserts = encode_batch(tups, table.inserts)
             window = Window(clickhouse, table.about, is_versioned=bool(table.version))
             for flaw in set(window.flaws) - self._said:
                 self._said.add(flaw)
                 self.context.report_notice(f"After a failure, rows may be written twice to '{self.table}': {flaw}")
-            on_loss = partial(report_lost_rows, self.context, "ClickHouse", self.table)
+            on_loss = partial(self._report_lost_rows, self.context)
             if (turn := begin(batch, window, table.settings, on_loss)) is None:
                 return
             if len(inserts) > 1:  # a batch must not come again without a row that was stored
                 self._refuse_bad_rows(table, tups, batch)
+            if truncates:
+                table.delete_all(turn.stamp)
             try:
                 for number, columns in enumerate(inserts):
                     self._insert(table, columns, f"{batch}/{number}", turn, window)
@@ -130,11 +130,15 @@ class ClickHouseSink(Sink, EarlierRows):
             self._clickhouse.close()
             self._clickhouse = None
 
-    def _has_rows(self) -> bool:
+    @property
+    def _table_name(self) -> str:
+        return self.table
+
+    def _table_has_rows(self) -> bool:
         with self._connected() as clickhouse:
             return bool(clickhouse.rows(f"SELECT 1 FROM {clickhouse.place} LIMIT 1"))
 
-    def _clear(self) -> None:
+    def _empty_table(self) -> None:
         with self._connected() as clickhouse:
             clickhouse.run(f"TRUNCATE TABLE {clickhouse.place}")
 

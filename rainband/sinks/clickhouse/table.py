@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 from uuid import uuid4
@@ -15,6 +15,7 @@ from rainband.connections.clickhouse import ClickHouseConnection, ServerError, q
 from rainband.formats.plain import Columns, columns_of, runs_of
 from rainband.sinks.clickhouse.values import column_of
 from rainband.sinks.fits import Column
+from rainband.sinks.table_sink import Deletions
 
 # They override the user's profile, so that an insert is one block, which is stored when the server answers.
 SETTINGS = {
@@ -41,12 +42,12 @@ class Table:
         self,
         clickhouse: ClickHouseConnection,
         key: Sequence[str],
-        delete_if: Mapping[str, object],
+        deletions: Deletions,
         field_lists: list[tuple[str, ...]],
     ) -> None:
         self.clickhouse = clickhouse
         self.key = key
-        self.delete_if = delete_if
+        self.delete_if = delete_if = deletions.delete_if
         self.settings: dict[str, object] = {
             name: value for name, value in SETTINGS.items() if name in clickhouse.client.server_settings
         }
@@ -62,6 +63,9 @@ class Table:
         self.decisive = set(key)  # the columns that say which row a deletion replaces
         if key:
             self._check_replacing()
+        if deletions.truncate_if and not self.version:
+            problem = f"truncate_if needs a version column that the sink fills, and {clickhouse.place} has none"
+            raise UsageError(problem, "Make it a UInt64 without a default, and emit no field of its name")
 
     def _check_replacing(self) -> None:
         place, described = self.clickhouse.place, self.described
@@ -125,6 +129,17 @@ class Table:
                 )  # fmt: skip
         finally:
             values.clear()  # the client leaves this list in a reference cycle
+
+    def delete_all(self, stamp: int) -> None:
+        """Mark the rows of all batches before `stamp` as deleted. A late repeat of TRUNCATE would delete newer ones."""
+        place, version, deleted = self.clickhouse.place, quoted(self.version), quoted(self.deleted)
+        stored = [name for name, own in self.described.items() if own["default_kind"] in ("", "DEFAULT")]
+        kept = ", ".join([quoted(name) for name in stored if name not in (self.version, self.deleted)])
+        older = f"SELECT {kept}, {stamp - 1}, 1 FROM {place} FINAL WHERE {version} < {stamp}"
+        # Blocks of the default size, because the table may be larger than the server's memory.
+        settings = {name: value for name, value in self.settings.items() if "block_size" not in name}
+        statement = f"INSERT INTO {place} ({kept}, {version}, {deleted}) {older}"
+        self.clickhouse.run(statement, **settings, insert_deduplication_token=uuid4().hex)
 
     def insert_missing(self, columns: Columns, after_part: int, **settings: object) -> None:
         """Insert the rows of each partition of which one is not in the parts with a higher number."""

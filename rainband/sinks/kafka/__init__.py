@@ -10,12 +10,14 @@ from operator import itemgetter
 from typing import Any
 
 from rainband import Batch, Sink, TopologyContext, Tuple, UsageError
+from rainband.connections.addresses import settings_in
 from rainband.extras import missing_extra
 from rainband.formats import Format, MessageEncoder, text_of
 from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
 from rainband.formats.plain import types_of
 from rainband.sinks.keys import field_names, key_json, key_text
 from rainband.sinks.refusals import encode_batch
+from rainband.sinks.table_sink import Deletions, check_delete_if
 
 # Java's producers spread messages without a key, and librdkafka's own "murmur2" does not.
 PARTITIONERS = {"murmur2": "murmur2_random"}
@@ -75,9 +77,7 @@ class KafkaSink(Sink):
         else:
             self.__header_fields = self.required_input_fields = field_names(headers)
         self.__format = checked_format("KafkaSink", format, MESSAGE_FORMATS)
-        if delete_if and not (self.key and hasattr(delete_if, "keys") and delete_if.keys().isdisjoint(self.key)):
-            problem = "KafkaSink: delete_if needs a key, and values of fields that are not part of it"
-            raise UsageError(problem, 'Write key=["id"], delete_if={"op": "delete"}')
+        check_delete_if("KafkaSink", self.key, delete_if)
         if delete_if:
             self.__delete_if = dict(delete_if)
             self.required_input_fields = (*self.required_input_fields, *delete_if)
@@ -94,13 +94,12 @@ class KafkaSink(Sink):
             raise missing_extra("KafkaSink", "confluent-kafka", "kafka")
         from rainband.sinks.kafka.transactions import TopicWriter
 
-        hidden = context.secret(self.secret) if self.secret else ""
         client = {
             "bootstrap.servers": self.servers,
             "reconnect.backoff.max.ms": 1000,
             "log_level": 0,  # errors that matter are raised
             **self.settings,
-            **dict([line.strip().split("=", 1) for line in hidden.splitlines() if "=" in line]),
+            **settings_in(context, self.secret),
         }
         self.__writer = TopicWriter(self.topic, client, self.__prefix)
 
@@ -127,7 +126,7 @@ class KafkaSink(Sink):
     def __values(self, tups: Sequence[Tuple]) -> list[Any]:
         if not (marks := self.__delete_if):
             return self.__encoder.encode(tups)
-        deletes = [all(tup[name] == value for name, value in marks.items()) for tup in tups]
+        deletes = Deletions(marks, {}).deleted(tups)
         values = iter(self.__encoder.encode([tup for tup, gone in zip(tups, deletes, strict=True) if not gone], marks))
         return [None if gone else next(values) for gone in deletes]
 

@@ -5,8 +5,7 @@ With a key, staged rows also have the column DELETED, and for each field with UN
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from operator import itemgetter
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 from urllib.parse import quote
 
@@ -21,29 +20,19 @@ from rainband.sinks.arrow_tables import values_by_field
 from rainband.sinks.files import NAME_BYTES_MAX
 from rainband.sinks.lake.table import Change, LakeTable
 from rainband.sinks.refusals import encode_batch
+from rainband.sinks.table_sink import Deletions
 
 DELETED = "rainband.deleted"
 UNSET_IN = "rainband.unset."
 AT = "at"
 
 
-def marked(tups: Sequence[Tuple], values: Mapping[str, object]) -> list[bool]:
-    """For each tuple, whether its fields have these values."""
-    if not values:
-        return [False] * len(tups)
-    mark_of = itemgetter(*values)
-    mark = mark_of(values)
-    return [mark_of(tup) == mark for tup in tups]
-
-
-def columns_to_stage(tups: Sequence[Tuple], key: Sequence[str], delete_if: Mapping[str, object]) -> Columns:
+def columns_to_stage(tups: Sequence[Tuple], key: Sequence[str], deletions: Deletions) -> Columns:
     """With a key, a field that a row lacks keeps its value."""
-    return values_by_field(tups, delete_if, UNSET if key else None)
+    return values_by_field(tups, deletions.delete_if, UNSET if key else None)
 
 
-def staged_rows(
-    tups: Sequence[Tuple], whole: Columns, table: LakeTable, key: Sequence[str], delete_if: Mapping[str, object]
-) -> Any:
+def staged_rows(tups: Sequence[Tuple], whole: Columns, table: LakeTable, key: Sequence[str], rule: Deletions) -> Any:
     """Raises FailTuple with all rows that the table would change or refuse, because a commit cannot refuse any.
 
     `whole` has the `columns_to_stage` of all tuples.
@@ -54,9 +43,9 @@ def staged_rows(
             raise UsageError(f"the key '{name}' is not a simple column of the table '{table.name}'", "Correct the key")
 
     def encode(some: Sequence[Tuple]) -> Any:
-        columns = whole if some is tups else columns_to_stage(some, key, delete_if)
-        deleted = marked(some, delete_if)
-        deletions = sum(deleted) if delete_if else 0
+        columns = whole if some is tups else columns_to_stage(some, key, rule)
+        deleted = rule.deleted(some)
+        deletions = sum(deleted) if rule.delete_if else 0
         arrays = {DELETED: arrow.array(deleted, arrow.bool_())} if key else {}
         for name in columns.keys() - schema.names:  # it gets a column with its first value that has a type
             if types_of(columns[name]) - {UnsetType}:

@@ -10,13 +10,13 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from rainband import Batch, FailTuple, RainbandError, Sink, TopologyContext, Tuple, UsageError
+from rainband import Batch, FailTuple, TopologyContext, Tuple, UsageError
 from rainband.connections.addresses import settings_in
 from rainband.durations import Seconds, in_seconds
 from rainband.extras import missing_extra
 from rainband.formats.fields import Fields
-from rainband.sinks.earlier_rows import EarlierRows
-from rainband.sinks.keys import check_deletions, check_single_task, field_names
+from rainband.sinks.keys import field_names
+from rainband.sinks.table_sink import TableSink
 
 if TYPE_CHECKING:
     from rainband.sinks.lake.table import LakeTable
@@ -42,10 +42,10 @@ class Partition(NamedTuple):
         return Partition(column.strip(), transform, width)
 
 
-class LakeSink(Sink, EarlierRows):
+class LakeSink(TableSink):
     """Stages each batch beside a table, and commits them together. A subclass opens the table."""
 
-    blocking = True
+    _option_attributes = "_delete_if", "_truncate_if"
     _library: tuple[str, str]  # and its extra
     _writer: LakeWriter | None = None
 
@@ -68,19 +68,16 @@ class LakeSink(Sink, EarlierRows):
                 raise UsageError(f"{who}: {name} is {limit!r:.80}", "Write a number above 0")
         if not isinstance(settings, Mapping | None):
             raise UsageError(f"{who}: settings is not a dict", 'Write settings={"name": "value"}')
-        self.key = field_names(key)
-        check_deletions(who, self.key, delete_if, truncate_if)
-        self._set_owns_table(owns_table)
+        self._set_table_options(who, field_names(key), delete_if, truncate_if, owns_table)
         self._settings = {name: _as_setting(value) for name, value in (settings or {}).items()}
         self._secret = secret
         self._partitions = [Partition.parse(text) for text in field_names(partition_by)]
         if len({each.column for each in self._partitions}) < len(self._partitions):  # no commit would succeed
             raise UsageError(f"{who}: partition_by has a field twice", "Keep only its finest level, such as day(at)")
         self._of = Fields(of=of).model
-        self._delete_if, self._truncate_if = dict(delete_if or {}), dict(truncate_if or {})
         self._commit_bytes = commit_bytes
         self.publish_staged_s = commit_s
-        self.required_input_fields = (*self._delete_if, *[each.column for each in self._partitions])
+        self.required_input_fields = (*self.required_input_fields, *[each.column for each in self._partitions])
 
     def _open(self, settings: dict[str, str]) -> LakeTable:
         raise NotImplementedError
@@ -90,28 +87,21 @@ class LakeSink(Sink, EarlierRows):
         for package in self._library[0], "pyarrow":
             if find_spec(package) is None:
                 raise missing_extra(who, package, self._library[1])
-        if self._truncate_if:
-            check_single_task(who, context)
         self._context = context
         self._has_reported_loss = False
+        self._start_table(context)
 
-        def has_rows() -> bool:
-            with self._writing() as writer:
-                return writer.has_rows()
+    def _table_has_rows(self) -> bool:
+        with self._writing() as writer:
+            return writer.has_rows()
 
-        def clear() -> None:
-            with self._writing() as writer:
-                writer.delete_all()
-
-        self._deal_with_earlier_rows(context, self._name, bool(self._delete_if), has_rows, clear)
-
-    @property
-    def _name(self) -> str:
-        raise NotImplementedError
+    def _empty_table(self) -> None:
+        with self._writing() as writer:
+            writer.delete_all()
 
     def needs_replaced_rows(self) -> bool:
         """A subclass with its own `write` may. A truncate needs the order of rows of different keys."""
-        return not self.writes_columns() or bool(self._truncate_if)
+        return not self.writes_columns() or bool(self._deletions.truncate_if)
 
     def writes_columns(self) -> bool:
         return type(self).write is LakeSink.write
@@ -138,7 +128,7 @@ class LakeSink(Sink, EarlierRows):
         try:
             if self._writer is None:
                 columns = tuple([each.column for each in self._partitions])
-                rules = Rules((*self.key,), columns, self._of, self._delete_if, self._truncate_if, self._commit_bytes)
+                rules = Rules((*self.key,), columns, self._of, self._deletions, self._commit_bytes)
                 self._writer = LakeWriter(table, rules, self._report_loss)
             yield self._writer
         except FailTuple:
@@ -149,12 +139,11 @@ class LakeSink(Sink, EarlierRows):
             raise
 
     def _report_loss(self) -> None:
-        """It keeps writing, because the rows that are gone cannot come back by waiting."""
         if not self._has_reported_loss:
             self._has_reported_loss = True
-            problem = f"the table '{self._name}' lacks rows that this sink has written: it was replaced or rolled back"
-            self._context.report_error(RainbandError(problem, REFILL))
-            self._context.report_degraded(problem)
+            cause = "it was replaced or rolled back"
+            problem = f"the table '{self._table_name}' lacks rows that this sink has written: {cause}"
+            self._report_lost_rows(self._context, problem, REFILL)
 
 
 def _anchored(place: str | Path) -> str:
@@ -212,7 +201,7 @@ class IcebergSink(LakeSink):
             self._settings["warehouse"] = _anchored(warehouse) if url.startswith("sqlite:") else str(warehouse)
 
     @property
-    def _name(self) -> str:
+    def _table_name(self) -> str:
         return self.table
 
     def _open(self, settings: dict[str, str]) -> LakeTable:
@@ -256,7 +245,7 @@ class DeltaSink(LakeSink):
         self.path = _anchored(path)
 
     @property
-    def _name(self) -> str:
+    def _table_name(self) -> str:
         return self.path
 
     def _open(self, settings: dict[str, str]) -> LakeTable:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
@@ -12,9 +12,10 @@ import pyarrow as arrow
 from rainband import Batch, FailTuple, RainbandError, Tuple, UsageError
 from rainband.sinks.arrow_tables import arrow_schema
 from rainband.sinks.folders import Folder
-from rainband.sinks.lake.rows import change_of, columns_to_stage, marked, staged_rows
+from rainband.sinks.lake.rows import change_of, columns_to_stage, staged_rows
 from rainband.sinks.lake.table import Change, Conflict, LakeTable, storable
 from rainband.sinks.staging import STAGED, staged_in
+from rainband.sinks.table_sink import Deletions
 
 HEAD = b"rainband"
 CONFLICTS_MAX = 50  # in a row. Each means that another writer has got ahead
@@ -26,8 +27,7 @@ class Rules(NamedTuple):
     key: tuple[str, ...]
     partition_by: tuple[str, ...]
     of: type | None
-    delete_if: Mapping[str, object]
-    truncate_if: Mapping[str, object]
+    deletions: Deletions
     commit_bytes: int
 
 
@@ -54,9 +54,7 @@ class LakeWriter:
 
     def write(self, tups: Sequence[Tuple], batch: Batch) -> None:
         rules = self.rules
-        truncations = marked(tups, rules.truncate_if) if rules.truncate_if else []
-        if truncates := any(truncations):
-            tups = tups[len(tups) - truncations[::-1].index(True) :]
+        truncates, tups = rules.deletions.after_truncation(tups)
         if self.folder is None or (rules.key and batch.writer not in self.last):
             self.publish(of_all=True)
         previous = "" if batch.previous == self.skipped else str(batch.previous)
@@ -68,15 +66,15 @@ class LakeWriter:
         if self.folder is None:
             self._create(self._first_schema(tups))
             self.folder = self.table.folder()
-        columns = columns_to_stage(tups, rules.key, rules.delete_if)
+        columns = columns_to_stage(tups, rules.key, rules.deletions)
         self._add_columns(tups, columns.keys())
         try:
-            rows = staged_rows(tups, columns, self.table, rules.key, rules.delete_if)
+            rows = staged_rows(tups, columns, self.table, rules.key, rules.deletions)
         except FailTuple:
             schema = self.table.schema()
             if not self.table.load() or self.table.schema() == schema:  # or else a user has just widened a column
                 raise
-            rows = staged_rows(tups, columns, self.table, rules.key, rules.delete_if)
+            rows = staged_rows(tups, columns, self.table, rules.key, rules.deletions)
         rows = rows.replace_schema_metadata({HEAD: msgspec.json.encode(Head(previous, [*rules.key], truncates))})
         with self.folder.writing(_file_of(batch)) as file, arrow.ipc.new_stream(file, rows.schema) as stream:
             stream.write_table(rows)
@@ -174,7 +172,7 @@ class LakeWriter:
         return types
 
     def _first_schema(self, tups: Sequence[Tuple]) -> Any:
-        types = self._chosen(tups, self.rules.delete_if)
+        types = self._chosen(tups, self.rules.deletions.delete_if)
         if untyped := [name for name in self.rules.key if types.get(name) is None]:
             raise FailTuple(f"the key '{untyped[0]}' is None", tups=tups)
         needed = types if all(kind is None for kind in types.values()) else self.rules.partition_by
@@ -190,7 +188,7 @@ class LakeWriter:
                 raise
 
     def _add_columns(self, tups: Sequence[Tuple], fields: Collection[str]) -> None:
-        known = {*self.table.schema().names, *self.rules.delete_if}
+        known = {*self.table.schema().names, *self.rules.deletions.delete_if}
         if known.issuperset(fields):
             return
         if not self.table.is_own():

@@ -12,18 +12,19 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
-from rainband import Batch, FailTuple, Sink, TopologyContext, Tuple, UsageError
+from rainband import Batch, FailTuple, TopologyContext, Tuple, UsageError
 from rainband.formats.fields import Fields
-from rainband.sinks.earlier_rows import EarlierRows
 from rainband.sinks.folders import warn_if_deleted_with_topology
-from rainband.sinks.keys import check_deletions, check_single_task, field_names
-from rainband.sinks.lost_rows import report_lost_rows
+from rainband.sinks.keys import field_names
+from rainband.sinks.table_sink import TableSink
 
 if TYPE_CHECKING:
     from rainband.sinks.sql.writer import TableWriter
 
+RECREATED = "The sink has created it. If those rows are needed, restore it, or fill it again with a new topology"
 
-class SqlSink(Sink, EarlierRows):
+
+class SqlSink(TableSink):
     """Inserts each tuple once into `table`, with each field in the column of the same name.
 
     With `key`, a tuple updates the row with the same key. It deletes that row instead if its fields have the values in
@@ -47,13 +48,12 @@ class SqlSink(Sink, EarlierRows):
     >>> database.close()
     """
 
-    blocking = True
+    _store = "the database"
+    _option_attributes = "_SqlSink__delete_if", "_SqlSink__truncate_if"
 
     # Private, so that they cannot collide with attributes of subclasses. Stored pickles may lack them.
     __schema: str | None = None
     __of: type | None = None
-    __delete_if: Mapping[str, object] = {}
-    __truncate_if: Mapping[str, object] = {}
     __writer: TableWriter | None = None
     __context: TopologyContext | None = None
     __vectors: Mapping[str, int] = {}
@@ -76,27 +76,20 @@ class SqlSink(Sink, EarlierRows):
             if not hasattr(vectors, "keys") or not all(type(size) is int and size > 0 for size in vectors.values()):
                 raise UsageError(f"SqlSink: vectors is {vectors!r:.80}", 'Write vectors={"embedding": 1536}')
             self.__vectors = dict(vectors)
-        self._set_owns_table(owns_table)
         if bool(url) == bool(secret):
             raise UsageError("SqlSink needs either url= or secret=", 'Write url="sqlite:////data/shop.db"')
         self.table = table
         self.url = url
         self.secret = secret
-        self.key = field_names(key)
-        check_deletions("SqlSink", self.key, delete_if, truncate_if)
-        self.__truncate_if = dict(truncate_if or {})
+        self._set_table_options("SqlSink", field_names(key), delete_if, truncate_if, owns_table)
         self.__schema = schema or None
         self.__of = Fields(of=of).model
-        self.__delete_if = dict(delete_if or {})
-        self.required_input_fields = tuple(self.__delete_if)
 
     def prepare(self, context: TopologyContext) -> None:
         import sqlalchemy
 
         from rainband.connections.databases import engine_of
 
-        if self.__truncate_if:
-            check_single_task("SqlSink", context)
         self.sql: Any = sqlalchemy
         self.engine = engine_of("SqlSink", self.url or context.secret(self.secret))
         if self.__vectors and self.engine.dialect.name != "postgresql":
@@ -104,26 +97,35 @@ class SqlSink(Sink, EarlierRows):
         if self.engine.dialect.name == "sqlite" and (file := self.engine.url.database) and ":" not in file:
             warn_if_deleted_with_topology(file, context)
         self.__context = context
-        has_rows, clear = lambda: self._new_writer().has_rows(), lambda: self._new_writer().delete_all()
-        self._deal_with_earlier_rows(context, self.table, bool(self.__delete_if), has_rows, clear)
+        self._start_table(context)
+
+    @property
+    def _table_name(self) -> str:
+        return self.table
+
+    def _table_has_rows(self) -> bool:
+        return self._new_writer().has_rows()
+
+    def _empty_table(self) -> None:
+        self._new_writer().delete_all()
 
     def _new_writer(self) -> TableWriter:
         from rainband.sinks.sql.writer import TableWriter, find_table
 
         table = find_table(self.engine, self.table, self.__schema, self.key)
         table.vectors = self.__vectors
-        return TableWriter(self.engine, table, Fields(of=self.__of).types, self.__delete_if, self.__truncate_if)
+        return TableWriter(self.engine, table, Fields(of=self.__of).types, *self._deletions)
 
     def needs_replaced_rows(self) -> bool:
         """A subclass may, such as one with its own `write`. A truncate needs the order of rows of different keys."""
-        return type(self) is not SqlSink or bool(self.__truncate_if)
+        return type(self) is not SqlSink or bool(self._deletions.truncate_if)
 
     def writes_columns(self) -> bool:
         """A subclass with its own `write` may do something else."""
         return type(self).write is SqlSink.write
 
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
-        with self._writing(batch) as writer:
+        with self._writing(batch, needs_table=True) as writer:
             writer.write(tups, Batch(batch))
 
     def read_back(self, fields: Sequence[str], rows_max: int) -> Sequence[Mapping[str, Any]] | None:
@@ -135,10 +137,11 @@ class SqlSink(Sink, EarlierRows):
         return last_rows(self.engine, find_table(self.engine, self.table, self.__schema, self.key), fields, rows_max)
 
     @contextmanager
-    def _writing(self, batch: str) -> Iterator[TableWriter]:
+    def _writing(self, batch: str, *, needs_table: bool = False) -> Iterator[TableWriter]:
+        """With `needs_table`, each earlier batch has been written to this very table, so it should exist."""
         try:
             self.__writer = self.__writer or self._new_writer()
-            self.__check_previous(self.__writer, Batch(getattr(batch, "previous", "")))
+            self.__check_previous(self.__writer, Batch(getattr(batch, "previous", "")), needs_table)
             yield self.__writer
         except FailTuple:
             raise
@@ -148,10 +151,15 @@ class SqlSink(Sink, EarlierRows):
                 error.statement = error.code = None  # thousands of rows and a link would hide the reason
             raise
 
-    def __check_previous(self, writer: TableWriter, previous: Batch) -> None:
+    def __check_previous(self, writer: TableWriter, previous: Batch, needs_table: bool) -> None:
         context = self.__context
-        if previous and context and self.writes_columns() and not writer.has_written(previous):
-            report_lost_rows(context, "the database", self.table)
+        if not (previous and context and self.writes_columns()):
+            return
+        if not writer.has_written(previous):
+            self._report_lost_rows(context)
+        elif needs_table and not writer.exists():
+            problem = f"the table '{self.table}' did not exist, so it lacks the rows that this sink wrote earlier"
+            self._report_lost_rows(context, problem, RECREATED)
 
     def cleanup(self) -> None:
         self.engine.dispose()

@@ -12,6 +12,7 @@ from msgspec import UNSET, UnsetType
 from rainband import Tuple
 from rainband.formats.plain import Columns, runs_of, types_of
 from rainband.sinks.keys import key_json
+from rainband.sinks.table_sink import Deletions
 
 Row = tuple[Any, ...]
 
@@ -31,12 +32,9 @@ def changes_of(
 ) -> list[Change]:
     """The changes in the order in which to make them."""
     changes: list[Change] = []
-    if truncate_if:
-        mark_of = itemgetter(*truncate_if)
-        marks, mark = list(map(mark_of, reversed(tups))), mark_of(truncate_if)
-        if mark in marks:
-            changes.append(Change(key, [], key, deletes=True))
-            tups = tups[len(tups) - marks.index(mark) :]
+    truncates, tups = Deletions(delete_if, truncate_if).after_truncation(tups)
+    if truncates:
+        changes.append(Change(key, [], key, deletes=True))
     for run in runs_of(tups):
         fields, rows = run[0].fields, [tup.values for tup in run]
         found = list(_changes(fields, rows, key, delete_if))

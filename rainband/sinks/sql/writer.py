@@ -118,6 +118,10 @@ class TableWriter:
         with self.engine.connect() as connection:
             return connection.execute(found).first() is not None
 
+    def exists(self) -> bool:
+        """The database is asked only while the columns are unknown, as after a failed write to a dropped table."""
+        return bool(self.table.columns) or sql.inspect(self.engine).has_table(self.table.name, self.table.schema)
+
     def has_rows(self) -> bool:
         """False also if the table does not exist."""
         with self.engine.connect() as connection:

@@ -252,16 +252,6 @@ def test_a_table_that_has_lost_rows_is_reported(lake, how, restarts):
     assert "replaced or rolled back" in task.context.metrics.degraded
 
 
-@pytest.mark.parametrize(("owns_table", "rows", "notices"), [(True, [], 0), (None, [1, 2], 1), (False, [1, 2], 0)])
-def test_rows_of_an_earlier_run(lake, owns_table, rows, notices):
-    earlier = Task(lake.sink())
-    earlier.commit("id", [[1]])
-    earlier.write("id", [[2]])
-    task = Task(lake.sink(owns_table=owns_table, **MIRROR), "shop-2-sink-1", is_first_start=True)
-    task.commit("id op", [[3, "insert"]])
-    assert (lake.rows(), len(task.reports)) == ([(n,) for n in [*rows, 3]], notices)
-
-
 def test_a_dropped_table_takes_the_rows_of_a_dead_task_with_it(tmp_path):
     lake = Iceberg(tmp_path)
     Task(lake.sink(key=["id"])).write("id n", [[1, 1], [2, 1]])

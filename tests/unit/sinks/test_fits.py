@@ -12,6 +12,7 @@ from rainband.connections.clickhouse import Place
 from rainband.sinks import CassandraSink, ClickHouseSink, fits
 from rainband.sinks.clickhouse.repeats import Window, begin
 from rainband.sinks.clickhouse.table import Table
+from rainband.sinks.table_sink import Deletions
 from rainband.sql import Query
 
 SECOND = datetime(1970, 1, 1, 0, 0, 1, tzinfo=UTC)
@@ -83,7 +84,7 @@ def test_a_replicated_table_forgets_tokens_by_time_and_by_number(age_s, parts, m
 
 
 def test_the_columns_of_a_replicated_engine_follow_its_path():
-    table = Table(replicated(), ["id"], {"op": "delete"}, [])
+    table = Table(replicated(), ["id"], Deletions({"op": "delete"}, {}), [])
     assert (table.version, table.deleted) == ("v 1", "gone")
 
 

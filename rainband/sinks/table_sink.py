@@ -1,0 +1,138 @@
+"""The rules shared by all sinks that keep a table: deletions, truncation, earlier rows and lost rows.
+
+Each store has its own way to commit a batch once. `tests/kit/table_sinks.py` checks the rest for all of them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from operator import itemgetter
+from typing import Any, ClassVar, NamedTuple
+
+from rainband import RainbandError, Sink, TopologyContext, Tuple, UsageError
+
+EARLIER_ROWS = (
+    "'{}' had rows before this topology began, perhaps from an earlier run. They stay, unless a new row has the same "
+    "key. To delete them, submit it as a new topology with the option owns_table set to true. If they belong there, "
+    "set it to false"
+)
+REFILL = "Start from a savepoint that is no newer than the backup, or fill the table anew with a new topology"
+
+
+class Deletions(NamedTuple):
+    """The values of fields by which a row deletes its key, and those by which it deletes all rows."""
+
+    delete_if: Mapping[str, object]
+    truncate_if: Mapping[str, object]
+
+    def deletes(self, row: Tuple | Mapping[str, object]) -> bool:
+        return _has_values(row, self.delete_if)
+
+    def truncates(self, row: Tuple | Mapping[str, object]) -> bool:
+        return _has_values(row, self.truncate_if)
+
+    def deleted(self, tups: Sequence[Tuple]) -> list[bool]:
+        """`deletes` for each tuple, which is faster for a whole batch."""
+        return _have_values(tups, self.delete_if)
+
+    def after_truncation(self, tups: Sequence[Tuple]) -> tuple[bool, Sequence[Tuple]]:
+        """Whether one of the tuples deletes all rows, and the tuples after the last one that does."""
+        if self.truncate_if:
+            newest_first = _have_values(tups, self.truncate_if)[::-1]
+            if any(newest_first):
+                return True, tups[len(tups) - newest_first.index(True) :]
+        return False, tups
+
+
+def _has_values(row: Tuple | Mapping[str, object], values: Mapping[str, object]) -> bool:
+    return bool(values) and all(row[name] == value for name, value in values.items())
+
+
+def _have_values(tups: Sequence[Tuple], values: Mapping[str, object]) -> list[bool]:
+    if not values:
+        return [False] * len(tups)
+    values_of = itemgetter(*values)
+    wanted = values_of(values)
+    return [values_of(tup) == wanted for tup in tups]
+
+
+def check_delete_if(who: str, key: Sequence[str], delete_if: Any) -> None:
+    """Raises UsageError unless these arguments of a sink fit together."""
+    if delete_if and not (key and hasattr(delete_if, "keys") and delete_if.keys().isdisjoint(key)):
+        problem = f"{who}: delete_if needs a key, and values of fields that are not part of it"
+        raise UsageError(problem, 'Write key=["id"], delete_if={"op": "delete"}')
+
+
+class TableSink(Sink):
+    """A sink whose rows can replace and delete earlier ones.
+
+    A subclass calls `_set_table_options` in `__init__` and `_start_table` in `prepare`. In `write` it applies
+    `_deletions`, and calls `_report_lost_rows` if the store lacks the batch before this one.
+    """
+
+    blocking = True
+
+    _store: ClassVar[str]
+    """The name of the store in messages."""
+    _option_attributes: ClassVar[tuple[str, str]] = "delete_if", "truncate_if"
+    """Where these two options are kept. Stored pickles have them under different names, or lack them."""
+    _deletes_by_key_fields: ClassVar[bool] = False
+    """Whether `delete_if` may name fields of the key."""
+    _owns_table: bool | None = None
+    _is_result = False
+    """Whether a streaming query writes the table, which should then equal its result."""
+
+    @property
+    def _table_name(self) -> str:
+        raise NotImplementedError
+
+    def _table_has_rows(self) -> bool:
+        raise NotImplementedError
+
+    def _empty_table(self) -> None:
+        raise NotImplementedError
+
+    @property
+    def _deletions(self) -> Deletions:
+        return Deletions(*[getattr(self, name, {}) for name in self._option_attributes])
+
+    def _set_table_options(
+        self, who: str, key: tuple[str, ...], delete_if: Any, truncate_if: Any, owns_table: bool | None
+    ) -> None:
+        """Raises UsageError unless they fit together."""
+        if not isinstance(owns_table, bool | None):
+            raise UsageError(f"owns_table is {owns_table!r:.80}", "Write true or false, without quotes")
+        if not self._deletes_by_key_fields:
+            check_delete_if(who, key, delete_if)
+        if truncate_if and not (hasattr(truncate_if, "keys") and truncate_if.keys() <= set(delete_if or ())):
+            problem = f"{who}: truncate_if needs values of the fields in delete_if"
+            raise UsageError(problem, 'Write delete_if={"op": "delete"}, truncate_if={"op": "truncate"}')
+        self.key = key
+        self._owns_table = owns_table
+        for name, values in zip(self._option_attributes, (delete_if, truncate_if), strict=True):
+            setattr(self, name, dict(values or {}))
+        self.required_input_fields = tuple(self._deletions.delete_if)
+
+    def _start_table(self, context: TopologyContext) -> None:
+        """Deal with the rows of an earlier run. No task writes before all are prepared."""
+        if self._deletions.truncate_if and len(context.tasks()) > 1:
+            problem = f"{type(self).__name__}: truncate_if would delete newer rows of its other tasks"
+            raise UsageError(problem, "Give it one task")
+        if not getattr(context, "is_first_start", False) or context.task_index:  # a test may bring its own context
+            return
+        is_mirror = bool(self._deletions.delete_if) or self._is_result
+        if self._owns_table:
+            self._empty_table()
+        elif self._owns_table is None and is_mirror:
+            # A sink need not read, so its start must not depend on that right, or on the server being up.
+            with suppress(Exception):
+                if self._table_has_rows():
+                    context.report_notice(EARLIER_ROWS.format(self._table_name))
+
+    def _report_lost_rows(self, context: TopologyContext, problem: str = "", fix: str = REFILL) -> None:
+        """The sink keeps writing afterwards, because the rows that are gone cannot come back by waiting."""
+        if not problem:
+            problem = f"{self._store} lacks rows that were written to '{self._table_name}': it was restored or replaced"
+        context.report_error(RainbandError(problem, fix))
+        context.report_degraded(problem)
