@@ -65,7 +65,7 @@ if TYPE_CHECKING:
     )
     from rainband.topology.context import TopologyContext
     from rainband.topology.event_times import EventTime
-    from rainband.topology.feed import Feed, SourceBatch
+    from rainband.topology.feed import Feed, SourceBatch, Wakeup
     from rainband.topology.graph import Topology
     from rainband.topology.mailbox import Mailbox
     from rainband.topology.state import ListState, MapState, State, declarations_of
@@ -121,7 +121,7 @@ _HOMES = {
     ),
     "rainband.topology.context": ("TopologyContext",),
     "rainband.topology.event_times": ("EventTime",),
-    "rainband.topology.feed": ("Feed", "SourceBatch"),
+    "rainband.topology.feed": ("Feed", "SourceBatch", "Wakeup"),
     "rainband.topology.graph": ("Topology",),
     "rainband.topology.mailbox": ("Mailbox",),
     "rainband.topology.state": ("ListState", "MapState", "State", "declarations_of"),
@@ -203,6 +203,7 @@ __all__ = [
     "UsageError",
     "ValueRefused",
     "VersionMismatch",
+    "Wakeup",
     "Weeks",
     "Window",
     "WindowedBolt",

@@ -78,6 +78,7 @@ HOT = (
     "rainband/worker/flow/task_setup.py",
     "rainband/worker/flow/emitters.py",
     "rainband/worker/flow/outputs.py",
+    "rainband/worker/tasks/source_sleep.py",
     "rainband/worker/tasks/spouts.py",
     "rainband/worker/tasks/unfinished.py",
     "rainband/worker/tasks/replay.py",

@@ -6,7 +6,6 @@ import contextlib
 import gc
 import math
 import sys
-import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,7 +19,7 @@ from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, describe_error, evictions, group_errors, late_rows, rows_lost
 from rainband.cli.from_storm import StormTarget, storm_options
 from rainband.cli.output import format_table, print_json, print_note, print_text
-from rainband.cli.progress import has_end, status_line, with_bar
+from rainband.cli.progress import has_end, status_line, wait_for_news, with_bar
 from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
 from rainband.cli.stopped_line import StoppedLine
 from rainband.cli.submit import (
@@ -42,7 +41,6 @@ if TYPE_CHECKING:
     from rainband.records.statistics import ComponentStatistics, Statistics
     from rainband.topology.graph import Topology
 
-POLL_S = 0.05
 REPORT_S = 2.0
 REDRAW_S = 0.25
 SAVE_S = 2.0  # less than the time that ExitDeadline grants
@@ -144,7 +142,8 @@ def local_command(
             if start:
                 note(start)
             with progress_report(topology, as_json) as (report, every_s):
-                broken, was_drained = watch(running, first_errors, processes, clock, until, report, every_s)
+                wait = wait_for_news(cluster, topology)
+                broken, was_drained = watch(running, first_errors, processes, clock, until, report, every_s, wait)
         except KeyboardInterrupt:
             interrupted, running = True, interrupted_topology(cluster, topology.name)
         if state is not None and not running.failure():
@@ -231,6 +230,7 @@ def watch(
     until: float,
     report: Callable[[Statistics], None],
     every_s: float,
+    wait: Callable[[float], None],
 ) -> tuple[str, bool]:
     """Report errors and progress until the topology is drained, a worker cannot start, or it is `until`.
 
@@ -248,7 +248,7 @@ def watch(
         if now >= reported + every_s:
             reported = now
             report(statistics)
-        threading.Event().wait(POLL_S)
+        wait(min(until, reported + every_s, stopped.due_at) - now)
     return "", True
 
 

@@ -1,23 +1,47 @@
-"""The progress bar of `rainband local`, for topologies whose sources end and know how much is left."""
+"""When `rainband local` looks at its topology, and its progress bar for sources that end and know how much is left."""
 
 from __future__ import annotations
 
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from rainband.local.cluster import LocalCluster
     from rainband.records.statistics import Statistics
     from rainband.topology.graph import Topology
 
 WIDTH = 30
+POLL_S = 0.05
+ENDLESS_POLL_S = 0.5  # workers without work report to Nimbus only half as often
 
 
 def has_end(topology: Topology) -> bool:
     """Whether all its spouts read sources that end."""
     spouts = [topology.components[name] for name, each in topology.plan.components.items() if each.kind == "spout"]
     return all(hasattr(spout, "source_to_read") and spout.source_to_read().ends for spout in spouts)
+
+
+def is_endless(topology: Topology) -> bool:
+    """Whether one of its spouts reads a source that never ends."""
+    spouts = [topology.components[name] for name, each in topology.plan.components.items() if each.kind == "spout"]
+    return any(hasattr(spout, "source_to_read") and not spout.source_to_read().ends for spout in spouts)
+
+
+def wait_for_news(cluster: LocalCluster, topology: Topology) -> Callable[[float], None]:
+    """A function that waits until the statistics are worth a look, but at most for the seconds that it is given."""
+    from rainband.local.watcher import NewsWatcher
+
+    if cluster.has_processes:
+        poll_s = ENDLESS_POLL_S if is_endless(topology) else POLL_S
+
+        def pause(seconds: float) -> None:
+            threading.Event().wait(min(seconds, poll_s))
+
+        return pause
+    return cluster.do(NewsWatcher).wait
 
 
 def with_bar(statistics: Statistics, text: str) -> str:

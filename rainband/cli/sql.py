@@ -19,8 +19,9 @@ from rainband.cli import options
 from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, late_rows, rows_lost
-from rainband.cli.local import gave_up, never_ran, watch
+from rainband.cli.local import REDRAW_S, gave_up, never_ran, watch
 from rainband.cli.output import escape_controls, one_line, print_json, print_note, print_text
+from rainband.cli.progress import wait_for_news
 from rainband.cli.sql_files import is_sql_file, load_query, query_in
 from rainband.cli.submit import topology_settings
 from rainband.clock import SystemClock
@@ -80,7 +81,8 @@ def sql_command(
             running, errors = cluster.submit(topology), FirstErrors(_note)
             until = clock.now() + (timeout_s or math.inf)
             try:
-                stopped, was_drained = watch(running, errors, False, clock, until, _stop_if_unread, every_s=0)
+                wait = wait_for_news(cluster, topology)
+                stopped, was_drained = watch(running, errors, False, clock, until, _stop_if_unread, REDRAW_S, wait)
             finally:
                 statistics = running.statistics()
                 errors.update(running, statistics)

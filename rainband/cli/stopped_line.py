@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from math import inf
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -22,10 +23,14 @@ FAILS_EVERY_ROW = "fails every row"
 
 
 class StoppedLine:
-    """`reason` is set once a component has been broken for STILL_S, and no row was read or acked in that time."""
+    """`reason` is set once a component has been broken for STILL_S, and no row was read or acked in that time.
+
+    `due_at` is when that will be so, if nothing changes.
+    """
 
     def __init__(self) -> None:
         self.reason = ""
+        self.due_at = inf
         self._seen: object = None
         self._since = 0.0
 
@@ -35,6 +40,7 @@ class StoppedLine:
         if seen != self._seen:
             self._seen, self._since = seen, now
         self.reason = broken if now - self._since >= STILL_S else ""
+        self.due_at = self._since + STILL_S if broken else inf
 
 
 def broken_code(statistics: Statistics, notices: Iterable[ErrorRecord]) -> str:

@@ -16,7 +16,6 @@ R = TypeVar("R")
 
 PASSES_AT_ONCE = 1000
 WORK_S = 0.001
-IDLE_MAX_S = 0.5
 STOP_S = 30.0
 
 
@@ -144,9 +143,11 @@ class ThreadDriver:
                     self._calls.popleft().run(engine)
                 now = clock.now()
                 deadline = engine.step(now)
-                idle_s = min(deadline - clock.now(), IDLE_MAX_S)
+                idle_s = deadline - clock.now()
+                if engine.watcher is not None:
+                    engine.watcher.look(now, idle_s)
                 if idle_s > 0 and not self._calls:
-                    engine.hub.wait(idle_s)
+                    engine.hub.wait(idle_s, engine.descriptors())
         except BaseException as error:
             self._broken = error
             raise

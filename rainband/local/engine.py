@@ -30,6 +30,7 @@ from rainband.local.recording import LoopThread, Recorder, RecordingInstruments
 from rainband.local.sampling import SamplingInstruments
 from rainband.local.storage import MemoryStorage
 from rainband.local.supervisor import NEVER, LocalSupervisor
+from rainband.local.watcher import NewsWatcher
 from rainband.messaging.memory_network import MemoryHub
 from rainband.messaging.rpc import error_of
 from rainband.nimbus.core import NimbusCore
@@ -145,6 +146,7 @@ class Engine:
         self.row_by_row = False
         self.every_try_counts = False
         self.raised: list[BaseException] = []
+        self.watcher: NewsWatcher | None = None
         self._finished = False
         self._tick_at = 0.0
         self.report()
@@ -219,6 +221,13 @@ class Engine:
             self._push(now, wall)
         self._collect()
         return min(deadline, self._tick_at) if self.hub.idle else now
+
+    def running_workers(self) -> list[Worker]:
+        return [worker for host in self.hosts for _, worker in host.workers()]
+
+    def descriptors(self) -> list[int]:
+        """The file descriptors that wake a source."""
+        return [descriptor for worker in self.running_workers() for descriptor in worker.sources.descriptors()]
 
     def wait_outside(self, seconds: float) -> bool:
         """Let real time pass for calls that wait for sockets or threads. Returns True as soon as something arrives."""

@@ -69,6 +69,7 @@ class LocalSupervisor:
         self.alive = True
         self.busy = False
         self.local_slots = {port: LocalSlot(SlotState(port)) for port in ports}
+        self._used: dict[int, LocalSlot] = {}  # the slots that ever had work. Each pass would pay for the others
         times = ReportTimes(BEAT_S, NEVER, BEAT_S)
         self.core = SupervisorCore(SupervisorMemory(name, ""), self.local_slots, times, now)
         self._make_worker = make_worker
@@ -79,7 +80,7 @@ class LocalSupervisor:
 
     def workers(self) -> Iterator[tuple[Slot, Worker]]:
         """The running workers, ordered by port."""
-        for port, local_slot in self.local_slots.items():
+        for port, local_slot in self._used.items():
             worker = local_slot.worker  # read once, because it may end while the watchdog of the test kit looks
             if worker is not None:
                 yield Slot(self.name, port), worker
@@ -134,6 +135,8 @@ class LocalSupervisor:
         """Step the slot's state machine, and carry out its actions."""
         local_slot = self.local_slots[port]
         local_slot.slot, actions = slot.step(local_slot.slot, event, now)
+        if actions and port not in self._used:
+            self._used = dict(sorted([*self._used.items(), (port, local_slot)]))
         for action in actions:
             match action:
                 case slot.Localize(topology=topology):
@@ -158,7 +161,7 @@ class LocalSupervisor:
 
     def start(self, now: float) -> None:
         """Create the workers that are due. They begin in the next `step`, when all of them can be reached."""
-        for port, local_slot in self.local_slots.items():
+        for port, local_slot in self._used.items():
             if local_slot.worker is not None or now < local_slot.start_at:
                 continue
             assignment = self._assignment(local_slot)
@@ -188,7 +191,7 @@ class LocalSupervisor:
         self.busy = False
         self._send_death_notices(now)
         deadline = NEVER
-        for port, local_slot in self.local_slots.items():
+        for port, local_slot in self._used.items():
             if now >= local_slot.slot.due:
                 self._feed(port, slot.Tick(), now)
             deadline = min(deadline, local_slot.slot.due)
@@ -230,6 +233,7 @@ class LocalSupervisor:
             worker.offloop.close()
             worker.network.close()
         self.local_slots.clear()
+        self._used = {}
 
     def _end(self, port: int, now: float, cause: str, from_outside: bool) -> None:
         """The worker is gone, without closing its components."""

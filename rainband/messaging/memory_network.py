@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import heapq
-import threading
+import select
+import weakref
 from collections import deque
 from collections.abc import Callable, Sequence
 
 from rainband.messaging.network import RECEIVE_LIMIT
+from rainband.messaging.sockets import WakeUp, poll_ms
 
 # (source, target, frame) -> the delay in seconds of each copy that arrives; an empty sequence loses the frame.
 Fate = Callable[[str, str, bytes], Sequence[float]]
@@ -25,7 +27,8 @@ class MemoryHub:
         self._queues: dict[str, deque[bytes]] = {}
         self._delayed: list[tuple[float, int, str, bytes]] = []
         self._serial = 0
-        self._event = threading.Event()
+        self._is_woken = False
+        self._bell: WakeUp | None = None  # made by the first `wait`, which a virtual clock never calls
 
     def network(self, address: str) -> MemoryNetwork:
         """The network of a new process at `address`, which replaces an earlier process there."""
@@ -70,14 +73,26 @@ class MemoryHub:
         return not self._delayed and not any(self._queues.values())
 
     def wake(self) -> None:
-        if not self._event.is_set():
-            self._event.set()
+        if not self._is_woken:
+            self._is_woken = True
+            if self._bell is not None:
+                self._bell.ring()
 
-    def wait(self, timeout_s: float) -> None:
-        """Return when a frame has been sent to any process, when `wake` is called, or after `timeout_s`."""
-        if timeout_s > 0:
-            self._event.wait(min(timeout_s, 60.0))
-        self._event.clear()
+    def wait(self, timeout_s: float, descriptors: Sequence[int] = ()) -> None:
+        """Return when a frame has been sent to any process, when `wake` is called, when one of `descriptors` is
+        readable, or after `timeout_s`.
+        """
+        if self._bell is None:
+            self._bell = WakeUp()
+            # Not earlier, because the threads of sources may ring it as long as they exist.
+            weakref.finalize(self, self._bell.close).atexit = False
+        poll = select.poll()
+        for descriptor in (self._bell.descriptor, *descriptors):
+            poll.register(descriptor, select.POLLIN)
+        ready = poll.poll(0 if self._is_woken else poll_ms(timeout_s))
+        if any(descriptor == self._bell.descriptor for descriptor, _ in ready):
+            self._bell.clear()
+        self._is_woken = False
 
 
 class MemoryNetwork:

@@ -152,12 +152,14 @@ class ZmqNetwork:
             pass
         return found
 
-    def wait(self, timeout_s: float) -> None:
+    def wait(self, timeout_s: float, descriptors: Sequence[int] = ()) -> None:
+        """This one wait also ends when one of `descriptors` becomes readable."""
         self.watched_is_ready = False
-        for item, _ in self._poller.poll(poll_ms(timeout_s)):
+        awaited = self._poller.sockets + [(descriptor, zmq.POLLIN) for descriptor in descriptors]
+        for item, _ in zmq.zmq_poll(awaited, poll_ms(timeout_s)):
             if item == self._bell.descriptor:
                 self._bell.clear()
-            elif item is not self._pull:
+            elif item is not self._pull and item not in descriptors:
                 self.watched_is_ready = True
 
     def wake(self) -> None:

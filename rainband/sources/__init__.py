@@ -20,6 +20,7 @@ limit of unacknowledged messages they ask for a checkpoint; otherwise that limit
 snapshot can continue it (`postgres/reader.py`).
 """
 
+from rainband import Wakeup
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.deletions import Deletions
 from rainband.sources.feeds.sse import SseSpout
@@ -43,5 +44,5 @@ from rainband.sources.webhook.spout import WebhookSpout
 __all__ = [
     "Block", "Deletions", "FileSpout", "GeneratedSpout", "IterableSpout", "KafkaSpout", "KinesisSpout", "MongoChanges",
     "MqttSpout", "PostgresChanges", "PushSource", "RabbitSpout", "Reader", "RedisStreamSpout", "SocketSpout", "Source",
-    "SourceContext", "SourceSpout", "SqlSpout", "SseSpout", "WebSocketSpout", "WebhookSpout",
+    "SourceContext", "SourceSpout", "SqlSpout", "SseSpout", "Wakeup", "WebSocketSpout", "WebhookSpout",
 ]  # fmt: skip

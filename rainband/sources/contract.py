@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from typing import Any
 from zlib import crc32
 
-from rainband import Feed, RainbandError, TopologyContext, UsageError
+from rainband import Feed, RainbandError, TopologyContext, UsageError, Wakeup
 from rainband.connections.addresses import settings_in
 from rainband.durations import Seconds
 from rainband.formats.decoding import Decoder
@@ -45,6 +45,14 @@ class SourceContext:
     def wall(self) -> float:
         """Seconds since 1970, which are virtual in tests."""
         return datetime.now(UTC).timestamp() if self.feed is None else self.feed.wall()
+
+    def wake(self, at_once: bool = False) -> None:
+        """Say that records have arrived, after they can be read. Any thread may call it, as often as it likes.
+
+        At a steady rate, the spout gathers records for a few milliseconds. Pass `at_once` if their sender waits.
+        """
+        if self.feed is not None:
+            self.feed.wake(at_once)
 
     def settings_in(self, secret: str) -> dict[str, str]:
         """The settings in a secret that has one `name=value` on each line. There are none if `secret` is ""."""
@@ -108,6 +116,14 @@ class Reader:
     def read(self, limit: int) -> Sequence[Any] | Block:
         """Up to `limit` records, or none. They are messages in the spout's format, or else dicts, models or rows."""
         raise NotImplementedError(f"{type(self).__name__} must define read(self, limit)")
+
+    def wakeup(self) -> Wakeup | None:
+        """Called after a `read` without records, before the spout sleeps. With None, the reader is polled.
+
+        Return `Wakeup(readable=socket.fileno())`, `Wakeup(at=time)`, or `Wakeup()` if a thread calls `context.wake`.
+        It is also read twice a second, and after each `commit`.
+        """
+        return None
 
     def lag(self) -> int | None:
         """How many records wait, if that is known. Called about once a second, also while nothing is read."""
@@ -210,6 +226,18 @@ def opened(source: Source, partition: str, position: Any) -> Reader:
         raise UsageError(f"{type(source).__name__}.open returned {reader!r:.80}", "Return an instance of a Reader")
     refuse_async(reader, "read")
     return reader
+
+
+def wakeup_of(reader: Reader) -> Wakeup | None:
+    """The result of `reader.wakeup`. Raises UsageError if the worker could not wait for it."""
+    wakeup: object = reader.wakeup() if hasattr(reader, "wakeup") else None
+    if wakeup is None:
+        return None
+    if isinstance(wakeup, Wakeup) and isinstance(wakeup.at, int | float):
+        if wakeup.readable is None or (type(wakeup.readable) is int and wakeup.readable >= 0):
+            return wakeup
+    fix = "Return None, Wakeup(), Wakeup(at=seconds), or Wakeup(readable=socket.fileno()) of an open socket"
+    raise UsageError(f"{type(reader).__name__}.wakeup returned {wakeup!r:.80}", fix)
 
 
 def refuse_async(owner: object, *methods: str) -> None:

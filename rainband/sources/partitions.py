@@ -13,9 +13,9 @@ from math import inf
 from operator import attrgetter
 from typing import Any
 
-from rainband import SourceBatch, TopologyContext, UsageError
+from rainband import SourceBatch, TopologyContext, UsageError, Wakeup
 from rainband.durations import in_seconds
-from rainband.sources.contract import Block, Reader, Source, opened
+from rainband.sources.contract import Block, Reader, Source, opened, wakeup_of
 from rainband.sources.dating import Dating
 from rainband.sources.probation import Probation
 from rainband.sources.waits import Waits
@@ -105,6 +105,28 @@ class Partitions:
         if self.probation.holds and not self.stuck:
             self.stuck = f"it has decoded no row, and holds its position. {self.first_error}"
             self.feed.report(UsageError(self.stuck))
+        self.feed.sleep(self._wakeups)
+
+    def _wakeups(self) -> list[Wakeup] | None:
+        """What each partition waits for, or None if one has to be polled. `tend` looks for new ones in between."""
+        if UNLISTED in self.unread or self.waits.is_used:
+            return None
+        now = self.feed.now()
+        wakeups = [] if self.active else [Wakeup(at=self.listing.until)]
+        for partition in self.active.values():
+            resumes_at = max(partition.rests_until, partition.trouble.until)
+            if partition.reader is None and resumes_at > now:
+                wakeup = Wakeup(at=resumes_at)
+            elif partition.reader is None or partition.waiting or resumes_at > now:
+                return None
+            elif self.feed.is_ahead(partition.name):
+                return None
+            else:
+                wakeup = self._guarded(partition, wakeup_of, partition.reader)
+            if wakeup is None:
+                return None
+            wakeups.append(wakeup)
+        return wakeups
 
     def tend(self) -> None:
         """What must also happen while nothing is read."""

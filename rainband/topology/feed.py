@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 if TYPE_CHECKING:
@@ -24,6 +25,17 @@ class SourceBatch(NamedTuple):
     origin: Callable[[int], str] = str
     state: Callable[[int], object] | None = None
     more_rows: int = 0
+
+
+class Wakeup(NamedTuple):
+    """When a reader that has no records wants to be read again, besides after a call of `SourceContext.wake`.
+
+    `readable` is a file descriptor, such as the `fileno()` of a socket, that becomes readable when records arrive.
+    `at` is a time of `SourceContext.now`.
+    """
+
+    readable: int | None = None
+    at: float = inf
 
 
 class Feed(Protocol):
@@ -55,6 +67,14 @@ class Feed(Protocol):
 
     def send(self, batch: SourceBatch) -> int:
         """Emit the rows, and give up the others. Returns the number of the batch."""
+
+    def sleep(self, wakeups: Callable[[], list[Wakeup] | None]) -> None:
+        """Say that the source has nothing now. Unless the spout is soon called again anyway, `wakeups` is asked what
+        it waits for. If that returns None, it is polled. It is also called after each `tend`.
+        """
+
+    def wake(self, at_once: bool = False) -> None:
+        """Have the spout called soon, or `at_once`. Only this may be called from any thread."""
 
     def moved(self) -> None:
         """Say that the position has changed without a batch."""

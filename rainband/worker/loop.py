@@ -54,7 +54,9 @@ def would_spill(spout: SpoutTask) -> bool:
 
 
 class WorkerLoop:
-    """`timer_at` is when the worker's timers are due, and `wake_at` when an idle spout is.
+    """`timer_at` is when the worker's timers are due, and `wake_at` when an idle spout is. Any pass after
+    `routine_at` also runs the timers, but the worker wakes for that only at `routine_by`, or at `quiet_until` if that
+    is later (see quiet.py).
 
     `unread` are frames that wait for a later pass. As objects their tuples take ten times the memory, and would push
     each other out of the processor's cache. The links have not seen them, so they still count as being under way.
@@ -75,6 +77,10 @@ class WorkerLoop:
         self.share: i64 = SHARE
         self.room_limit_min = ROOM_LIMIT_MIN
         self.timer_at: float = worker.started
+        self.routine_at: float = worker.started
+        self.routine_by: float = worker.started
+        self.quiet_until = 0.0
+        self.worked_at: float = worker.started
         self.wake_at: float = worker.started
         self.passed_at: float = worker.started
         self.spouts_ran_at: float = worker.started
@@ -94,14 +100,19 @@ class WorkerLoop:
         # Calls that have returned may have emitted to bolts here, which can then run in this pass.
         if worker.offloop.in_use:
             worker.offloop.take_results()
+        if worker.sources.sleeps:
+            worker.sources.look(now)
         # Credit that has just arrived may have opened their gates. They have waited longest, so they go first.
         if run_queue.blocked_spouts:
             self.run_blocked_spouts(now)
         if run_queue.ready_count > 0:
+            self.note_work(now)
             self.timer_at = min(self.timer_at, run_ready(run_queue, worker.clock.now()))
         # This comes before the spouts run, because each finished tree makes room under the pending limit.
         self.tracker.process_trees()
         more = self.spouts_wait(now) or self.run_spouts(now)
+        if received or run_queue.outboxes:
+            self.note_work(now)
         partials_at = NEVER
         if run_queue.partials.rows > 0:
             partials_at = run_queue.partials.step(worker.clock.now(), more or received or run_queue.ready_count > 0)
@@ -113,7 +124,7 @@ class WorkerLoop:
         self.flusher.flush(more or run_queue.ready_count > 0 or len(self.unread) > 0)
         links.flush(now, worker.network)
         # This comes after reading the acks above. Otherwise trees could time out although their acks have arrived.
-        if now >= self.timer_at or now >= links.next_at:
+        if now >= self.timer_at or now >= self.routine_at or now >= links.next_at:
             self.timer_at = worker.run_timers(now)
         # A checkpoint may start here, because no call on the loop is half done between two passes.
         deadline = worker.save(now) if self.has_state else NEVER
@@ -122,9 +133,15 @@ class WorkerLoop:
         elif deadline > now:
             deadline = min(min(deadline, self.timer_at), min(self.wake_at, links.next_at))
             deadline = min(min(deadline, partials_at), worker.offloop.deadline())
+            deadline = min(deadline, max(self.routine_by, self.quiet_until))
         # Read the clock again, because the pass itself may have taken long, and that counts as a stall.
         self.stalls.paused(worker.clock.now(), deadline)
         return deadline
+
+    def note_work(self, now: float) -> None:
+        """Something has happened that the routine timers may have to follow."""
+        self.worked_at = now
+        self.quiet_until = 0.0
 
     def receive(self, now: float) -> bool:
         """Process frames until they have brought enough tuples for one pass. Returns whether there were any."""
@@ -180,7 +197,7 @@ class WorkerLoop:
         wake_at = NEVER
         calls_max = self.calls_max()
         for task, spout in self.tracker.spouts.items():
-            calls = spout.calls
+            calls, begun = spout.calls, spout.emitter.begun
             run_queue.current_task[0] = task
             if spout.idle_until <= now < spout.turn_end + SPILL_S and self.flusher.outboxes and would_spill(spout):
                 spout.begin_turn(now)
@@ -201,6 +218,8 @@ class WorkerLoop:
                 else:
                     limit.source_was_empty(now, len(spout.emitter.pending))
                     wake_at = min(wake_at, spout.next_turn_at())
+            if spout.emitter.begun != begun:
+                self.note_work(now)
         if not self.worker.lifecycle.active:
             self.worker.finish_replays(now)
         self.wake_at = wake_at

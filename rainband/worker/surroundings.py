@@ -55,3 +55,4 @@ class Surroundings:
     state_directory: Path | None = None
     code_directory: Path | None = None  # see TopologyContext
     burst: int = 1  # how many calls of a spout may happen at one moment of a virtual clock
+    simulates_wakeups: bool = False  # the worker sleeps although its clock is virtual

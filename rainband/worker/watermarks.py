@@ -20,6 +20,7 @@ from rainband.worker.trees.due_trees import DueTrees
 from rainband.worker.wiring import Wiring
 
 ZONES_S = 15 * 3600.0  # no local time is further ahead of UTC
+SILENCE_SLACK_S = 0.1  # for the other workers to hear that a spout has become silent
 
 
 class WorkerWatermarks:
@@ -129,6 +130,26 @@ class WorkerWatermarks:
             due |= self.advance_others(now)
         return due
 
+    def changes_within(self, now: float, seconds: float) -> bool:
+        """Whether time alone may soon make a spout silent, or give a bolt something to fire."""
+        if self.restored_trees or self.held:
+            return True
+        for spout in self.wiring.local_spouts.values():
+            if now <= spout.runner.idle_since + spout.instance.idle_s + SILENCE_SLACK_S <= now + 2 * seconds:
+                return True
+        for bolt in self.wiring.stateful.values():
+            known = self.exchange.bolts[bolt.emitter.component]
+            if known.waking_until is not None:
+                return True
+            if known.moves_by_itself and has_work_before(bolt, known.provisional + seconds):
+                return True
+        for keeper, names in self.with_others.items():
+            for side, name in zip(keeper.waits.sides, names, strict=False):
+                known = self.exchange.bolts[name]
+                if known.moves_by_itself and side.timers.next_at() < known.provisional + seconds:
+                    return True
+        return False
+
     def advance_others(self, now: float) -> bool:
         """Advance the timers of side inputs, real time and checkpoints. Returns whether it has asked for more."""
         exchange, has_asked = self.exchange, False
@@ -194,6 +215,10 @@ class WorkerWatermarks:
             fix,
         )
         self.wiring.errors.report(task, error, None)
+
+
+def has_work_before(bolt: StatefulTask, time: float) -> bool:
+    return bolt.timers.next_at() < time or (bool(bolt.ordered) and bolt.ordered[0][0] < time)
 
 
 def answer(is_so: bool) -> Reading:

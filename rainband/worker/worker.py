@@ -42,11 +42,13 @@ from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.offloop.spouts import replay_due
 from rainband.worker.offloop.staging_sinks import StagingSinkTask
 from rainband.worker.probes import PROBE, WorkerProbes
+from rainband.worker.quiet import quiet_until
 from rainband.worker.reporting.errors import ErrorReports
 from rainband.worker.reporting.heartbeat import held_errors, report_work, task_count
 from rainband.worker.reporting.sink_rows import SinkReader
 from rainband.worker.reporting.state_answers import StateAnswers
 from rainband.worker.reporting.user_errors import UserErrors
+from rainband.worker.sleeping_sources import SleepingSources
 from rainband.worker.spout_news import NEWS, SpoutNews
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.loads import ShuffleLoads
@@ -60,7 +62,8 @@ from rainband.worker.trees.verdicts import LOST
 from rainband.worker.wiring import Wiring
 
 NEVER = float("inf")
-TIMER_S = 0.05  # timers run at least this often
+TIMER_S = 0.05  # timers run at least this often, unless the worker is quiet
+EARLY_S = 0.015  # a pass runs them so much earlier, which saves waking up for them
 TIMEOUT_SLACK = 1.02  # a tree's time starts with the turn that emits it, so without slack it could time out too early
 POSITIONS_S = 0.5  # how often the positions of spouts are saved
 
@@ -133,6 +136,8 @@ class Worker:
         self.counters: dict[str, int] = {}
         self.passes = 0
         self.ticks: list[LocalBolt] = []
+        self.may_sleep = surroundings.simulates_wakeups or not surroundings.virtual
+        self.sources = SleepingSources(wiring.local_spouts, network.wake, self.may_sleep)
         self.loop = WorkerLoop(self)
         self.install_assignment(assignment)
 
@@ -212,6 +217,8 @@ class Worker:
                 self.state = WorkerState.CRASHED
         self.ticks = [bolt for bolt in self.wiring.local_bolts.values() if bolt.tick_s is not None]
         self.backlogs.restart()
+        self.sources.place()
+        self.loop.note_work(self.run_queue.now)
         # Gates may have opened, so the spouts get a turn at once.
         self.loop.wake_at = 0.0
 
@@ -293,6 +300,7 @@ class Worker:
     def peer_lost(self, address: str, incarnation: int, lost: list[object], died_at: float) -> None:
         """Handle the death of the process `incarnation` at `address`. Its inboxes are lost, and its credit is reset."""
         self.count("peers_lost", 1)
+        self.loop.note_work(self.run_queue.now)
         # Do this first, so that the notice reaches the other workers before any replay does (see trees/peer_loss.py).
         forward_death(self.links, self.outboxes, address, incarnation, self.run_queue.now - died_at)
         for kept in lost:
@@ -396,6 +404,7 @@ class Worker:
             self.crash(error)
             return
         self.state = WorkerState.RUNNING
+        self.sources.place()
         self.lifecycle.set_active(self.assignment.status is TopologyStatus.ACTIVE)
         # Everything that exists now will stay, so the garbage collector need not search it again.
         if self.surroundings.alone:
@@ -544,10 +553,15 @@ class Worker:
         self.news.step(now, self.inbound.address_of)
         deadline = min(self.links.tick(now), paused_until)
         self.links.flush(now, self.network)
-        return min(now + TIMER_S, deadline, self.backlogs.look_at, *[bolt.tick_due for bolt in self.ticks])
+        loop = self.loop
+        loop.routine_at = loop.routine_by = now + TIMER_S
+        if self.may_sleep:
+            loop.routine_at -= EARLY_S
+            loop.quiet_until = quiet_until(self, now)
+        return min(deadline, self.backlogs.look_at, *[bolt.tick_due for bolt in self.ticks])
 
     def wake_bolts(self, now: float) -> float:
-        """Give a turn to the bolts whose time has come. Returns when the next pause ends."""
+        """Give a turn to the bolts whose time has come. Returns when the next pause or wait ends."""
         paused_until = float("inf")
         for bolt in self.wiring.bolts():
             is_waiting = bolt.paused_until > 0.0 and not bolt.idle
@@ -558,6 +572,8 @@ class Worker:
                 paused_until = min(paused_until, bolt.paused_until)
             elif now >= bolt.due_at or bolt.paused_until > 0.0:
                 self.run_queue.mark_ready(bolt)
+            elif self.may_sleep:
+                paused_until = min(paused_until, bolt.due_at)
         return paused_until
 
     def adjust_pending_limits(self, now: float) -> None:

@@ -7,14 +7,16 @@ from collections.abc import Mapping
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from rainband import UsageError
+from rainband import UsageError, Wakeup
 from rainband.extras import missing_extra
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.kafka.messages import Messages
+from rainband.sources.kafka.waiting import Waiter
 from rainband.sources.kafka.watching import TIMEOUT_S, Extent, Subscription, Watcher, topic_and_number
 
 TAKEN_MIN, TAKEN_MAX = 1024, 16_384
+FEW = 256
 DEFAULTS = {
     "enable.auto.commit": False,
     "allow.auto.create.topics": False,
@@ -59,6 +61,7 @@ class KafkaSource(Source):
         self.clusters: set[str] = set()  # in which its positions were taken
         self.has_fetched = self.was_cut_off = False  # both about the present consumer
         self.taken = 0  # batches, by any reader
+        self.emptied_at: float | None = None  # when the consumer last had only a few messages
         self.stops: dict[str, int] = {}  # in a bounded run, the offset at which each partition ends
 
     def reads_from(self) -> dict[str, str | list[str]]:
@@ -80,7 +83,7 @@ class KafkaSource(Source):
         self.settings = DEFAULTS | self.settings | context.settings_in(self.secret) | FIXED
         self.settings |= WITHOUT_TRACE if self.ends else {}
         self.settings["group.id"] = self.group or self.settings.get("group.id", f"{task.topology}-{task.component}")
-        self.consumer = self._new_consumer()
+        self._new_consumer()
         self.watcher = Watcher(self.settings, self.wanted, self.begun, self.is_own)
 
     def resume(self, positions: Mapping[str, Any]) -> None:
@@ -127,19 +130,24 @@ class KafkaSource(Source):
 
     def close(self) -> None:
         self.watcher.stopped.set()
+        self.waiter.close()
         self.consumer.close()
         if self.watcher.looks and not self.watcher.problem:
             self.watcher.join(TIMEOUT_S / 2)  # for the last commit
 
     def fetch(self, asking: KafkaReader, limit: int) -> None:
         """Hand out what has arrived, once all was read that came before. So no partition can fill the memory."""
+        now = self.context.now()
+        if now == self.emptied_at:  # in this turn. Otherwise each partition would ask, and again after each batch
+            return
         unread = [reader for reader in self.readers.values() if reader.messages and reader.is_assigned]
         if unread and asking.asked_at != self.taken:
             asking.asked_at = self.taken
             return
         for reader in unread:  # they had their turn and were not read, so they are held back
             reader.unassign()
-        messages, kind = self.consumer.consume(min(max(limit, TAKEN_MIN), TAKEN_MAX), 0), self.kafka.Message
+        messages, kind = self.waiter.take(min(max(limit, TAKEN_MIN), TAKEN_MAX)), self.kafka.Message
+        self.emptied_at = now if len(messages) < FEW else None
         if self.was_cut_off:  # librdkafka goes on by itself, with whatever answers at that address now
             for reader in self.readers.values():
                 reader.await_look()
@@ -154,13 +162,16 @@ class KafkaSource(Source):
 
     def reconnect(self) -> None:
         """Start with a consumer that knows nothing of a topic or a leader that is no more."""
+        self.waiter.close()
         self.consumer.close()
-        self.consumer, self.has_fetched, self.was_cut_off = self._new_consumer(), False, False
+        self.has_fetched = self.was_cut_off = False
+        self._new_consumer()
         for reader in self.readers.values():
             reader.is_assigned = False
 
-    def _new_consumer(self) -> Any:
-        return self.kafka.Consumer(self.settings | {"error_cb": self._hear_error})
+    def _new_consumer(self) -> None:
+        self.consumer = self.kafka.Consumer(self.settings | {"error_cb": self._hear_error})
+        self.waiter = Waiter(self.consumer, self.context.wake)
 
     def _hear_error(self, error: Any) -> None:
         # A new consumer also reports that when only the first address of a broker has failed.
@@ -205,6 +216,14 @@ class KafkaReader(Reader):
         source.taken += bool(taken)
         return source.messages.block(self.name, taken) if taken else ()
 
+    def wakeup(self) -> Wakeup | None:
+        if self.messages or self.error is not None:  # another reader has fetched them
+            return Wakeup(at=0.0)
+        if not self.is_assigned:  # it waits for the watcher
+            return None
+        self.source.waiter.begin()
+        return Wakeup()
+
     def lag(self) -> int | None:
         extent = self.source.watcher.extents.get(self.name)
         if extent is None:
@@ -238,6 +257,7 @@ class KafkaReader(Reader):
             self.end, self.refusal = None, ""
             offset, epoch = (at.behind, at.epoch) if at.epoch >= 0 and at.behind >= extent.low else (at.offset, -1)
             partition = source.kafka.TopicPartition(*topic_and_number(self.name), offset, leader_epoch=epoch)
+            source.waiter.stop()
             source.consumer.incremental_assign([partition])
             self.is_assigned = True
         return self.is_assigned
@@ -250,6 +270,7 @@ class KafkaReader(Reader):
     def unassign(self) -> None:
         if self.is_assigned:
             self.is_assigned = False
+            self.source.waiter.forget(*topic_and_number(self.name))
             self.source.consumer.incremental_unassign([self.source.kafka.TopicPartition(*topic_and_number(self.name))])
 
     def receive(self, messages: list[Any]) -> None:

@@ -314,7 +314,8 @@ class WorkerProcess:
                 if self.shell.is_finished(now):
                     return self._end(0)
             if deadline > now:
-                network.wait(min(deadline, self.shell.beat_at, self.check_at, self.shell.stop_at) - clock.now())
+                deadline = min(deadline, self.shell.beat_at, self.check_at, self.shell.stop_at)
+                network.wait(deadline - clock.now(), self.worker.sources.descriptors())
             now = clock.now()
 
     def _serve(self, now: float, *, idle: bool) -> bool:

@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from math import inf
 from typing import Any, Final
 
 from rainband.errors import describe_error
 from rainband.topology.context import TopologyContext
-from rainband.topology.feed import SourceBatch
+from rainband.topology.feed import SourceBatch, Wakeup
 from rainband.topology.streams import DEFAULT
 from rainband.watermarks.progress import BEGINNING
 from rainband.worker.flow.emitters import EMITS_MAX
@@ -43,6 +44,7 @@ class SpoutFeed:
         self.sent = 0
         self.delivered = 0
         self.safe = 0
+        self.safe_at_read = 0
         self.records = 0
         self.wants_checkpoint = False
         self.is_drained = True
@@ -83,13 +85,33 @@ class SpoutFeed:
 
     def send(self, batch: SourceBatch) -> int:
         self.sent += 1
+        if (sleep := self.task.sleep) is not None:
+            sleep.count(len(batch.rows) + batch.more_rows)
         self.task.on_loop(partial(self._deliver, batch))
         return self.sent
+
+    def sleep(self, wakeups: Callable[[], list[Wakeup] | None]) -> None:
+        if (sleep := self.task.sleep) is not None:
+            sleep.plan(self.now(), partial(self._with_own_wakeups, wakeups))
+
+    def _with_own_wakeups(self, wakeups: Callable[[], list[Wakeup] | None]) -> list[Wakeup] | None:
+        found = wakeups()
+        return None if found is None else [*found, Wakeup(at=min(self.tend_at, self._next_replay()))]
+
+    def _next_replay(self) -> float:
+        """Off the loop, the task replays by itself, and the unfinished rows belong to another thread."""
+        return inf if self.spout.runs_off_loop else self.spout.unfinished.next_due()
+
+    def wake(self, at_once: bool = False) -> None:
+        if (sleep := self.task.sleep) is not None:
+            sleep.wake(at_once)
 
     def moved(self) -> None:
         self.task.on_loop(self._count_move)
 
     def hurry(self) -> None:
+        if (sleep := self.task.sleep) is not None:
+            sleep.is_urgent = True
         self.task.on_loop(self._want_checkpoint)
 
     def drain(self) -> None:
@@ -132,9 +154,18 @@ class SpoutFeed:
         if self.is_draining and not (self.awaits_restored or len(self.spout.emitter.pending) or self.task.is_reading):
             self.is_draining, self.is_drained = False, True
             self.task.idle_until = 0.0
-        if now >= self.tend_at and not self.task.busy:
+            self.wake(at_once=True)
+        is_tended = now >= self.tend_at and not self.task.busy
+        if is_tended:
             self.tend_at = now + TEND_S
             self.task.call_aside(self.tend)
+        task, sleep = self.task, self.task.sleep
+        if sleep is not None:
+            # `tend` may take records off the connection, and it is a read that commits what has become safe.
+            if is_tended or self.safe != self.safe_at_read:
+                self.safe_at_read, sleep.is_woken = self.safe, True
+            if not task.is_reading:
+                task.idle_until = sleep.ends_at(now, task.idle_until)
 
     def take_snapshot(self, number: int) -> None:
         self.wants_checkpoint = False

@@ -18,6 +18,7 @@ from rainband.worker.flow.run_queue import UNKNOWN, Cause
 from rainband.worker.flow.spout_turns import Turn
 from rainband.worker.flow.task_runner import GatedTask
 from rainband.worker.tasks.return_check import check_returned
+from rainband.worker.tasks.source_sleep import SourceSleep
 from rainband.worker.tasks.turns import PIECES, SLOW_CALL_S, TURN_S, OnError, adapted_budget
 from rainband.worker.trees.verdicts import LOST, TIMED_OUT
 
@@ -71,6 +72,7 @@ class SpoutTask(GatedTask):
         self.idle_since = 0.0
         self.idle_begun: i64 = -1  # `emitter.begun` when it became idle, or -1
         self.sleep_until = 0.0  # when the next replay is due, if it waits for one
+        self.sleep: SourceSleep | None = None  # if it reads a source, which may wake it
         self.paused_until = 0.0
         self.budget: i64 = 64
         self.pause_s = 0.0  # length of the last pause after an error
@@ -154,7 +156,10 @@ class SpoutTask(GatedTask):
         Each call costs about 0.1 ms, so an idle spout would otherwise use a tenth of a core.
         """
         self.note_idle(now)
-        wait_s = self.wait_s
+        wait_s, sleep = self.wait_s, self.sleep
+        if sleep is not None:
+            self.idle_until = max(sleep.begin(now, now - self.idle_since, wait_s), self.sleep_until)
+            return
         if wait_s > 0.0:  # with 0, the user wants no pause at all
             wait_s = max(wait_s, min(IDLE_MAX_S, IDLE_SHARE * (now - self.idle_since)))
         self.idle_until = max(now + wait_s, self.sleep_until)

@@ -1,0 +1,52 @@
+"""The sources of one worker that sleep, and the file descriptors that wake them."""
+
+from __future__ import annotations
+
+import select
+from collections.abc import Callable, Mapping
+
+from rainband.worker.tasks.local_spout import LocalSpout
+from rainband.worker.tasks.source_sleep import GATHER_S, SourceSleep
+
+LOOK_S = 0.001  # how often a worker that is too busy to wait looks at the descriptors
+
+
+class SleepingSources:
+    """Without `may_sleep`, all sources are polled as other spouts are. That is for a virtual clock, which would run
+    on while a server sends.
+    """
+
+    def __init__(self, spouts: Mapping[int, LocalSpout], wake_loop: Callable[[], None], may_sleep: bool) -> None:
+        self.spouts = spouts
+        self.wake_loop = wake_loop
+        self.may_sleep = may_sleep
+        self.sleeps: list[SourceSleep] = []
+        self.look_at = 0.0
+
+    def place(self) -> None:
+        """Adapt to the spouts that are open now."""
+        self.sleeps = []
+        for spout in self.spouts.values():
+            # With `topology.spout.wait.ms` at 0, the user wants no pause at all.
+            if self.may_sleep and spout.feed is not None and spout.runner.wait_s > 0.0:
+                if spout.runner.sleep is None:
+                    spout.runner.sleep = SourceSleep(self.wake_loop, max(GATHER_S, spout.runner.wait_s))
+                self.sleeps.append(spout.runner.sleep)
+
+    def descriptors(self) -> list[int]:
+        """Those that must end the worker's wait, which follows this call."""
+        self.look_at = 0.0
+        return [descriptor for sleep in self.sleeps for descriptor in sleep.descriptors]
+
+    def look(self, now: float) -> None:
+        """Wake the sources whose descriptor is readable, or has failed."""
+        if now < self.look_at:
+            return
+        self.look_at = now + LOOK_S
+        for sleep in self.sleeps:
+            if sleep.descriptors:
+                poll = select.poll()
+                for descriptor in sleep.descriptors:
+                    poll.register(descriptor, select.POLLIN)
+                if poll.poll(0):
+                    sleep.is_woken, sleep.descriptors = True, []
