@@ -16,7 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 import rainband.build
-from kit import bench
+from kit import bench, costs
 
 ROOT = Path(__file__).resolve().parent.parent
 sys.path.append(str(ROOT))  # for `benchmarks`; last, so that the rainband under test stays the same
@@ -24,6 +24,10 @@ sys.path.append(str(ROOT))  # for `benchmarks`; last, so that the rainband under
 # How long a machine takes that has other work says nothing of the code. Examples are the same in each run.
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
 settings.load_profile("any machine")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(costs)
 
 
 def pytest_report_header() -> str:

@@ -14,7 +14,7 @@ from benchmarks.results import Result, WrongCount
 def compare(rounds: int) -> Result:
     python = Path(sys.executable if find_spec("apache_beam") else f"{sys.prefix}/beam/bin/python")
     if not python.exists():
-        raise SystemExit("error: Beam has no environment yet; run: make bench-beam")
+        raise SystemExit("error: Beam has no environment yet; run: make bench ARGS=beam")
     done = subprocess.run(
         [python, *["-P"] * sys.flags.safe_path, "-m", "benchmarks.beam.rounds", str(rounds)],
         stdout=subprocess.PIPE,

@@ -51,11 +51,16 @@ LOGGING = """<configuration><appender name="out" class="ch.qos.logback.core.Cons
 """
 
 
+def fetch() -> str:
+    """The class path of the server. Raises Unavailable."""
+    return fetch_jars(SERVERS / f"cassandra-{VERSION}", f"org.apache.cassandra:cassandra-all:{VERSION}")
+
+
 class Cassandra(Daemon):
     """It has the keyspace `shop`. While it runs, `session` is a session of cassandra-driver in that keyspace."""
 
     def __init__(self) -> None:
-        jars = fetch_jars(SERVERS / f"cassandra-{VERSION}", f"org.apache.cassandra:cassandra-all:{VERSION}")
+        jars = fetch()
         super().__init__("cassandra", "java")
         self.tls_url = f"{self.url.replace('://', 's://')}/shop"  # one port serves both
         self.url, self.tls_port = f"{self.url}/shop", self.port

@@ -1,4 +1,4 @@
-"""These tests need Beam, which has an environment of its own: see `make test-beam`."""
+"""These tests need Beam, which has an environment of its own: see `make test-with WHAT=beam`."""
 
 from importlib.util import find_spec
 

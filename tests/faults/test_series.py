@@ -1,4 +1,4 @@
-"""One short run of what `make series` does at length."""
+"""One short run of what `make soak WHAT=series` does at length."""
 
 import pytest
 from faults.series import run

@@ -1,6 +1,6 @@
 """A slow sink behind an unbounded spout: memory stays flat, nothing is dropped, times out or is replayed.
 
-RAINBAND_LONG looks for 60 seconds at a message timeout of 30 (`make exact`), otherwise for 6 at one of 7.
+RAINBAND_LONG looks for 60 seconds at a message timeout of 30 (`make test-long`), otherwise for 6 at one of 7.
 """
 
 from __future__ import annotations

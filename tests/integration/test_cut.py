@@ -1,6 +1,6 @@
 """The connection between two workers on two hosts is cut for a while: nothing is lost or repeated, tracked or not.
 
-RAINBAND_LONG cuts it for 20 seconds (`make exact`), otherwise for 3.
+RAINBAND_LONG cuts it for 20 seconds (`make test-long`), otherwise for 3.
 """
 
 from __future__ import annotations

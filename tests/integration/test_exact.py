@@ -1,7 +1,7 @@
 """Numbered rows by each grouping between real worker processes: as multisets, what arrives is what was sent.
 
 Placements are random; the seed is printed, and RAINBAND_SEED repeats it. Three workers have keys, two have none. With
-RAINBAND_LONG (`make exact`) there are a million rows per grouping on two and on three workers.
+RAINBAND_LONG (`make test-long`) there are a million rows per grouping on two and on three workers.
 """
 
 from __future__ import annotations

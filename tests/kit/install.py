@@ -5,7 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from servers import kafka
+from servers import cassandra, kafka, mongodb
 
 from kit import storm, zookeeper
 
@@ -37,9 +37,17 @@ def install_pgvector():
         subprocess.run(create, check=False, stdout=subprocess.DEVNULL)
 
 
+def install_mongodb():
+    """Debian does not have it either."""
+    if shutil.which("micromamba"):
+        mongodb.program()
+
+
 if __name__ == "__main__":
     install_packages()
     install_pgvector()
     kafka.formatted()
     zookeeper.fetch()
     storm.flux.fetch()
+    cassandra.fetch()
+    install_mongodb()

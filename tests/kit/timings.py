@@ -1,4 +1,4 @@
-"""A benchmark of recoveries (`make bench-faults`): runs tests one at a time, and judges the times that they record.
+"""A benchmark of recoveries (`make soak WHAT=timings`): runs tests one by one, and judges their recorded times.
 
 The tests themselves never judge a time, because that depends on what else the machine does.
 """
@@ -18,7 +18,7 @@ def record_time(took_s, limit_s):
 
 
 def main():
-    failed = pytest.main(["-q", *sys.argv[1:]])
+    failed = pytest.main(["-q", *(sys.argv[1:] or ["tests/faults", "tests/integration/test_cut.py"])])
     print(f"{'seconds':>8} {'limit':>8}")
     for test, took_s, limit_s in RECORDED:
         print(f"{took_s:8.2f} {limit_s:8.2f} {'OVER' if took_s > limit_s else '':4} {test}")

@@ -1,6 +1,7 @@
 """The page behind a real login proxy, configured as the manual says, with a mock provider. All is on loopback.
 
-It needs Debian's apache2-bin and libapache2-mod-auth-openidc, and oidc-provider-mock, which `make test-proxy` installs.
+It needs Debian's apache2-bin and libapache2-mod-auth-openidc, and oidc-provider-mock, which
+`make test-with WHAT=proxy` installs.
 """
 
 import contextlib
@@ -31,7 +32,7 @@ pytestmark = [
         not APACHE or not (MODULES / "mod_auth_openidc.so").exists(),
         reason="install apache2-bin and libapache2-mod-auth-openidc",
     ),
-    pytest.mark.skipif(not PROVIDER, reason="there is no oidc-provider-mock; see make test-proxy"),
+    pytest.mark.skipif(not PROVIDER, reason="there is no oidc-provider-mock; see make test-with WHAT=proxy"),
 ]
 
 

@@ -1,7 +1,7 @@
 """200 seeds and all that failed once break no law; one seed makes one trace; a few planted bugs must be found.
 
-`make simulate SEEDS=5000` runs more seeds, `make simulate-checkpoints` a million checkpoints, and `make simulate-bugs`
-all planted bugs.
+`make soak WHAT=simulation ARGS="--seeds 5000"` runs more seeds. With `--checkpoints 1000000` it takes that many
+checkpoints, and with `--bugs` it looks for all planted bugs.
 """
 
 from __future__ import annotations

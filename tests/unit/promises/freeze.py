@@ -1,6 +1,6 @@
 """Stores what a release promises, with that release installed: python tests/unit/promises/freeze.py COMMIT
 
-It needs the servers of `make test-deps` and the environment of `make test-beam`, and takes a few minutes. The folder
+It needs the servers of `make test-deps` and the environment of `make test-full`, and takes a few minutes. The folder
 that it writes never changes after that.
 """
 

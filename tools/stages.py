@@ -1,0 +1,70 @@
+"""Runs shell commands as named stages, some of them side by side, and prints how long each took."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Stage:
+    name: str
+    command: str
+
+
+@dataclass(frozen=True)
+class Outcome:
+    name: str
+    passed: bool
+    wall_s: float
+    cpu_s: float
+
+    def __str__(self) -> str:
+        return f"{self.name:<24} {'ok' if self.passed else 'FAILED':<6} {self.wall_s:6.0f} s, {self.cpu_s:.0f} s of CPU"
+
+
+# The stages of a lane run one after another, and the lanes of a step run side by side.
+Lane = list[Stage]
+Step = list[Lane]
+
+
+def run_stage(stage: Stage, is_live: bool) -> Outcome:
+    """The output of a stage that is not live appears when it has ended, so that it does not mix with another's."""
+    started = time.monotonic()
+    with tempfile.TemporaryFile("w+", errors="replace") as log:
+        output = None if is_live else log
+        process = subprocess.Popen(["sh", "-ec", stage.command], stdout=output, stderr=output)
+        _, status, usage = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+        outcome = Outcome(stage.name, status == 0, time.monotonic() - started, usage.ru_utime + usage.ru_stime)
+        log.seek(0)
+        held_back = log.read()
+    if held_back:
+        print(f"\n== {stage.name}\n{held_back}", end="", flush=True)
+    return outcome
+
+
+def run_step(step: Step) -> list[Outcome]:
+    def run_lane(lane: Lane) -> list[Outcome]:
+        return [run_stage(stage, is_live=lane is step[0]) for stage in lane]
+
+    with ThreadPoolExecutor(len(step)) as pool:
+        return [outcome for outcomes in pool.map(run_lane, step) for outcome in outcomes]
+
+
+def run(steps: list[Step]) -> bool:
+    """Runs the steps in order, up to the first in which a stage fails. Returns whether all have passed."""
+    started = time.monotonic()
+    outcomes: list[Outcome] = []
+    passed = True
+    for step in steps:
+        outcomes += run_step(step)
+        passed = all(outcome.passed for outcome in outcomes)
+        if not passed:
+            break
+    print("", *outcomes, f"{'total':<31} {time.monotonic() - started:6.0f} s", sep="\n", flush=True)
+    return passed

@@ -1,0 +1,197 @@
+"""The test suites behind the make targets: which stages each has, and which of them run side by side."""
+
+from __future__ import annotations
+
+import os
+import runpy
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import NoReturn
+
+from stages import Stage, Step, run
+
+ROOT = Path(__file__).resolve().parents[1]
+BIN = ".venv/bin"
+JOBS = int(os.environ.get("JOBS", "2"))
+IN_CI = bool(os.environ.get("CI"))
+NO_TESTS_COLLECTED = 5
+
+
+def expected_build() -> str:
+    can_compile = IN_CI or any(map(shutil.which, ("cc", "gcc", "clang")))
+    return "compiled" if can_compile and os.environ.get("RAINBAND_COMPILE") != "0" else "built"
+
+
+# Tests run either on the files of the checkout or on the installed package, and assert which of the two they got.
+# -P keeps the current directory off the import path.
+DURATIONS = " --durations=25" if IN_CI else ""
+PLAIN = f"env RAINBAND_EXPECT=pure PYTHONPATH={shlex.quote(str(ROOT))} {BIN}/python -m pytest -q{DURATIONS}"
+BUILT = f"env RAINBAND_EXPECT={expected_build()} {BIN}/python -P -m pytest -q{DURATIONS}"
+BY_TEST = f"-n {JOBS} --dist worksteal"
+BY_FILE = f"-n {JOBS} --dist loadfile"  # the tests of a file share their servers
+LONG = "env RAINBAND_LONG=1"
+
+INSTALL = Stage("install", "make install")
+RUFF = Stage(
+    "ruff",
+    f"""{BIN}/ruff check --quiet .
+    {BIN}/ruff check --show-files . | sed -n "s|^$PWD/\\(.*\\.py\\)$|\\1|p" \
+        | grep -vxFf tools/older-than-the-formatter.txt | xargs {BIN}/ruff format --quiet --check""",
+)
+MYPY = Stage("mypy", f"{BIN}/mypy")
+KILL = "tests/integration/test_exactly_once.py::test_counts_are_exact_whatever_is_killed"
+REAL_PROCESSES = "tests/faults tests/integration"
+QUICK_STORES = (
+    "tests/stores/quick tests/stores/test_cassandra.py::test_kills_and_deploys"
+    " tests/stores/test_mongodb.py::test_each_row_once_although_workers_and_server_die"
+)
+
+BEAM = (
+    f"env RAINBAND_EXPECT={expected_build()} PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 PYTHONPATH=tests"
+    " .venv/beam/bin/python -P -m pytest -q -p pytest_timeout"
+)
+BEAMS_OWN = f"{BEAM} -c /dev/null -p no:cacheprovider -p beam.suite --timeout=600 -W ignore --pyargs"
+BEAM_MODULES = [
+    "runners.portability.fn_api_runner.fn_runner_test::FnApiRunnerTest",
+    "testing.test_stream_test",
+    "io.textio_test",
+    "metrics.metric_test",
+    *(f"transforms.{name}_test" for name in ("combinefn_lifecycle", "combiners", "deduplicate", "dofn_lifecycle")),
+    *(f"transforms.{name}_test" for name in ("ptransform", "sideinputs", "trigger", "userstate", "util", "window")),
+]
+
+SOAKS = {
+    "faults": f"env PYTHONPATH=tests:examples {BIN}/python -P -m faults.soak",
+    "recovery": f"env PYTHONPATH=tests:examples {BIN}/python -P -m faults.recovery",
+    "exactly-once": f"env PYTHONPATH=tests:examples {BIN}/python -P -m faults.exactly_once",
+    "series": f"env PYTHONPATH=tests:examples {BIN}/python -P -m faults.series",
+    "timings": f"env PYTHONPATH=tests {BIN}/python -P -c 'from kit.timings import main; main()'",
+    # On the plain files, because bugs can be planted only in uncompiled classes.
+    "simulation": f"env PYTHONPATH=. {BIN}/python -m tests.simulation",
+}
+
+
+def conda_tools(name: str, packages: str) -> str:
+    """Shell commands that install programs from conda-forge into .venv, and put them on the path."""
+    return f"""test -d .venv/{name} || micromamba create -qy --prefix "$PWD/.venv/{name}" -c conda-forge {packages}
+        export PATH="$PWD/.venv/{name}/bin:$PATH"
+        """
+
+
+def beams_own(modules: list[str]) -> str:
+    return " ".join([BEAMS_OWN, *(f"apache_beam.{name}" for name in modules)])
+
+
+OPTIONAL = {
+    "stores": f"make .venv/stores; {LONG} {BUILT} {BY_FILE} --timeout=1800 tests/stores",
+    "beam": f"""make .venv/beam/made; {BEAM} tests/beam
+        {beams_own(BEAM_MODULES)} -p xdist.plugin -n {JOBS} --outcomes .venv/beam/outcomes.json
+        {BIN}/python tests/beam/matrix.py .venv/beam/outcomes.json docs/writing/beam.md""",
+    "editor": f"{LONG} {BUILT} {BY_FILE} tests/integration/test_editor*.py",
+    "kubernetes": conda_tools("kubernetes", "kubernetes-server=1.34 etcd kubernetes-helm")
+    + f"{BUILT} tests/kubernetes",
+    "proxy": f"""{BIN}/uv venv --quiet --allow-existing --python {BIN}/python .venv/oidc
+        {BIN}/uv pip install --quiet --python .venv/oidc/bin/python oidc-provider-mock 'authlib<1.7'
+        PATH="$PATH:$PWD/.venv/oidc/bin" {BUILT} tests/proxy""",
+    "containers": conda_tools("containers", "kubernetes-helm docker-compose") + f"{BUILT} tests/containers",
+}
+# `make test-long` leaves out a suite if this machine lacks the program that it needs.
+NEEDS = {"stores": "mvn", "kubernetes": "micromamba", "proxy": "/usr/sbin/apache2", "containers": "podman"}
+
+
+def quick() -> list[Step]:
+    tests = Stage("quick tests", f"{BUILT} {BY_TEST} -m 'not slow' {KILL} tests/examples tests/unit tests/test_*.py")
+    return [[[RUFF]], [[INSTALL, tests], [MYPY]]]
+
+
+def compiled_packages() -> str:
+    """The folders of unit tests whose packages have compiled files."""
+    hot = runpy.run_path(str(ROOT / "rainband" / "build.py"))["HOT"]
+    folders = {Path("tests", "unit", Path(name).parts[1]) for name in hot}
+    return " ".join(sorted(str(folder) for folder in folders if folder.is_dir()))
+
+
+def full() -> list[Step]:
+    """Tests with real processes mostly wait, so the stages that only compute get what they leave of the cores."""
+    real = f"{BUILT} -n {JOBS + 1} --dist loadfile -m 'not (slow and faults)' {REAL_PROCESSES} {QUICK_STORES}"
+    patient = "--timeout=2400"
+    beams_quick = [f"transforms.{name}_test" for name in ("userstate", "sideinputs", "window")]
+    waiting = [
+        Stage("real processes", real),
+        Stage("Beam, our tests", f"{BEAM} -m 'not slow' tests/beam"),
+    ]
+    computing = [
+        Stage("slow tests", f"nice -n 8 {BUILT} {BY_TEST} {patient} -m slow tests/examples tests/unit"),
+        Stage("uncompiled tests", f"nice -n 8 {PLAIN} {BY_TEST} {patient} -m 'not slow' {compiled_packages()}"),
+        Stage("Beam, its own tests", f"{beams_own(beams_quick)} -k 'not with_sdf'"),
+    ]
+    simulating = [Stage("simulations", f"nice -n 19 {PLAIN} {patient} tests/simulation")]
+    preparing = [Stage("Beam's libraries", "make .venv/beam/made")]
+    if IN_CI or shutil.which("npx"):  # like a test without its server, it is skipped only outside CI
+        preparing.append(Stage("oxlint", "npx --yes oxlint@1.97.0"))
+    return [[[INSTALL], preparing], [waiting, computing, simulating]]
+
+
+def long() -> list[Step]:
+    stages = [
+        Stage("long unit tests", f"{LONG} {BUILT} {BY_TEST} --timeout=1800 tests/unit"),
+        Stage("long real processes", f"{LONG} {BUILT} {BY_FILE} --timeout=7200 {REAL_PROCESSES}"),
+        Stage("long simulations", f"{LONG} {PLAIN} --timeout=7200 tests/simulation"),
+        Stage("uncompiled tests", f"{PLAIN} {BY_TEST} tests/unit"),
+        Stage("recovery", f"{SOAKS['recovery']} --kills 30"),
+        Stage("soak", f"{SOAKS['faults']} --minutes 5"),
+    ]
+    for name in sorted(OPTIONAL.keys() - {"editor"}):  # the editor's tests are among the real processes
+        if name in NEEDS and not shutil.which(NEEDS[name]):
+            print(f"skipping the tests with {name}: there is no {NEEDS[name]}")
+        else:
+            stages.append(Stage(name, OPTIONAL[name]))
+    return [[[INSTALL]], [stages]]
+
+
+def before_ci() -> list[Step]:
+    """Downloads mostly wait, and mypyc uses only one core at first."""
+    return [[[INSTALL], [Stage("servers", "make test-deps")], [Stage("manual", "make docs"), MYPY]]]
+
+
+def run_part(arguments: list[str], with_slow: bool) -> NoReturn:
+    """Runs some tests on the plain files, so that an edit needs no build."""
+    subprocess.run([f"{BIN}/python", "tools/install.py", "--metadata"], check=True)
+    command = shlex.split(PLAIN)
+    if Path(arguments[0]).is_dir():
+        command += BY_FILE.split()
+    names_a_test = "::" in arguments[0]
+    if not with_slow and not names_a_test:
+        command += ["-m", "not slow"]
+    status = subprocess.run([*command, *arguments], check=False).returncode
+    if status == NO_TESTS_COLLECTED and not with_slow:
+        print(f"no quick test matches; for the slow ones, run: make test-full ONLY={arguments[0]}")
+    sys.exit(status)
+
+
+def chosen(commands: dict[str, str], name: str) -> str:
+    if name not in commands:
+        sys.exit(f"error: WHAT must be one of {', '.join(commands)}")
+    return commands[name]
+
+
+def steps_of(suite: str, arguments: list[str]) -> list[Step]:
+    what = arguments[0] if arguments else ""
+    if suite == "with":
+        return [[[INSTALL]], [[Stage(what, chosen(OPTIONAL, what))]]]
+    if suite == "soak":
+        return [[[Stage(what, f"{chosen(SOAKS, what)} {shlex.join(arguments[1:])}")]]]
+    if suite == "lint":
+        return [[[RUFF, MYPY]]]
+    return {"quick": quick, "full": full, "long": long, "before-ci": before_ci}[suite]()
+
+
+if __name__ == "__main__":
+    os.chdir(ROOT)
+    suite, *arguments = sys.argv[1:]
+    if suite in ("quick", "full") and arguments:
+        run_part(arguments, with_slow=suite == "full")
+    sys.exit(0 if run(steps_of(suite, arguments)) else 1)
