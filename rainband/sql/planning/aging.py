@@ -33,7 +33,7 @@ from rainband.sql.syntax import (
     text,
     verbatim,
 )
-from rainband.sql.types import is_number
+from rainband.sql.types import TIMESTAMPTZ, is_number
 
 NOW = exp.Anonymous(this="now")
 NOW_AS = {  # the other spellings, by the type that they cast it to
@@ -108,6 +108,8 @@ def _plainly(value: Node) -> Node:
             return _plainly(part.expressions[0].unalias())  # as in (SELECT now())
         if function_name(part) == "date_add" and has_now(part):
             return exp.paren(exp.paren(_plainly(part.expressions[0])) + exp.paren(_plainly(part.expressions[1])))
+        if isinstance(part, exp.Select) and has_now(part):
+            raise _unsolved(next(filter(is_now, part.walk())))
         if not is_now(part):
             return part
         if function_name(part) == "ago":
@@ -184,7 +186,9 @@ class Solver:
         if isinstance(value, exp.Cast):
             return _before_cast(self.rows.type_of(inner), kind, limit)
         if isinstance(value, exp.AtTimeZone):
-            return [limit] if value.args["zone"].name.upper() == "UTC" else []
+            return _before_zone(value.args["zone"], kind, limit)
+        if function_name(value) == "timezone" and value.expressions[1:] == [inner]:
+            return _before_zone(value.expressions[0], kind, limit)
         name = value.name.lower() if isinstance(value, exp.Extract) else function_name(value)
         if name in ("date_part", "datepart") and value.expressions[0].is_string:
             name = value.expressions[0].name.lower()
@@ -228,6 +232,24 @@ def _before_cast(before: str, after: str, limit: str) -> list[str]:
     if decimal := re.fullmatch(r"DECIMAL\(\d+,(\d+)\)", after):
         return [f"{limit} + {step}e-{decimal[1]}" for step in (-0.5, 0.5)]
     return [f"{limit} + {step}" for step in (-0.5, 0, 0.5, 1)] if after in ("BIGINT", "INTEGER") else []
+
+
+def _before_zone(zone: Node, after: str, limit: str) -> list[str]:
+    """For AT TIME ZONE, whose result has the type `after`.
+
+    When the clocks change, a limit may be reached with the old offset, with the new one, or by the jump between them.
+    Clocks jump by an hour at most, on the hour or half hour.
+    """
+    if has_now(zone) or not after.startswith("TIMESTAMP"):
+        return []
+    if zone.is_string and zone.name.upper() == "UTC":
+        return [limit]
+    sign = "+" if after == TIMESTAMPTZ else "-"
+    days = [f"(__limit {step} INTERVAL 1 DAY)" for step in "-+"]
+    reached = [f"(__limit {sign} (timezone({text(zone)}, CAST({day} AS TIMESTAMPTZ)) - {day}))" for day in days]
+    last = f"time_bucket(INTERVAL 30 MINUTE, greatest({', '.join(reached)}))"
+    moments = [*reached, *[f"{last} - INTERVAL {minutes} MINUTE" for minutes in (0, 30)]]
+    return [f"list_transform([{limit}], lambda __limit: {moment})[1]" for moment in moments]  # which names it once
 
 
 def _before_unit(function: str, arguments: list[Node], inner: Node, limit: str) -> list[str]:

@@ -147,6 +147,18 @@ def is_aggregate(node: Node) -> bool:
 
 
 def aggregates_in(*nodes: Node) -> list[Node]:
-    """Without those of subqueries."""
-    parts = [unwrapped(node).walk(prune=lambda n: is_aggregate(n) or isinstance(n, exp.Select)) for node in nodes]
-    return [found for own in parts for found in own if is_aggregate(found)]
+    """Without those of subqueries. But in `(SELECT sum(v))`, the sum belongs to the query that has the column."""
+    found = []
+    for node in nodes:
+        for part in unwrapped(node).walk(prune=lambda part: is_aggregate(part) or isinstance(part, exp.Select)):
+            if is_aggregate(part):
+                found.append(part)
+            elif isinstance(part, exp.Select) and not part.args.get("from_"):
+                found += [call for call in aggregates_in(*part.expressions) if call.find(exp.Column)]
+    return found
+
+
+def windows_in(*nodes: Node) -> list[exp.Window]:
+    """The calls with OVER, without those of subqueries."""
+    parts = [node.walk(prune=lambda part: isinstance(part, exp.Select | exp.SetOperation)) for node in nodes]
+    return [found for own in parts for found in own if isinstance(found, exp.Window)]

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 import duckdb
 from sqlglot import exp
 
-from rainband.sql.planning.binder import Binder, aggregates_in, is_aggregate
+from rainband.sql.planning.binder import Binder, aggregates_in, is_aggregate, windows_in
 from rainband.sql.planning.outer import Correlated
 from rainband.sql.planning.variables import hide_variables
 from rainband.sql.syntax import NeedsAllRows, Node, at, column, columns_in, conjuncts, spelling, text, unique, unwrapped
@@ -175,7 +175,7 @@ class Clauses:
         if not group.args.get("all"):
             keys = [key for one in group.expressions for key in (one.expressions if type(one) is exp.Tuple else [one])]
             return [unwrapped(self._by_position(key) or self._resolved(key)).copy() for key in keys]
-        keys = [value for value in self.values if not aggregates_in(value) and not value.find(exp.Window)]
+        keys = [value for value in self.values if not aggregates_in(value) and not windows_in(value)]
         rest = [node for value in self.values for node in value.walk(prune=lambda n: is_aggregate(n) or n in keys)]
         keys += [node for node in rest if isinstance(node, exp.Column)]
         return [key.copy() for key in keys if key.find(exp.Column)]
@@ -212,7 +212,7 @@ class Clauses:
         node = node.copy()
         hide_variables(node)
         named = {window.name.lower(): window for window in self.node.args.get("windows") or ()}
-        for window in list(node.find_all(exp.Window)):
+        for window in windows_in(node):
             while window.args.get("alias"):
                 base = named[window.args["alias"].name.lower()].copy()
                 window.set("alias", base.args.get("alias"))
@@ -301,14 +301,18 @@ def name_positions_in_sets(select: exp.Select) -> None:
 
 
 def substituted(node: Node, computed: dict[Node, str]) -> Node:
-    """`node` with columns in place of the `computed` parts."""
+    """`node` with columns in place of the `computed` parts. A subquery's own calls only look like those of its query."""
+    node = node.copy()
+    calls = [part for part in node.walk() if isinstance(part, exp.Window) or is_aggregate(part)]
+    own = [*aggregates_in(node), *windows_in(node)]
+    of_subqueries = {id(call) for call in calls if call.find_ancestor(exp.Select)} - set(map(id, own))
 
     def replaced(part: Node) -> Node:
         is_call = part.arg_key == "this" and isinstance(part.parent, exp.Window | exp.Filter)
-        if is_call or part not in computed or isinstance(part, exp.Literal):
+        if is_call or id(part) in of_subqueries or part not in computed or isinstance(part, exp.Literal):
             return part
         found = column(computed[part])
         found.meta.update(part.meta)
         return found
 
-    return node.transform(replaced)
+    return node.transform(replaced, copy=False)

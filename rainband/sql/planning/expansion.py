@@ -12,7 +12,7 @@ from pathlib import PurePath
 from sqlglot import exp
 
 from rainband.sql.plan import Table, table_name
-from rainband.sql.planning.binder import Binder, aggregates_in
+from rainband.sql.planning.binder import Binder, aggregates_in, windows_in
 from rainband.sql.planning.size import SizeLimit, weight_of, weight_of_aliases
 from rainband.sql.planning.windows import BOUNDS, FORMS, Window, lengths_of
 from rainband.sql.syntax import (
@@ -177,7 +177,7 @@ def _list_groups(select: exp.Select) -> None:
         places = [
             exp.Literal.number(place)
             for place, value in enumerate(select.expressions, 1)
-            if not aggregates_in(value) and not value.find(exp.Window)
+            if not aggregates_in(value) and not windows_in(value)
         ]
         select.set("group", exp.Group(expressions=places) if places else None)
 

@@ -14,7 +14,19 @@ from rainband.sql.planning.clauses import QUERIES, move_to_where, name_positions
 from rainband.sql.planning.outer import correlated
 from rainband.sql.planning.ranking import limit_ranks
 from rainband.sql.planning.subqueries import USE_JOIN, Subqueries
-from rainband.sql.syntax import NeedsAllRows, Node, at, column, columns_in, conjuncts, quote, text, unwrapped, verbatim
+from rainband.sql.syntax import (
+    NeedsAllRows,
+    Node,
+    at,
+    column,
+    columns_in,
+    conjuncts,
+    function_name,
+    quote,
+    text,
+    unwrapped,
+    verbatim,
+)
 
 
 class Flattening:
@@ -28,6 +40,7 @@ class Flattening:
         ends = self.catalog.ends(select)
         for query in self._subqueries_of(select):
             if not ends and self._is_joined(query):
+                self._unwrap_single_row(query)
                 array_as_value(query)
         if select.args.get("from_"):
             if not ends:
@@ -47,6 +60,20 @@ class Flattening:
                 subqueries.replace(query)
         if subqueries.values and not select.args.get("from_"):
             select.from_("(SELECT 1) AS __one", copy=False)
+
+    def _unwrap_single_row(self, query: Node) -> None:
+        """DuckDB reads `row(x) IN (SELECT y ...)` as `x IN (SELECT y ...)`, unless y is a row itself."""
+        test = query.find_ancestor(exp.In, exp.Any, exp.All, exp.Select)
+        test = test.parent if isinstance(test, exp.Any | exp.All) else test
+        value = unwrapped(test.this) if isinstance(test, exp.Predicate) else None
+        if value is None or function_name(value) != "row" or len(value.expressions) != 1 or value.find(*QUERIES):
+            return
+        if self.binder.binds(text(query)):
+            gives_row = any(kind.startswith(("STRUCT", "TUPLE")) for kind in self.binder.columns(text(query)).values())
+        else:
+            gives_row = any(function_name(one.unalias()) == "row" for one in query.expressions)
+        if not gives_row:
+            value.replace(exp.paren(value.expressions[0]))
 
     def _as_lateral(self, select: exp.Select) -> None:
         """A subquery in the ON of a left join decides which rows are partners. So ON becomes their WHERE."""

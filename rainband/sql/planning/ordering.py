@@ -10,7 +10,7 @@ from sqlglot import exp
 
 from rainband.sql.plan import DUE, TIME, Holding, Side
 from rainband.sql.planning.arguments import Arguments
-from rainband.sql.planning.binder import aggregates_in
+from rainband.sql.planning.binder import aggregates_in, windows_in
 from rainband.sql.planning.clauses import Clauses
 from rainband.sql.planning.ranking import BY_POSITION, RANKS, highest, order_of, over_all_rows
 from rainband.sql.planning.relations import Relation, Schedule, compacting, released, staged
@@ -27,7 +27,7 @@ BY_ORDER = (
 
 def with_window_functions(rows: Relation, clauses: Clauses) -> Relation:
     """Turn every call with OVER into a column. Calls with the same PARTITION BY share a stage."""
-    while calls := list(dict.fromkeys([call for node in clauses.results for call in node.find_all(exp.Window)])):
+    while calls := list(dict.fromkeys(windows_in(*clauses.results))):
         same = [call for call in calls if set(_partition(call)) == set(_partition(calls[0]))]
         # These go first, because after a result that changes there is no watermark to wait for.
         if waiting := [call for call in calls if not _is_bounded(call, rows) and looks_back(call, rows)]:

@@ -17,7 +17,7 @@ from rainband.sql.database import reason
 from rainband.sql.plan import TIME, VIEW, Columns, Holding, Side, Static, Table
 from rainband.sql.planning.aging import aged, comparisons_in, joined_as_they_age
 from rainband.sql.planning.arguments import Arguments
-from rainband.sql.planning.binder import Binder, aggregates_in
+from rainband.sql.planning.binder import Binder, aggregates_in, windows_in
 from rainband.sql.planning.catalog import Catalog, as_item, as_query
 from rainband.sql.planning.clauses import (
     QUERIES,
@@ -26,6 +26,7 @@ from rainband.sql.planning.clauses import (
     keys_in,
     own_parts,
 )
+from rainband.sql.planning.constants import inline_current_time
 from rainband.sql.planning.correlated import Correlations
 from rainband.sql.planning.decorrelation import repeats_or_ranks
 from rainband.sql.planning.expansion import window_of
@@ -34,7 +35,14 @@ from rainband.sql.planning.grouping import Grouping, distinct
 from rainband.sql.planning.joins import joined, key_check
 from rainband.sql.planning.keyed import current_rows, versions, versions_where
 from rainband.sql.planning.lookups import RANDOM_CALL, looked_up
-from rainband.sql.planning.ordering import check_unordered, drop_sorting, in_order, only_sorts, with_window_functions
+from rainband.sql.planning.ordering import (
+    check_unordered,
+    drop_sorting,
+    in_order,
+    limit_counts,
+    only_sorts,
+    with_window_functions,
+)
 from rainband.sql.planning.outer import Correlated
 from rainband.sql.planning.relations import Relation, Schedule, released, staged, union
 from rainband.sql.planning.subqueries import USE_JOIN, Subqueries, has_one_row_at_most, in_order_of_keys, where_in
@@ -96,6 +104,7 @@ class Planner:
         with suppress(NeedsClock):
             return self.plan(query)
         self.ages, self.known = True, {}
+        inline_current_time(query)
         return self.plan(query)
 
     def plan(self, node: Node) -> Relation:
@@ -130,7 +139,7 @@ class Planner:
             try:
                 return self._select(node, columns)
             except duckdb.Error as error:
-                problem = f"this query cannot be split into steps ({reason(error)})"
+                problem = f"this query cannot be split into steps{_why_not_split(error)}"
                 raise NeedsAllRows(at(node, problem), "Compute its expressions in a subquery first") from None
         if any(node.args.get(clause) for clause in ("order", "limit", "offset")):
             clauses = {clause: node.args.pop(clause, None) for clause in ("order", "limit", "offset")}
@@ -194,7 +203,7 @@ class Planner:
         if rows.running and (clauses.having or clauses.qualify or clauses.is_distinct or not is_plain):
             raise NeedsChanges
         rows = self._where(rows, clauses.having)
-        calls = [call for node in clauses.results for call in node.find_all(exp.Window)]
+        calls = windows_in(*clauses.results)
         rows = with_window_functions(self._with_ages(rows, clauses, calls), clauses)
         rows = self._with_ages(self._where(rows, clauses.qualify), clauses, [*clauses.values, *clauses.order])
         return _projected(rows, clauses, columns, self.as_totals)
@@ -260,7 +269,7 @@ class Planner:
 
     def _with_ages(self, rows: Relation, clauses: Clauses, values: Sequence[Node]) -> Relation:
         """Comparisons with the current time in these values become columns, which change when time passes."""
-        tests = [test for test in comparisons_in(values) if not test.find(exp.Window)]
+        tests = [test for test in comparisons_in(values) if not windows_in(test)]
         if not tests or not self.ages or rows.ends:
             return rows
         rows, names = aged(rows, [], tests)
@@ -274,7 +283,7 @@ class Planner:
     def _ungrouped(self, clauses: Clauses) -> Relation:
         """Without GROUP BY, sessions are per PARTITION BY, or per value of DISTINCT."""
         window = _deferred_window(clauses)
-        calls = [call for node in clauses.results for call in node.find_all(exp.Window)]
+        calls = windows_in(*clauses.results)
         partitions = {frozenset(call.args.get("partition_by") or ()) for call in calls}
         if clauses.is_distinct and not calls:
             partitions = {frozenset(clauses.values)}
@@ -539,4 +548,20 @@ def _projected(rows: Relation, clauses: Clauses, columns: Columns, as_totals: bo
         if helpers:
             raise NeedsAllRows(at(clauses.node.args["order"], "ORDER BY needs finite input"), "Leave it out")
         rows = distinct(rows, as_totals)
+    if not clauses.order and not rows.ends and (keeps_row := _limit_keeps_only_row(clauses.node)) is not None:
+        return rows if keeps_row else rows.where([exp.false()])
     return in_order(rows, clauses.order, clauses.node).keep(rows.columns.keys() - set(helpers))
+
+
+def _limit_keeps_only_row(select: exp.Select) -> bool | None:
+    """A LIMIT needs no order if there is one row at most. None if the query has no such LIMIT."""
+    counts = limit_counts(select.args.get("limit"), select.args.get("offset"))
+    if counts is None or not has_one_row_at_most(exp.Select(**{**select.copy().args, "limit": None})):
+        return None
+    return counts[0] > 0 and counts[1] == 0
+
+
+def _why_not_split(error: duckdb.Error) -> str:
+    """DuckDB's reason, unless it is about names or syntax that the planner has made."""
+    why = reason(error)
+    return "" if "__" in why or isinstance(error, duckdb.ParserException) else f" ({why})"

@@ -48,3 +48,6 @@ SELECT id, ARRAY(SELECT v FROM b WHERE b.k = a.k ORDER BY id DESC), ARRAY(SELECT
 SELECT a.id, b.id FROM a LEFT JOIN b ON a.k = b.k AND b.v = (SELECT max(v) FROM b x WHERE x.k = a.k);
 SELECT k FROM a GROUP BY k HAVING EXISTS (FROM b WHERE b.k = a.k AND b.v < max(a.v) OFFSET 1) AND EXISTS (FROM b LIMIT 1);
 SELECT v FROM a UNION ALL SELECT id FROM a ORDER BY v OFFSET 2;
+SELECT id, sum(v) OVER (), (SELECT sum(v) OVER ()), (SELECT count(*) OVER w FROM unnest(tags) WINDOW w AS () LIMIT 1) FROM a;
+SELECT k, count(*), (SELECT count(*) FROM unnest([k, k, k])), (SELECT sum(a.v) + 1) FROM a GROUP BY k;
+SELECT count(*), (SELECT max(v) FROM b LIMIT 1) FROM a WHERE row(v) IN (SELECT v FROM b) OR row(1) = ANY (SELECT v FROM s) LIMIT 100;

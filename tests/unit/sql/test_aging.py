@@ -33,6 +33,9 @@ CONDITIONS = [
     "abs(epoch(now() - t)) / 3600 < n OR -date_part('epoch', now()) > -epoch(t) + 99999",
     "extract(epoch FROM now())::NUMERIC * 1000 < epoch_ms(t) + 7",
     "t >= time_bucket(INTERVAL 5 HOUR, date_add(now(), -INTERVAL 1 DAY))",
+    "timezone('Europe/Berlin', now()) > t::TIMESTAMP + INTERVAL '26 days 2 hours 10 minutes'",
+    pytest.param("(now() AT TIME ZONE 'Europe/Berlin')::DATE = t::DATE + 21 + n", marks=pytest.mark.slow),
+    pytest.param("t >= timezone('EST5EDT', date_trunc('day', timezone('EST5EDT', now())))", marks=pytest.mark.slow),
 ]
 
 
