@@ -8,11 +8,13 @@ skips updates. The last update of a key is always emitted.
 
 from __future__ import annotations
 
+import pickle
 from abc import ABC, abstractmethod
-from decimal import Decimal
+from contextlib import suppress
 from typing import Any
 
 from rainband import Combiner, InvalidTopology, State, StatefulBolt, Tuple, ValueRefused, declarations_of
+from rainband.sums import mean, plus
 
 __all__ = ["Aggregate", "Count", "Max", "Mean", "Min", "Sum"]
 
@@ -34,7 +36,7 @@ class Aggregate(StatefulBolt, ABC):
 
     @abstractmethod
     def start(self) -> Any:
-        """Return the total of no rows. Merging it with another total must not change that one."""
+        """Return the total of no rows. If merging it with itself changes it, as for 100, no rows are combined."""
 
     @abstractmethod
     def add(self, total: Any, tup: Tuple) -> Any:
@@ -63,6 +65,8 @@ class Aggregate(StatefulBolt, ABC):
         # A partial result has only one time, but order and expiry depend on that of each row.
         expires = any(state.ttl_s is not None for state in declarations_of(self).values())
         if type(self).execute is not Aggregate.execute or self.in_order or expires:
+            return None
+        if _counts_start_again(self):
             return None
         return Combiner("custom", self._receive, start=self.start, add=self.add)
 
@@ -130,6 +134,8 @@ class _OfField(_BuiltIn):
 class Sum(_OfField):
     """Adds up the numbers in `field`. A row with None, NaN or something that is no number becomes a dead letter.
 
+    Decimals stay exact. A float among them counts as the decimal that it prints as.
+
     >>> dict(run_bolt(Sum("cents"), [["tea", 300], ["tea", 250]], fields=["item", "cents"], key=["item"]))
     {'tea': 550}
     """
@@ -142,11 +148,11 @@ class Sum(_OfField):
 
     def add(self, total: Any, tup: Tuple) -> Any:
         """The sum with the row's number."""
-        return _plus(total, self._value_of(tup))
+        return plus(total, self._value_of(tup))
 
     def merge(self, total: Any, other: Any) -> Any:
         """The sum of both."""
-        return _plus(total, other)
+        return plus(total, other)
 
 
 class Mean(_OfField):
@@ -160,15 +166,15 @@ class Mean(_OfField):
 
     def add(self, total: tuple[Any, int], tup: Tuple) -> tuple[Any, int]:
         """The sum and the count with the row's number."""
-        return _plus(total[0], self._value_of(tup)), total[1] + 1
+        return plus(total[0], self._value_of(tup)), total[1] + 1
 
     def merge(self, total: tuple[Any, int], other: tuple[Any, int]) -> tuple[Any, int]:
         """The sum and the count of both."""
-        return _plus(total[0], other[0]), total[1] + other[1]
+        return plus(total[0], other[0]), total[1] + other[1]
 
     def result(self, total: tuple[Any, int]) -> Any:
         """The sum divided by the count."""
-        return total[0] / total[1]
+        return mean(*total)
 
 
 class _Extreme(_OfField):
@@ -203,11 +209,15 @@ class Max(_Extreme):
         return other if total is None else total if other is None else max(total, other)
 
 
-def _plus(one: Any, other: Any) -> Any:
-    """Python refuses to add a Decimal and a float. Then the order of the rows would decide which of them count."""
+def _counts_start_again(aggregate: Aggregate) -> bool:
+    """Each partial result begins with `start()`. So a start such as 100 would count once for each of them."""
     try:
-        return one + other
-    except TypeError:
-        if isinstance(one, Decimal | float) and isinstance(other, Decimal | float):
-            return float(one) + float(other)
-        raise
+        merged, alone = aggregate.merge(aggregate.start(), aggregate.start()), aggregate.start()
+    except Exception:
+        return False  # it needs rows, as a weighted mean does, so its start is empty
+    with suppress(Exception):  # an array has no truth value
+        if merged == alone:
+            return False
+    with suppress(Exception):  # a class may lack __eq__
+        return pickle.dumps(merged) != pickle.dumps(alone)
+    return True

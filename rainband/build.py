@@ -14,6 +14,7 @@ VERSION = "0.4.0"
 LEVEL_FILE = "optimisation.txt"
 
 HOT = (
+    "rainband/sums.py",
     "rainband/metrics/histogram.py",
     "rainband/metrics/keys.py",
     "rainband/topology/tuples.py",

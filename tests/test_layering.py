@@ -18,7 +18,7 @@ PACKAGE = Path(__file__).resolve().parent.parent / "rainband"
 
 # Each line may import the lines above it; names on one line may import each other (no cycles all the same).
 LAYERS = (
-    ("retry_after", "errors", "build", "extras", "buckets", "hdfs", "models", "durations"),
+    ("retry_after", "errors", "build", "extras", "buckets", "hdfs", "models", "durations", "sums"),
     ("clock", "config", "records"),
     ("metrics", "logs"),
     ("groupings",),
@@ -55,6 +55,7 @@ LIBRARIES = {
 SHARED_RULES = {"rainband.groupings.bucket_keys", "rainband.messaging.values"}
 SHARED_RULES |= {"rainband.retry_after", "rainband.topology.limits"}  # a wait and a rate mean the same everywhere
 SHARED_RULES |= {"rainband.durations"}
+SHARED_RULES |= {"rainband.sums"}  # a total is the same whether its sender or its bolt adds
 SHARED_RULES |= {"rainband.records.outline"}  # which SQL writes, and the page reads
 LAUNCHERS = {"beam/launching.py"}  # it reads settings, keys and requirements, as the command line does
 STRANGERS = {"worker", "supervisor", "nimbus", "client"}  # the process boundary is the import boundary

@@ -37,7 +37,7 @@ def bind_tables(instance: Any, call: Call) -> dict[str, Table]:
     names = {"__slots__": (), "__module__": kind.__module__, "__qualname__": kind.__qualname__, "__doc__": kind.__doc__}
     metaclass: Any = type(kind)
     attributes = {name: property(table.read, table.assign, table.reset) for name, table in tables.items()}
-    own = {"key": Key(call), BOUND_TO: kind, DECLARED: declared}
+    own = {"key": Key(call, list(tables.values())), BOUND_TO: kind, DECLARED: declared}
     bound = metaclass(kind.__name__, (kind,), {**names, **attributes, **own})
     object.__setattr__(instance, "__class__", bound)
     return tables

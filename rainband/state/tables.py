@@ -112,11 +112,21 @@ class Call:
         self.active = False
 
 
-class Key:
-    """`self.key`: the key of the current call. It is always a tuple."""
+def without_pair_mark(key: Any) -> object:
+    """A stored key as users know it."""
+    return (key[0], key[1]) if type(key) is PairKey else key
 
-    def __init__(self, call: Call) -> None:
+
+class Key:
+    """`self.key`: the key of the current call. It is always a tuple.
+
+    Equal keys such as 2 and 2.0 share their state, but a sink that stores keys as text would keep them apart. So this
+    is the key as it was first stored in one of the `tables`.
+    """
+
+    def __init__(self, call: Call, tables: list[Table]) -> None:
         self.call = call
+        self.tables = [table for table in tables if not table.shared]
 
     def __get__(self, instance: object, owner: object) -> tuple[Any, ...]:
         key = self.call.key
@@ -126,7 +136,17 @@ class Key:
                 f"'{self.call.component}' used self.key {where}",
                 "Only tuples that come by fields_grouping or global_grouping have a key",
             )
+        if type(key) is not str:
+            key = self.as_stored(key)
         return key if isinstance(key, tuple) and not self.call.bare else (key,)
+
+    def as_stored(self, key: object) -> object:
+        for table in self.tables:
+            row = table.current_row()
+            if row is not None:
+                stored: Any = row.key
+                return without_pair_mark(stored if self.call.row is key else stored[0])
+        return key
 
 
 class CallPart:
@@ -233,6 +253,10 @@ class Table(SavedPart):
         if call.has_records and type(key) is tuple and (key == call.key or key in call.selected):
             key = PairKey(*key) if looks_like_record(key, call.bare) else key
         return self.rows.row(key)
+
+    def current_row(self) -> Row | None:
+        """The row of the current call, if there is one. The table does not join the call."""
+        return self.rows.find(self.call.row)
 
     def may_change(self) -> None:
         """Raises StateRefused if only one task would change state that all tasks share."""
@@ -399,6 +423,9 @@ class ValueTable(Table):
         if self.is_loaded:
             return self.value
         return self.load()
+
+    def current_row(self) -> Row | None:
+        return self.row if self.is_loaded else self.rows.find(self.call.row)
 
     def load(self) -> object:
         key = self.touch()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import operator
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import date
@@ -11,6 +10,7 @@ from typing import Any
 
 from rainband import Combiner, Tuple
 from rainband.streams.functions import name_of
+from rainband.sums import mean, plus
 
 
 def summand(value: Any) -> Any:
@@ -46,7 +46,7 @@ def counted(value: Any) -> tuple[Any, int]:
 
 
 def add_counted(one: tuple[Any, int], other: tuple[Any, int]) -> tuple[Any, int]:
-    return one[0] + other[0], one[1] + other[1]
+    return plus(one[0], other[0]), one[1] + other[1]
 
 
 def appended(elements: list[Any], element: Any) -> list[Any]:
@@ -55,8 +55,8 @@ def appended(elements: list[Any], element: Any) -> list[Any]:
 
 
 PARTS: dict[str, tuple[Callable[[Any], Any], Callable[[Any, Any], Any]]] = {
-    "count": (summand, operator.add),
-    "sum": (summand, operator.add),
+    "count": (summand, plus),
+    "sum": (summand, plus),
     "min": (comparable, smaller),
     "max": (comparable, larger),
     "mean": (counted, add_counted),
@@ -101,7 +101,7 @@ class BuiltIn:
         return Combiner(kind, receive, "partial")
 
     def result(self, known: Any) -> Any:
-        return known[0] / known[1] if self.name == "mean" else known
+        return mean(known[0], known[1]) if self.name == "mean" else known
 
 
 @dataclass

@@ -59,7 +59,7 @@ class Parts:
     """Finds what the elements of one sending task add to an aggregate.
 
     The results of the `odd` keys may be something that a number cannot be merged with. `fraction` is float or Decimal,
-    whichever came first, because these two cannot be added.
+    whichever came first. Only that type is combined, because floats would round before they meet a Decimal.
     """
 
     def __init__(self, aggregate: Any) -> None:

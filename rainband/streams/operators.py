@@ -14,6 +14,7 @@ from rainband.streams.aggregates import BuiltIn
 from rainband.streams.combining import as_element, is_partial, partial_in, partial_tuple
 from rainband.streams.elements import Deleted, Joined, field_of
 from rainband.streams.links import Chain
+from rainband.sums import plus
 from rainband.windows import WindowOperator
 
 NO_KEY = (
@@ -57,13 +58,15 @@ class RunningOperator(Operator):
     def merge(self, key: Any, partial: Any) -> None:
         known = self.bolt.value
         if self.adds:
-            self.keep(key, partial if known is None else known + partial)
+            self.keep(key, partial if known is None else plus(known, partial))
         else:
             self.keep(key, self.aggregate.merged(known, partial))
 
     def keep(self, key: Any, value: Any) -> None:
         chain: Chain = self.bolt.chain
         self.bolt.value = value
+        if type(key) is not str:
+            key = self.bolt.key[0]  # as it was first stored
         chain.push((key, value if self.adds else self.aggregate.result(value)))
 
     def letter_tuple(self, tup: Tuple) -> Tuple:

@@ -24,6 +24,7 @@ from rainband.acker.tree import Tree, anchor_of_all
 from rainband.groupings.hashing import plain_key
 from rainband.messaging.columns import surely_sendable
 from rainband.messaging.values import check_value
+from rainband.sums import plus
 from rainband.topology.combining import Combiner
 from rainband.topology.tuples import Source, Tuple, make_tuple
 from rainband.worker.flow.targets import Target
@@ -131,6 +132,7 @@ class CombiningTarget(Target):
         self.by_key: dict[object, Partial] = {}  # those of the period from `span_start` to `span_end`
         self.span_start = self.span_end = inf
         self.odd_keys: set[object] = set()  # whose minimum or maximum may be something that is no number
+        self.has_decimals = False
         self.trees: list[Tree] = []  # each is held once
         self.last_tree: Tree | None = None
         self.last_key: object = None  # of the last row that was combined
@@ -175,7 +177,7 @@ class CombiningTarget(Target):
         if partial is None or (self.kind != SUM and self.kind != MEAN):
             self.deliver((key, number, time) if self.rows.timed else (key, number), self.rows, anchor, True)
             return
-        partial.value = partial.value + number
+        partial.value = plus(partial.value, number)
         partial.rows += 1
         if time > partial.time:
             partial.time = time
@@ -213,10 +215,15 @@ class CombiningTarget(Target):
                 if kind >= MIN and value is not None and of is not float:
                     self.note_odd(key)
                 return None
+            if of is Decimal:
+                self.has_decimals = True
             if partial is None:
                 return None if self.odd_keys and key in self.odd_keys else self.begin(key, value)
             if kind < MIN:
-                partial.value = partial.value + value
+                if of is float and self.has_decimals and type(partial.value) is not Decimal:
+                    self.send_key(key)  # floats would round before they meet a total of decimals
+                    return self.begin(key, value)
+                partial.value = plus(partial.value, value)
             elif value < partial.value if kind == MIN else value > partial.value:
                 partial.value = value
         except BaseException:

@@ -16,7 +16,8 @@ from mypy_extensions import i64
 from rainband.acker.tree import Tree
 from rainband.metrics.user import UserMetrics
 from rainband.state.rows import ABSENT
-from rainband.state.tables import FOREVER, Table, ValueTable
+from rainband.state.tables import FOREVER, Table, ValueTable, without_pair_mark
+from rainband.sums import plus
 from rainband.topology.combining import Combiner
 from rainband.topology.prefetching import prefetch
 from rainband.topology.tuples import Tuple
@@ -102,11 +103,13 @@ class Totals:
         width: i64 = out.width - 1  # of the key
         if source.number < self.merging.first_stream or len(source.fields) != width + 2:
             return 0
-        key = values[0] if width == 1 else values[:width]
+        key: Any = values[0] if width == 1 else values[:width]
         time = tup.time if source.timed else 0.0
         table.call.begin(key, time)  # state on disk reads ahead by the key of the call
         row = table.rows.find(key)
-        total = values[width] if row is None or row.value is ABSENT else row.value + values[width]
+        if row is not None and type(key) is not str:
+            key = without_pair_mark(row.key)  # as it was first stored
+        total = values[width] if row is None or row.value is ABSENT else plus(row.value, values[width])
         if type(total) is not int and type(total) is not float and type(total) is not Decimal:
             return 0
         update: tuple[object, ...] = (key, total) if width == 1 else (*key, total)
