@@ -301,7 +301,7 @@ def name_positions_in_sets(select: exp.Select) -> None:
 
 
 def substituted(node: Node, computed: dict[Node, str]) -> Node:
-    """`node` with columns in place of the `computed` parts. A subquery's own calls only look like those of its query."""
+    """`node` with columns in place of the `computed` parts, except for equal calls that belong to a subquery."""
     node = node.copy()
     calls = [part for part in node.walk() if isinstance(part, exp.Window) or is_aggregate(part)]
     own = [*aggregates_in(node), *windows_in(node)]
