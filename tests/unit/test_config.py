@@ -225,6 +225,7 @@ def test_a_file_that_cannot_be_read(tmp_path: Path) -> None:
         read_settings(tmp_path, {}, {})
 
 
+@pytest.mark.slow
 def test_yaml_is_read_strictly(tmp_path: Path) -> None:
     file = tmp_path / "a.yaml"
     file.write_text("topology:\n  workers: 2\ntopology.debug: true\napp: {a: [1]}\n")

@@ -76,6 +76,7 @@ def test_every_result_has_every_key() -> None:
     assert set(KEYS) <= set(result("x", extra=1))
 
 
+@pytest.mark.slow
 def test_words_of_a_round_and_a_bit() -> None:
     from benchmarks.peers.corpus import corpus
 

@@ -176,6 +176,7 @@ LOGGING = CYCLE.replace("class Once", "import logging\n\nclass Once").replace(
 )
 
 
+@pytest.mark.slow
 def test_local_shows_what_user_code_logs(tmp_path: Path) -> None:
     path = tmp_path / "logging_case.py"
     path.write_text(LOGGING)
@@ -185,6 +186,7 @@ def test_local_shows_what_user_code_logs(tmp_path: Path) -> None:
     assert [line.partition("INFO ")[2] for line in lines] == [f"mine: got {n}" for n in range(4)]
 
 
+@pytest.mark.slow
 def test_a_warning_is_printed_once(tmp_path: Path) -> None:
     path = tmp_path / "cyclic_case.py"
     path.write_text(CYCLE)

@@ -211,6 +211,7 @@ class AsyncSeek(ReliableSpout):
         self.sought.append(position)
 
 
+@pytest.mark.slow
 def test_seek_may_be_async() -> None:
     with LocalCluster(virtual_clock=True) as cluster:
         running = cluster.submit(topology(AsyncSeek(), Sleeper()))

@@ -221,6 +221,7 @@ class Slow(Bolt):
         self.emit(tup.values)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dies", [False, True])
 @pytest.mark.parametrize(("hold_s", "late"), [(None, 0), (5, 1)])
 def test_a_slow_tuple_is_late_only_if_it_may_not_hold_back_time_for_so_long(
@@ -384,6 +385,7 @@ def test_at_equal_times_the_spout_that_was_declared_first_comes_first() -> None:
     assert complete_topology(builder.create_topology(), sources).emitted("sold") == [(2,)]
 
 
+@pytest.mark.slow
 def test_a_window_that_ends_in_silence_is_not_delayed_by_a_death() -> None:
     class Quiet(Continued):
         idle_s = 1

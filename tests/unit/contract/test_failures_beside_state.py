@@ -189,6 +189,7 @@ class Tracked(Untracked):
     tracked = True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spout", [Untracked, Tracked])
 def test_rows_that_nobody_emits_again_are_counted_as_lost(spout: type[Spout]) -> None:
     builder = TopologyBuilder("lossy", config={"topology.workers": 2})

@@ -97,6 +97,7 @@ def sums(writer: Bolt, total: Bolt | None = None) -> Topology:
     return builder.create_topology()
 
 
+@pytest.mark.slow
 @WORKERS
 def test_what_it_emits_comes_before_the_end_of_those_downstream(workers: int) -> None:
     result = complete_topology(sums(Batches()), config={"topology.workers": workers})
@@ -116,6 +117,7 @@ class BlockingTotal(Total):
     blocking = True
 
 
+@pytest.mark.slow
 @WORKERS
 @pytest.mark.parametrize("total", [AsyncTotal, BlockingTotal])
 def test_beside_the_loop_too(total: type[Total], workers: int) -> None:
@@ -260,6 +262,7 @@ def test_not_while_the_topology_is_paused() -> None:
         assert running.emitted("total") == [(45,)]
 
 
+@pytest.mark.slow
 def test_a_task_that_starts_anew_is_told_too() -> None:
     with LocalCluster(virtual_clock=True, record=True) as cluster:
         running = cluster.submit(sums(Batches()), config={"topology.workers": 2})

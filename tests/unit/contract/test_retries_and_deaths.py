@@ -111,6 +111,7 @@ def topology(bolt: StatefulBolt, rows: int = 200) -> Any:
     return builder.create_topology()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Windows, InOrder, WithTimers])
 def test_what_waits_for_a_retry_when_its_worker_dies_is_neither_lost_nor_late(
     kind: type[StatefulBolt], monkeypatch: pytest.MonkeyPatch
@@ -170,6 +171,7 @@ def test_a_timer_that_waits_behind_a_retry_can_still_be_moved() -> None:
     assert done.emitted("silent") == [("k0", 45), ("k0", 300)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Windows, InOrder, WithTimers])
 def test_a_finished_topology_continues_with_the_rows_that_came_since(kind: type[StatefulBolt], tmp_path: Path) -> None:
     with LocalCluster(virtual_clock=True) as cluster:
@@ -186,6 +188,7 @@ def test_a_finished_topology_continues_with_the_rows_that_came_since(kind: type[
         assert sorted(running.state("rows")["rows"]) == continued
 
 
+@pytest.mark.slow
 def test_rows_that_a_finished_spout_repeats_are_not_late() -> None:
     builder = TopologyBuilder("repeats", config={"topology.workers": 3})
     builder.set_spout("seconds", WithoutPosition(200))

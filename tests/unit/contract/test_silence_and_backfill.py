@@ -46,6 +46,7 @@ def after_silence(builder, backlog, *components):
         return sorted(running.emitted(components[-1])), late
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [1, 3])
 def test_a_backlog_is_late_only_for_what_the_bolt_or_one_below_has_closed(workers):
     builder = TopologyBuilder("t", config={"topology.workers": workers})

@@ -192,6 +192,7 @@ class FailsThird(Bolt):
             raise FailTuple("third")
 
 
+@pytest.mark.slow
 def test_a_raise_in_ack_or_fail_is_recorded_and_pauses_the_spout() -> None:
     with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
         running = cluster.submit(two(Stumbles(), FailsThird()))

@@ -435,6 +435,7 @@ def test_changes_of_shared_state_keep_their_order_when_one_task_tries_again() ->
     assert done.emitted("log") == [([0, 1, 2, 3],)] * 3
 
 
+@pytest.mark.slow
 def test_silence_does_not_stop_the_clock() -> None:
     class Clicks(Source):
         def next_tuple(self) -> None:

@@ -89,6 +89,7 @@ def any_value(field, random):
     return random.choice(choices.get(field.kind, ODD))
 
 
+@pytest.mark.slow
 def test_opening_and_saving_changes_no_byte(tmp_path):
     folder, random = Folder(tmp_path), Random(1)
     encodings = [(b"", "utf-8"), (codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le"), (b"", "cp1252")]

@@ -37,6 +37,7 @@ def preview(text, previewer=None, **options):
     return {name: found for name, found in steps if found is not None}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("starter", [starter.name for starter in starters.STARTERS])
 def test_a_starting_flow_writes_what_its_preview_shows(starter, folder):
     text = starters.start(Folder(folder), starter).text.replace("rate = 50", "rows = 1000")
@@ -55,6 +56,7 @@ def test_a_starting_flow_writes_what_its_preview_shows(starter, folder):
     assert done.statistics.dead_letters == sum([len(step.bad) for step in steps.values()])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "values", "rows"),
     [
@@ -143,6 +145,7 @@ def test_a_sink_warns_of_a_key_that_loses_rows_and_of_a_path_that_a_deploy_repla
     assert step.note.startswith("The key k is NULL in some of these rows")
 
 
+@pytest.mark.slow
 def test_a_database_that_only_lacks_a_key_asks_for_one():
     text, _ = Add("sink", "sqlite", after="v").apply(Flow(f"{TIMED}CREATE VIEW v AS SELECT count(*) AS n FROM t;"))
     assert preview(text, samples={"t": ROWS})["output"].error.fix.startswith("Choose its key in the form")
@@ -150,6 +153,7 @@ def test_a_database_that_only_lacks_a_key_asks_for_one():
     assert preview(text, samples={"t": ROWS})["output"].error is None
 
 
+@pytest.mark.slow
 def test_a_sink_that_cannot_hold_a_total_names_the_ways_out_in_the_words_of_forms():
     total = f"{TIMED}CREATE VIEW v AS SELECT k, sum(n)::DECIMAL(9,2) AS n FROM t GROUP BY k;"
     text, _ = Add("sink", "print", after="v").apply(Flow(total))
@@ -169,6 +173,7 @@ def test_a_lookup_join_is_previewed_with_the_first_rows_of_its_table(folder):
     assert (step.error, step.rows) == (None, [[1, 7], [4, 7]])
 
 
+@pytest.mark.slow
 def test_the_sample_is_the_first_thousand_rows_and_is_kept_only_on_request(folder):
     (folder / "n.jsonl").write_text("".join([json.dumps({"n": n}) + "\n" for n in range(1500)]))
     text = "CREATE TABLE t WITH (connector = 'file', path = 'n.jsonl', follow = true); SELECT {}(n) FROM t"
@@ -192,6 +197,7 @@ def test_a_database_that_is_missing_is_not_created(folder):
     assert list(folder.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_subqueries_windows_and_rows_that_age_out_over_a_table_with_a_key():
     views = {
         "latest": "SELECT n FROM t WHERE NOT EXISTS (FROM t u WHERE u.k = t.k AND u.ts > t.ts) ORDER BY n",
@@ -205,6 +211,7 @@ def test_subqueries_windows_and_rows_that_age_out_over_a_table_with_a_key():
     assert [sorted([n for (n,) in steps[name].rows]) for name in views] == [[2, 4], [0, 0, 1], [1, 6], [3]]
 
 
+@pytest.mark.slow
 def test_a_flow_of_whole_transactions_is_checked_as_in_a_deploy():
     text = (Path(__file__).parents[3] / "examples/best_regions.sql").read_text()
     samples = {"orders": [[1, 1, 5], [2, 2, 7], [1, 1, 6]], "buyers": [[1, "north"], [2, "south"]]}
@@ -230,6 +237,7 @@ def test_a_table_of_sqlite_gives_its_key_and_its_declared_types_also_without_row
         assert preview(f"CREATE TABLE t {where}")["t"].rows == [[1]]
 
 
+@pytest.mark.slow
 def test_new_generated_rows_have_a_sample_that_fills_windows():
     text, _ = Add("source", "generated").apply(Flow(""))
     text, _ = Add("window", after="orders", columns=preview(text)["orders"].paths).apply(Flow(text))
@@ -243,6 +251,7 @@ def shop(folder, customers):
     return "".join([f"CREATE TABLE {name} WITH (connector = 'file', path = '{name}.csv');\n" for name in "oc"])
 
 
+@pytest.mark.slow
 def test_a_join_finds_partners_beyond_the_sample_or_says_that_it_may_miss_them(folder, monkeypatch):
     text = f"""{shop(folder, 1500)}
     CREATE VIEW by_on AS SELECT b.name FROM o AS a JOIN c AS b ON b.id = a.id;
@@ -259,6 +268,7 @@ def test_a_join_finds_partners_beyond_the_sample_or_says_that_it_may_miss_them(f
     assert (step.count, "a part of c." in step.note) == (15, True)
 
 
+@pytest.mark.slow
 def test_values_that_can_never_be_compared_are_an_error_that_names_their_types(folder):
     text = f"""{shop(folder, 300)}
     CREATE VIEW one AS SELECT 1 FROM o AS a JOIN c AS b ON a.id = b.name;

@@ -64,6 +64,7 @@ def test_shuffle_of_one_seed_is_one_sequence(n: int, seed: int) -> None:
     assert [first.choose(ROW) for _ in range(n)] == [second.choose(ROW) for _ in range(n)]
 
 
+@pytest.mark.slow
 @given(st.integers(2, 20), seeds, st.data())
 def test_shuffle_passes_over_blocked_targets_unless_all_are(n: int, seed: int, data: st.DataObject) -> None:
     chooser = Shuffle(n, seed)
@@ -89,6 +90,7 @@ def test_shuffle_spreads_the_rest_within_one_while_some_are_blocked(n: int, seed
     assert set(used.values()) == {5}
 
 
+@pytest.mark.slow
 @given(st.integers(2, 20), seeds, st.data())
 def test_when_all_targets_of_a_shuffle_are_blocked_the_one_blocked_last_gets_the_rest(
     n: int, seed: int, data: st.DataObject
@@ -141,6 +143,7 @@ def test_local_or_shuffle_stays_in_the_worker_when_it_can(n: int, seed: int, dat
 # fields
 
 
+@pytest.mark.slow
 @given(st.one_of(st.text(), st.binary(), st.integers(), st.none(), st.tuples(st.text(), st.integers())), counts)
 def test_fields_gives_equal_keys_one_task(key: object, n: int) -> None:
     one, other = fields(n), fields(n, 2, names=("called", "otherwise"))
@@ -149,6 +152,7 @@ def test_fields_gives_equal_keys_one_task(key: object, n: int) -> None:
     assert chosen == one.choose((key, 2)) == other.choose((None, None, key))
 
 
+@pytest.mark.slow
 @given(st.integers(-(2**53), 2**53), counts, st.randoms(use_true_random=False))
 def test_fields_sees_numbers_as_python_does(number: int, n: int, random: Any) -> None:
     same = [number, float(number), Decimal(number), Fraction(number), complex(number)]

@@ -139,6 +139,7 @@ def test_the_table_survives_a_deploy_to_the_new_name_and_a_kill(old, new, cents,
     assert WRITTEN["first"] == cents
 
 
+@pytest.mark.slow
 def test_late_rows_and_the_replay_of_a_tuple_with_the_row_of_its_time():
     ROWS["prices"] += [("tea", 300, 0), ("tea", 400, 100), ("rice", 1, 1000)]
     ROWS["orders"] += [("tea", "first", 50), ("tea", "second", 150), ("tea", "third", 200)]

@@ -76,6 +76,7 @@ def check_accounts(running, replayed):
     return dead
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_input_equals_results_plus_late_rows_plus_dead_letters(seed):
     job, replayed = Job(seed), 0

@@ -66,6 +66,7 @@ def test_async_and_blocking_bolts_have_threads_of_their_own() -> None:
     assert not [thread for thread in threading.enumerate() if thread.name.startswith("rainband")]
 
 
+@pytest.mark.slow
 def test_a_killed_worker_is_replaced() -> None:
     with LocalCluster(record=True) as cluster:
         running = cluster.submit(chain(2, Pass(), total=30_000))

@@ -137,6 +137,7 @@ class Version(NamedTuple):
         return Version(defaults, (gone[0], names[0]) if gone and can_convert and random.random() < 0.5 else ())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", MEMORY_MB)
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_disk_and_memory_follow_any_series_of_changes(cluster, deploy, seed, place):

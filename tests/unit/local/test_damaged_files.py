@@ -65,6 +65,7 @@ def assert_whole(cluster):
     assert not running.statistics().restarts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("move", "config", "damage"),
     [
@@ -92,6 +93,7 @@ def test_damage_in_a_record_of_many_pieces_is_found_by_an_early_copy(cluster, mo
     assert_whole(cluster)
 
 
+@pytest.mark.slow
 def test_state_stays_where_it_is_while_a_damaged_file_cannot_be_written_again(cluster, monkeypatch):
     def written(files, name):
         raise StoreError("has no space left")

@@ -91,6 +91,7 @@ def test_the_advised_lateness_covers_rows_that_met_a_lagging_clock(check_values)
     assert advice(699) == []
 
 
+@pytest.mark.slow
 def test_letters_reach_the_task_of_their_key_once_after_a_rename_and_a_rescale(cluster):
     run(cluster, job(Counting(range(6)), numbered(8)))
     corrected = job(Counting([5]), numbered(8), name="count", tasks=3, config={"topology.workers": 2})
@@ -118,6 +119,7 @@ def test_a_replay_into_a_keyed_sink_asks_first(cluster):
     assert running.replay_dead_letters(force=True).replayed == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("questions_before", [1, 2, 3])
 def test_a_replay_goes_on_while_workers_become_fewer(cluster, monkeypatch, questions_before):
     monkeypatch.setattr(letter_replay, "AT_ONCE", 2)
@@ -170,6 +172,7 @@ def test_a_subscriber_gets_the_letters_instead_also_of_rows_that_cannot_be_sent(
     assert running.dead_letters().kept == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "callback"),
     [(Delaying, "on_timer"), (Windows, "execute_window"), (Joining, "match"), (Store, "write")],
@@ -246,6 +249,7 @@ class Decoding(careless.Unseekable):
         return [[int(values[0]), state, "", 0.0]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("blocking", [False, True])
 def test_the_letter_of_a_spout_that_cannot_seek_outlives_a_return_to_a_checkpoint(cluster, blocking):
     builder, spout = TopologyBuilder("job", config={"topology.workers": 2}), Decoding(numbered(1), ends=False)

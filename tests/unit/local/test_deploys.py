@@ -240,6 +240,7 @@ class BrokenWindow(Sizes):
         raise NameError("typo")
 
 
+@pytest.mark.slow
 def test_windows_that_are_out_fire_in_the_corrected_version(deploy):
     deploy(job(BrokenWindow(Tumbling(60)), [*range(30)] * 2, ends=True))
     running = deploy(job(Sizes(Tumbling(60)), [*range(30)] * 2, tasks=2, ends=True))

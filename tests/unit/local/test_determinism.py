@@ -37,11 +37,13 @@ def trace(seed: int) -> str:
     return hashlib.sha256(repr(told).encode()).hexdigest()
 
 
+@pytest.mark.slow
 def test_the_same_seed_the_same_run() -> None:
     assert trace(7) == trace(7)
     assert trace(8) != trace(7)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hash_seed", ["1", "2"])
 def test_the_same_in_another_process(hash_seed: str) -> None:
     path = os.pathsep.join([str(Path(rainband.build.__file__).parent.parent), str(TESTS), str(Path(__file__).parent)])

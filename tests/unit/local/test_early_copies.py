@@ -82,6 +82,7 @@ def test_files_are_uploaded_before_the_spouts_pause_and_only_once(cluster, runni
     assert_counted_once(running)
 
 
+@pytest.mark.slow
 def test_tasks_keep_their_slots_under_another_name_and_beside_a_new_task(cluster, running):
     running.rebalance(workers=2)
     running.rebalance(workers=3)

@@ -95,6 +95,7 @@ def topology(spout: ReliableSpout, workers: int) -> Any:
     return builder.create_topology()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spout", [Numbers, Slow])
 @pytest.mark.parametrize("seed", range(6))
 def test_each_row_counts_once_whatever_dies(spout: type[Numbers], seed: int) -> None:
@@ -178,6 +179,7 @@ def kill_another(cluster: LocalCluster, running: LocalRunning, dice: Random) -> 
         cluster.kill_worker(port=dice.choice(others))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spout", [Repeating, RepeatingSlowly, Queue, SlowQueue])
 @pytest.mark.parametrize("seed", range(3))
 def test_each_row_of_a_spout_without_position_counts_once_if_another_process_dies(
@@ -266,6 +268,7 @@ def test_a_spout_that_is_opens_late_goes_on_where_it_stood(spout: type[Numbers])
         assert sum(running.state("seen", f"k{key}")["count"] for key in range(7)) == 2 * ROWS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", [lambda data: data[:-9], lambda data: data[:40] + b"?" + data[41:]])
 def test_a_damaged_checkpoint_leads_back_to_an_earlier_one(damage: Callable[[bytes], bytes]) -> None:
     with LocalCluster(virtual_clock=True) as cluster:
@@ -294,6 +297,7 @@ def test_a_topology_whose_checkpoints_are_all_damaged_stands_still_and_says_so()
         assert any("There is no earlier checkpoint" in record.error for record in running.errors())
 
 
+@pytest.mark.slow
 def test_an_idle_topology_writes_no_checkpoints() -> None:
     class Now(Numbers):
         """Has a row for each second."""

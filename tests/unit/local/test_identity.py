@@ -167,6 +167,7 @@ def counting(bolt, rows):
     return builder.create_topology()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("bolt", "with_state"), [(Count(), False), (Plain(), True)])
 def test_a_failing_version_is_noticed_and_undone(cluster, bolt, with_state):
     before = counting(bolt, 2)

@@ -111,6 +111,7 @@ def test_it_names_a_worker_that_is_gone(cluster):
     assert (stuck.worker, stuck.why) == (f"127.0.0.1:{slot.port}", "its worker does not answer")
 
 
+@pytest.mark.slow
 def test_regular_probes_are_a_metric_that_follows_an_outage(cluster, monkeypatch):
     def metrics(now):
         samples = of_topology(now, 0.0)

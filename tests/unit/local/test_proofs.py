@@ -186,6 +186,7 @@ FAULTS = {
 }  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("topology", "seconds", "expected", "words"), FAULTS.values(), ids=FAULTS)
 def test_a_fault_fails_its_proof(cluster, topology, seconds, expected, words):
     running = cluster.submit(topology)
@@ -211,6 +212,7 @@ HARMLESS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("topology", HARMLESS.values(), ids=HARMLESS)
 def test_waiting_on_purpose_is_healthy(cluster, topology):
     running = cluster.submit(topology)
@@ -219,6 +221,7 @@ def test_waiting_on_purpose_is_healthy(cluster, topology):
         assert running.statistics().health.findings == ()
 
 
+@pytest.mark.slow
 def test_a_pause_a_deploy_and_a_rebalance_are_healthy(cluster):
     topology = job([Rows(), Rows(count=1)], Windows(10), Writes(0))
     running = cluster.submit(topology)

@@ -129,6 +129,7 @@ def test_every_component_gets_more_tasks_and_the_totals_continue(cluster, has_st
     assert [version.number for version in running.versions()] == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_state", [False, True])
 def test_it_needs_no_wait(cluster, has_state):
     running = start(cluster, numbers(has_state))
@@ -147,6 +148,7 @@ def test_a_paused_topology_stays_paused_through_two_of_them(cluster, has_state):
     assert_exact(running)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("has_state", "writes"), [(False, 0), (False, 1), (True, 0), (True, 1), (True, 2), (True, 3)])
 def test_a_new_nimbus_continues_after_any_step(cluster, has_state, writes):
     running = start(cluster, numbers(has_state))
@@ -192,6 +194,7 @@ def test_it_is_called_off_if_its_slots_are_taken_meanwhile(cluster):
     assert_exact(running)
 
 
+@pytest.mark.slow
 def test_a_rollback_returns_to_the_tasks_that_the_version_had_at_its_end(cluster):
     running = start(cluster, numbers(True))
     running.rebalance(parallelism={"count": 3})

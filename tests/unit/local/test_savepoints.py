@@ -106,6 +106,7 @@ def finish(cluster: LocalCluster, running: Any) -> None:
         assert state["count"] == len(state["numbers"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_topology_goes_on_from_where_another_one_was_killed(tmp_path: Path, seed: int) -> None:
     file = tmp_path / "numbers.savepoint"
@@ -170,6 +171,7 @@ def test_whoever_is_cut_off_leaves_a_whole_savepoint_or_a_topology_that_goes_on(
     assert outcomes[-1] == "saved"
 
 
+@pytest.mark.slow
 def test_a_savepoint_does_not_stop_the_topology(tmp_path: Path) -> None:
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
         running = cluster.submit(topology())
@@ -189,6 +191,7 @@ class Slow(Bolt):
         self.emit(tup.values)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replace", [False, True])
 def test_what_comes_after_a_savepoint_is_not_written_twice(tmp_path: Path, replace: bool) -> None:
     """Calls that are under way end while the old topology waits for them, and the new one makes them again."""
@@ -268,6 +271,7 @@ def test_state_moves_with_its_keys_to_other_numbers_of_tasks(tmp_path: Path, num
         finish(cluster, running)
 
 
+@pytest.mark.slow
 def test_spouts_may_return_the_old_positions_of_other_tasks(tmp_path: Path) -> None:
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
         running = cluster.submit(sharing(2, 3, 2, numbers=Keeping))
@@ -278,6 +282,7 @@ def test_spouts_may_return_the_old_positions_of_other_tasks(tmp_path: Path) -> N
         finish(cluster, running)
 
 
+@pytest.mark.slow
 def test_new_code_takes_the_state_of_what_it_replaces() -> None:
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
         cluster.submit(sharing(2, 3, 2))
@@ -470,6 +475,7 @@ class Later(StatefulBolt):
         self.emit([*self.key, int(name)])
 
 
+@pytest.mark.slow
 def test_windows_timers_and_what_waits_for_its_time_go_over(tmp_path: Path) -> None:
     def timed(spouts: int, parallelism: int) -> Any:
         builder = TopologyBuilder("timed")
@@ -556,6 +562,7 @@ class Sides(StatefulBolt):
         self.rows[side] = self.rows.get(side, 0) + 1
 
 
+@pytest.mark.slow
 def test_tuples_that_wait_keep_their_side_although_both_bolts_above_are_renamed() -> None:
     def made(version: str) -> Any:
         builder = TopologyBuilder("waiting", config={"topology.checkpoint.interval.secs": 0.1})
@@ -574,6 +581,7 @@ def test_tuples_that_wait_keep_their_side_although_both_bolts_above_are_renamed(
         assert running.state("sides")["rows"] == {"left": ROWS, "right": ROWS}
 
 
+@pytest.mark.slow
 def test_a_rebalance_moves_state_with_its_tasks() -> None:
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
         running = cluster.submit(topology(workers=1))
@@ -616,6 +624,7 @@ def failing() -> Any:
     return builder.create_topology()
 
 
+@pytest.mark.slow
 def test_code_that_cannot_start_hands_on_the_state_that_it_was_given(tmp_path: Path) -> None:
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
         cluster.submit(topology())
@@ -631,6 +640,7 @@ def test_code_that_cannot_start_hands_on_the_state_that_it_was_given(tmp_path: P
         finish(cluster, cluster.submit(topology(), start_from=tmp_path / "file"))
 
 
+@pytest.mark.slow
 def test_code_that_never_started_is_replaced_from_the_beginning() -> None:
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
         cluster.submit(failing())
@@ -681,6 +691,7 @@ class Log(StatefulBolt):
         self.times[tup["key"]] = self.times.get(tup["key"], 0) + 1
 
 
+@pytest.mark.slow
 def test_tasks_of_one_worker_change_their_shared_state_independently_after_a_savepoint(tmp_path: Path) -> None:
     builder = TopologyBuilder("log")
     builder.set_spout("numbers", Numbers())

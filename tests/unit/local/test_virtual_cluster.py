@@ -154,6 +154,7 @@ def test_a_tuple_nobody_acks_times_out_between_t_and_a_tenth_more() -> None:
         assert running.statistics().timed_out == 1
 
 
+@pytest.mark.slow
 def test_async_sleep_takes_virtual_time_only() -> None:
     builder = TopologyBuilder("sleepy")
     builder.set_spout("numbers", Numbers(1000))
@@ -166,6 +167,7 @@ def test_async_sleep_takes_virtual_time_only() -> None:
         assert 1.5 < cluster.now < 1.9  # 64 at a time, 100 ms each
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("victim", ["numbers", "pass", "sink"])
 @pytest.mark.parametrize("workers", [1, 2, 3])
 def test_nothing_is_lost_with_a_worker(victim: str, workers: int) -> None:
@@ -215,6 +217,7 @@ def test_what_was_under_way_is_replayed_once_more_at_most() -> None:
         assert statistics.dead_letters == 0
 
 
+@pytest.mark.slow
 def test_the_work_of_a_lost_host_moves() -> None:
     with LocalCluster(virtual_clock=True, record=True) as cluster:
         running = cluster.submit(reliable(2, total=3000))
@@ -233,6 +236,7 @@ def test_the_work_of_a_lost_host_moves() -> None:
         assert before < 3000
 
 
+@pytest.mark.slow
 def test_a_planned_move_replays_nothing() -> None:
     with LocalCluster(virtual_clock=True, record=True) as cluster:
         running = cluster.submit(reliable(3, total=2000))
@@ -244,6 +248,7 @@ def test_a_planned_move_replays_nothing() -> None:
         assert len(running.executed("sink")) == 2000
 
 
+@pytest.mark.slow
 def test_pause_and_go_on() -> None:
     with LocalCluster(virtual_clock=True, record=True) as cluster:
         running = cluster.submit(reliable(2, total=1000))

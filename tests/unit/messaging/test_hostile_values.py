@@ -145,6 +145,7 @@ def test_random_bytes_give_rows_or_a_wire_error(data: bytes) -> None:
     decodes_or_wire_error(data)
 
 
+@pytest.mark.slow
 @given(rows_of_three, st.data())
 def test_damaged_rows_give_rows_or_a_wire_error(rows: list[tuple[Any, ...]], data: st.DataObject) -> None:
     damaged = bytearray(encode_rows(rows))

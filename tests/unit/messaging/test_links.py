@@ -136,6 +136,7 @@ def test_each_message_arrives_once_and_in_order(seed: int, loss: float, repeat: 
     assert not world.links[A].link(B).sender.retained_roots
 
 
+@pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(st.integers(0, 1 << 30), rates)
 def test_a_new_process_at_the_address_hands_back_all_that_the_old_one_did_not_get(seed: int, loss: float) -> None:
@@ -550,6 +551,7 @@ hostile_bodies = st.one_of(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.one_of(st.binary(max_size=80), st.tuples(headers, hostile_bodies)), max_size=30))
 def test_no_frame_raises(hostile: list[bytes | tuple[tuple[int, int, int, int, int, int], bytes]]) -> None:
@@ -562,6 +564,7 @@ def test_no_frame_raises(hostile: list[bytes | tuple[tuple[int, int, int, int, i
     world.step(50)
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(st.integers(0, 1 << 30))
 def test_damaged_frames_cost_nothing_but_time(seed: int) -> None:

@@ -73,6 +73,7 @@ def test_both_write_the_same_bytes_and_read_back_the_row(c_twins, row):
         assert {repr(unpacked(twins, data, 2, len(row))) for twins in (packing, c_twins)} == {repr([row, row])}
 
 
+@pytest.mark.slow
 @given(ROWS, st.integers(0, 2000), st.binary(max_size=3), st.integers(0, 2))
 def test_c_accepts_damaged_bytes_only_if_python_reads_the_same(c_twins, row, at, put, removed):
     data = packed(packing, row) or b"\x90"
@@ -126,6 +127,7 @@ def test_c_uses_recent_texts_again_and_never_mixes_them_up(c_twins):
     assert found[0][0] is found[1][0]
 
 
+@pytest.mark.slow
 @given(st.integers(1, 8).flatmap(lambda size: st.tuples(st.just(size), st.integers(0, min(256**size, 1 << 63) - 1))))
 def test_both_write_and_read_the_same_numbers(c_twins, sized):
     size, number = sized

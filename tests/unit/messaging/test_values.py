@@ -207,6 +207,7 @@ def there_and_back(value: object, pickle_types: frozenset[str] = frozenset()) ->
     return back
 
 
+@pytest.mark.slow
 @given(tables())
 @example([()])
 @example([(), ()])
@@ -216,6 +217,7 @@ def test_what_comes_out_is_what_went_in(rows: list[tuple[object, ...]]) -> None:
     assert same(back, rows)
 
 
+@pytest.mark.slow
 @given(anything)
 def test_what_travels_passes_the_check(value: object) -> None:
     assert check_value(value) is None
@@ -297,6 +299,7 @@ def test_an_unknown_kind_of_zone_arrives_as_its_offset() -> None:
         assert same(there_and_back(moment), moment.replace(tzinfo=dt.UTC))
 
 
+@pytest.mark.slow
 @given(st.lists(st.builds(User, st.text(), st.builds(Box, anything)), min_size=2, max_size=4))
 def test_a_column_of_models_can_be_read_together_and_apart(users: list[User]) -> None:
     rows = [(user,) for user in users]

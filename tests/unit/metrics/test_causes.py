@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from random import Random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -51,6 +52,7 @@ RECORDS = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(RECORDS, min_size=1), st.randoms())
 def test_the_order_in_which_workers_report_does_not_matter(errors: list[ErrorRecord], random: Random) -> None:
     mixed = random.sample(errors, len(errors))
@@ -63,6 +65,7 @@ def counts(errors: list[ErrorRecord]) -> dict[tuple[str, str], int]:
     return {(error.component, error.cause): error.count for error in by_cause(errors)}
 
 
+@pytest.mark.slow
 @given(st.lists(RECORDS), st.integers(6, 12))
 def test_too_many_are_joined_and_never_dropped(errors: list[ErrorRecord], most: int) -> None:
     """Six causes at most here, so that each can stay."""

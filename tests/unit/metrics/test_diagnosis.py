@@ -104,6 +104,7 @@ def planted(seed: int) -> tuple[Parallel, Cause, str]:
     return Parallel(builder.create_topology(), workers), cause, guilty
 
 
+@pytest.mark.slow
 def test_the_planted_cause_is_named() -> None:
     """Of the first 250 seeds none is named wrongly; these are some of them."""
     wrong = []

@@ -64,6 +64,7 @@ def rounded(rows: Any) -> list[tuple[Any, ...]]:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", SQL)
 def test_results_are_those_of_duckdb(database: Any, query: int) -> None:
     made = topology(query, COUNT, seed=SEED, late_share=LATE, per_second=SPREAD, tasks=4, **{"topology.workers": 3})

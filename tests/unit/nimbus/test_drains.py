@@ -79,6 +79,7 @@ def test_without_room_only_a_stopping_supervisor_is_drained(cluster):
     assert hosts(running) == ["2"]
 
 
+@pytest.mark.slow
 def test_the_state_of_crashing_workers_moves_too(cluster, monkeypatch):
     running = submit(cluster, config={"topology.message.timeout.secs": 2})
     monkeypatch.setenv("COUNT_IS_BROKEN", "1")
@@ -121,6 +122,7 @@ def test_state_leaves_a_full_disk(cluster, monkeypatch, move):
     assert [running.state("count", key) for key in range(5)] == [{"count": 10}] * 5
 
 
+@pytest.mark.slow
 def test_a_rebalance_that_gets_no_savepoint_says_so(cluster, monkeypatch):
     running = fill_disks(cluster, monkeypatch)
     with pytest.raises(Refused, match="t was not rebalanced: no savepoint of t: its workers complete no"):

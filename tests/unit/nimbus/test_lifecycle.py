@@ -79,6 +79,7 @@ def test_refusals_say_why() -> None:
         step("wc", Phase.REBALANCING, TopologyStatus.ACTIVE, TopologyEvent.DEACTIVATE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("successor", [None, NEXT])
 def test_every_history_ends_where_people_expect(successor) -> None:
     """All event sequences of length 5: killed never comes back, and a wait returns to what was before it."""

@@ -38,6 +38,7 @@ def is_even(counts: Counter[Slot], used: set[Slot]) -> bool:
     return max(counts[slot] for slot in used) - min(counts[slot] for slot in used) <= 1
 
 
+@pytest.mark.slow
 @given(shapes, workers, slots)
 def test_each_executor_is_placed_once_and_on_usable_slots(shape: list[int], count: int, usable: set[Slot]) -> None:
     executors = executors_of(shape)
@@ -48,6 +49,7 @@ def test_each_executor_is_placed_once_and_on_usable_slots(shape: list[int], coun
     assert len(set(schedule.slots.values())) == min(wanted, len(usable)) == wanted - schedule.missing
 
 
+@pytest.mark.slow
 @given(shapes, workers, slots, st.randoms(use_true_random=False))
 def test_the_order_of_the_input_does_not_matter(
     shape: list[int], count: int, usable: set[Slot], dice: random.Random
@@ -62,6 +64,7 @@ def test_the_order_of_the_input_does_not_matter(
     assert list(first.slots) == list(second.slots)
 
 
+@pytest.mark.slow
 @given(shapes, workers, slots.filter(bool))
 def test_components_are_spread_first_and_then_all_executors(shape: list[int], count: int, usable: set[Slot]) -> None:
     schedule = place(executors_of(shape), count, {}, usable)
@@ -93,6 +96,7 @@ def test_a_lost_supervisor_moves_its_own_executors_and_no_others(
     assert moved == {executor for executor in executors if before.slots[executor].supervisor == lost}
 
 
+@pytest.mark.slow
 @given(shapes, st.integers(1, 4), slots.filter(bool), slots)
 def test_more_slots_are_taken_with_the_fewest_moves(
     shape: list[int], count: int, few: set[Slot], more: set[Slot]
@@ -131,6 +135,7 @@ def test_rebalance_to_any_number_of_workers_is_even(
         assert used <= set(before.slots.values())
 
 
+@pytest.mark.slow
 @given(shapes, workers, slots.filter(bool), slots)
 def test_rebalance_spreads_over_supervisors_that_came_with_the_fewest_moves(
     shape: list[int], count: int, few: set[Slot], more: set[Slot]
@@ -173,6 +178,7 @@ def test_each_free_slot_chosen_is_the_best_of_all_that_are_left(
     assert choose_slots(wanted, used, usable) == sorted(chosen)
 
 
+@pytest.mark.slow
 @given(shapes, st.sets(st.sampled_from(EVERY_SLOT), min_size=1, max_size=8), st.randoms(use_true_random=False))
 def test_each_lost_executor_goes_to_the_best_of_all_slots(
     shape: list[int], usable: set[Slot], dice: random.Random

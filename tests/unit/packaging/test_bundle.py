@@ -162,6 +162,7 @@ def test_the_same_code_gives_the_same_bytes(topology: Topology, tmp_path: Path) 
     assert build_bundle(topology, tmp_path / "b") != first
 
 
+@pytest.mark.slow
 @settings(max_examples=25)
 @given(st.dictionaries(st.from_regex(r"[a-z]{1,8}(/[a-z]{1,8}\.py)?", fullmatch=True), st.binary(max_size=2_000)))
 def test_what_was_packed_is_what_is_opened(tmp_path_factory: pytest.TempPathFactory, files: dict[str, bytes]) -> None:
@@ -222,6 +223,7 @@ def test_a_directory_that_cannot_be_read_is_named(topology: Topology, mode: int)
         closed.chmod(0o700)
 
 
+@pytest.mark.slow
 def test_too_much_code_is_refused(topology: Topology, monkeypatch: pytest.MonkeyPatch) -> None:
     assert topology.project is not None
     for number in range(5):
@@ -249,6 +251,7 @@ def test_components_must_travel_with_the_project(
         build_bundle(topology)
 
 
+@pytest.mark.slow
 def test_components_of_modules_that_workers_cannot_see_are_refused(
     topology: Topology, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -369,6 +372,7 @@ def test_an_encrypted_entry_is_refused(tmp_path: Path) -> None:
         open_bundle(bytes(data), tmp_path / "home")
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, len(GOOD) - 1), st.integers(0, 255)), max_size=6))
 @settings(max_examples=200, deadline=None)
 def test_damaged_bytes_are_refused_or_harmless(

@@ -155,6 +155,7 @@ def test_a_deploy_may_change_the_time_but_not_the_steps():
             cluster.submit(with_bolt(PatternBolt(A_B.next("c", bool), 20, 0)), replace=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("within_s", "condition", "starts"),
     [(1000, is_a("b"), range(40)), (75, is_a("b"), range(25, 40)), (1000, lambda event, match: match.start == 7, [7])],

@@ -118,6 +118,7 @@ def test_with_bursts(seed, small_bundles):
     assert sorted(map(summary, run_stream(matches, burst=50))) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(100, 108))
 def test_with_a_kill_and_a_window_below(seed):
     matches, expected = random_job(seed, 200, is_burst=seed > 105)

@@ -11,6 +11,7 @@ changes = sample_fixture("changes.zip")
 sources = sample_fixture("sources.zip")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["streams", "query", "ledger"])
 def test_a_savepoint(shop, name):
     from shop_job import secrets
@@ -22,6 +23,7 @@ def test_a_savepoint(shop, name):
             check_letters(running)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["changes", "patterns", "holds"])
 def test_a_savepoint_with_key_groups(changes, name):
     from shop_job import secrets

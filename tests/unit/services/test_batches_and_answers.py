@@ -62,6 +62,7 @@ def test_a_refusal_repeats_the_same_keys_and_no_others():
     assert [keys[0] for _, keys in CALLS] == [0, 10, 20, 20, 20, 20, 20, 30, 40, 50]
 
 
+@pytest.mark.slow
 def test_a_key_that_alone_is_refused_is_given_up():
     _, got, letters = enriched(lambda keys: refusal(retry_after="1") if 7 in keys else None, count=30)
     assert (sorted(got), letters) == ([key for key in range(30) if key != 7], 1)
@@ -104,6 +105,7 @@ STEPS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", STEPS.values(), ids=STEPS)
 def test_a_replay_asks_for_nothing_again(tmp_path, step):
     builder = StreamBuilder("paid", {"topology.workers": 2, "topology.checkpoint.interval.secs": 60})

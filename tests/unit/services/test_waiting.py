@@ -120,6 +120,7 @@ def test_the_errors_of_clients_imply_a_wait():
         RetryLater("soon")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "has_state"), KINDS)
 def test_a_refused_call_is_repeated_as_it_was_after_a_pause(cluster, kind, has_state):
     refused = []
@@ -179,6 +180,7 @@ def test_implied_waits_can_be_turned_off_and_end_by_themselves(cluster, monkeypa
         running.kill(0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "has_state"), KINDS)
 def test_a_rate_holds_over_all_tasks(cluster, kind, has_state):
     def cost(given):
@@ -227,6 +229,7 @@ def test_without_a_rate_the_calls_adapt_through_a_kill(cluster):
     assert running.dead_letters().kept == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("call", [model, lambda row: ask([row])[0]])
 def test_a_tuple_with_more_requests_than_the_limit_gets_through(cluster, call):
     limit_to(10)
@@ -241,6 +244,7 @@ def score(value: int) -> int:
     return ask([value])[0] + 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bad", [None, 7])
 def test_a_function_in_sql_continues_where_it_was_refused(cluster, bad):
     bucket, row = Bucket(20), make_dataclass("Row", [("value", int)])

@@ -57,6 +57,7 @@ def test_a_sound_sink_passes_and_hears_of_the_values_that_would_stop_it(check):
     assert f"({2**64}, " in large
 
 
+@pytest.mark.slow
 def test_rows_and_number_in_two_transactions(check):
     class TwoSteps(Sound):
         def write(self, tups, batch):
@@ -72,6 +73,7 @@ def test_rows_and_number_in_two_transactions(check):
         check(TwoSteps, faults_s=ALL)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_async", [False, True])
 def test_a_look_before_the_transaction(check, is_async):
     class LooksFirst(Sound):

@@ -51,6 +51,7 @@ def test_it_conforms(tmp_path, format, rolling):
     check_sink(sink, lambda: rows_in(tmp_path), refused=np.complex64(1), values=texts, faults_s=0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rolling", [{}, {"roll_s": 60}, {"roll_bytes": 1}])
 def test_neither_a_death_nor_its_former_process_repeats_a_row(tmp_path, rolling):
     notes = check_sink(FileSink(tmp_path, **rolling), lambda: rows_in(tmp_path), faults_s=FAULTS_S)
@@ -83,6 +84,7 @@ def test_the_check_finds_a_sink_that_remembers_batches_only_in_memory(tmp_path):
         check_sink(Forgetful(), lambda: rows_in(tmp_path))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", FORMATS)
 @settings(max_examples=40, deadline=None, derandomize=True)
 @given(batches=BATCHES)
@@ -154,6 +156,7 @@ def test_partitions_stay_inside_and_read_as_one_table(tmp_path):
     assert found == {(fare, NOON, zone) for fare in (None, 3, 2.5) for zone in zones}
 
 
+@pytest.mark.slow
 def test_a_death_at_any_step_of_rolling_loses_and_doubles_nothing(tmp_path, monkeypatch):
     def dying(real):
         def step(*arguments):
@@ -208,6 +211,7 @@ def topology(sink, ends=False):
     return builder.create_topology()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("event", ["time", "end", "kill", "replace", "death"])
 def test_staged_batches_become_one_file(tmp_path, event):
     made = topology(FileSink(tmp_path, roll_s=5 if event == "time" else 3600), ends=event == "end")
@@ -243,6 +247,7 @@ def test_attributes_of_an_older_subclass_are_not_options(tmp_path):
     assert rows_in(tmp_path) == [(1,)]
 
 
+@pytest.mark.slow
 def test_print_sink_conforms(capsys):
     lines = []
 
@@ -267,6 +272,7 @@ class SlowCommits(Sink):
         self.published[:] = self.staged
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps_state", [False, True])
 def test_a_kill_waits_until_staged_rows_are_published(keeps_state, tmp_path):
     SlowCommits.staged.clear()

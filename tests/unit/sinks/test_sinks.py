@@ -99,6 +99,7 @@ def run_with_kills(made: Any, seed: int) -> None:
     raise AssertionError("not drained")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_files_have_each_row_once(tmp_path: Path, seed: int) -> None:
     run_with_kills(topology(FileSink(tmp_path), workers=1 + seed % 3), seed)
@@ -106,6 +107,7 @@ def test_files_have_each_row_once(tmp_path: Path, seed: int) -> None:
     assert sorted((row["key"], row["n"], row["total"]) for row in rows) == sorted(truth())
 
 
+@pytest.mark.slow
 def test_files_that_were_taken_away_do_not_come_back_when_a_worker_dies(tmp_path: Path) -> None:
     """Otherwise whoever loads them and deletes them would load the last ones twice."""
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
@@ -132,6 +134,7 @@ def test_tables_have_each_row_once_or_the_newest_of_each_key(tmp_path: Path, see
     assert found == {key: total for key, _, total in truth()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("columns", ["key TEXT, n, total", "key TEXT PRIMARY KEY, n, total, note DEFAULT 'new'"])
 def test_rows_are_replaced_in_tables_of_the_user(tmp_path: Path, columns: str) -> None:
     with sqlite3.connect(tmp_path / "own.db") as connection:
@@ -174,6 +177,7 @@ def test_a_batch_that_raises_is_written_again_and_rows_can_be_refused() -> None:
     assert done.emitted("picky", "dead_letters") == [("numbers", "default", ("a", 3), 0, "FailTuple: three")]
 
 
+@pytest.mark.slow
 def test_a_refused_row_is_a_dead_letter_although_its_worker_dies_once_the_others_are_written() -> None:
     written: dict[str, list[int]] = {}
 
@@ -387,6 +391,7 @@ class Away(Sink):
             raise ConnectionError("away")
 
 
+@pytest.mark.slow
 def test_the_last_batch_is_retried_after_all_spouts_have_finished() -> None:
     result = complete_topology(topology(Away(4)))
     for sink in result.instances("sink"):
@@ -394,6 +399,7 @@ def test_the_last_batch_is_retried_after_all_spouts_have_finished() -> None:
         assert len(set(sink.tries[:5])) == 1
 
 
+@pytest.mark.slow
 def test_an_error_of_a_sink_that_lasts_is_raised_in_tests() -> None:
     with pytest.raises(ConnectionError, match="away"):
         complete_topology(topology(Away(1000)))
@@ -422,6 +428,7 @@ def test_a_sink_that_was_away_for_hundreds_of_checkpoints_writes_them_all() -> N
         cluster.submit(builder.create_topology()).wait_drained(600)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("before", "after"), [(2, 3), (3, 2)])
 def test_older_rows_do_not_replace_newer_ones_when_a_sink_that_is_out_gets_other_tasks(before: int, after: int) -> None:
     """The batches that were not written yet go to some tasks, and newer rows with the same keys to others."""
@@ -456,6 +463,7 @@ def test_older_rows_do_not_replace_newer_ones_when_a_sink_that_is_out_gets_other
     assert written == {f"k{key}": list(range(key, ROWS, 5)) for key in range(5)}
 
 
+@pytest.mark.slow
 def test_a_topology_whose_sink_stays_out_can_be_replaced_again() -> None:
     """Even if it cannot complete a checkpoint, because it must write older batches first."""
     written: list[int] = []
@@ -499,6 +507,7 @@ def test_a_sink_that_refuses_rows_without_naming_them_is_told_how(tups: Sequence
         run_bolt(Vague(tups), [[1]], fields=["n"])
 
 
+@pytest.mark.slow
 def test_a_slow_sink_slows_down_its_sources(monkeypatch: pytest.MonkeyPatch) -> None:
     """So that what waits to be written does not fill the memory."""
     monkeypatch.setattr(sinks, "UNWRITTEN_MAX", 50)
@@ -520,6 +529,7 @@ def test_a_slow_sink_slows_down_its_sources(monkeypatch: pytest.MonkeyPatch) -> 
     assert max(len(batch) for batch in written) < 50 + 2 * 64
 
 
+@pytest.mark.slow
 def test_a_sink_that_is_half_full_does_not_wait_for_the_interval(monkeypatch, tmp_path):
     monkeypatch.setattr(sinks, "UNWRITTEN_MAX", 400)
     with LocalCluster(virtual_clock=True, seed=1) as cluster:

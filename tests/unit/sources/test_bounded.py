@@ -113,6 +113,7 @@ def test_a_line_that_is_still_being_written_is_left_out(tmp_path):
     assert read(FileSpout(tmp_path / "*.json", outputs=["n"], follow=True).bounded()) == ([], [])
 
 
+@pytest.mark.slow
 def test_a_file_that_keeps_growing_ends_where_it_ended_at_the_start(tmp_path):
     (log := tmp_path / "a.log").write_text("old\n" * 50_000)
 

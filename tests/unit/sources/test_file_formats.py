@@ -121,6 +121,7 @@ def test_a_broken_object_in_an_array_is_alone(file):
     assert (rows, raw, why[:13]) == ([(1, None), (3, "}")], '{"n": oops}', "a.json line 3")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "text"),
     [("a.csv", 'n\n1\n"%s\n2\n'), ("a.json", '[{"n":"1"},{"n":"%s"},{"n":"2"}]'), ("a.txt", "1\n%s\n2")],

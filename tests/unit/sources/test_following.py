@@ -109,6 +109,7 @@ def told(running):
     return [error.error for error in running.errors()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rows", ["", "1,2\n"])
 def test_a_last_row_without_a_line_break_is_reported_and_settle_s_releases_it(cluster, tmp_path, rows):
     (tmp_path / "a.csv").write_text(f"a,b\n{rows}3,4")
@@ -150,6 +151,7 @@ def test_a_json_object_needs_no_line_break(cluster, tmp_path):
         assert (kept(running), told(running)) == ([(1,), (2,), (3,)][:count], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [3, 3000])
 def test_the_hole_in_a_truncated_log_is_no_text(cluster, tmp_path, count):
     (logs := tmp_path / "logs").mkdir()
@@ -190,6 +192,7 @@ def test_a_whole_file_is_emitted_again_if_it_grows_unless_settle_s_has_waited_fo
         running.kill(wait_s=0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["a.parquet", "a.jsonl.gz"])
 @pytest.mark.parametrize("completes", [True, False])
 def test_a_copy_that_pauses_is_damaged_only_after_a_minute(cluster, tmp_path, name, completes):

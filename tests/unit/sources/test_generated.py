@@ -120,6 +120,7 @@ def test_it_keeps_the_contract_of_sources():
     check_source(GeneratedSpout("clicks", rows=30), rows_of("clicks", rows=30))
 
 
+@pytest.mark.slow
 def test_rows_come_at_their_rate_and_once_through_a_kill_and_deploys():
     with LocalCluster(virtual_clock=True) as cluster:
         running = cluster.submit(topology(GeneratedSpout(rate=5)))

@@ -49,6 +49,7 @@ def test_lines_in_arrow_are_those_of_the_source(tmp_path, data, bad):
     assert len(found.dead) == bad
 
 
+@pytest.mark.slow
 def test_a_backlog_in_many_files_gives_few_updates(tmp_path):
     for number in range(12):
         (tmp_path / f"{number}.txt").write_text("a\nb\n" * 10_000)
@@ -62,6 +63,7 @@ def test_a_backlog_in_many_files_gives_few_updates(tmp_path):
     assert max([after - before for before, after in pairwise(counts)]) > 50_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["BIGINT", "DECIMAL(9, 0)"])
 def test_running_sums_are_exact_beyond_64_bits(tmp_path, kind):
     value = 999_999_999 if "9" in kind else (1 << 63) - 1

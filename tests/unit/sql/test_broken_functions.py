@@ -22,6 +22,7 @@ def script(folder, **options):
     return table(folder, "a", [{"id": number} for number in range(20)], **options) + "SELECT checked(id) FROM a"
 
 
+@pytest.mark.slow
 def test_rows_wait_for_the_corrected_function(tmp_path):
     text = script(tmp_path, follow=True)
     with cluster_to_kill_in() as cluster:

@@ -24,6 +24,7 @@ def deploy(tmp_path, monkeypatch):
         yield deploy
 
 
+@pytest.mark.slow
 def test_another_file_or_key_is_refused_with_advice_that_works(deploy):
     assert deploy(COUNT.format("who", "'a.csv'")) == [("ann", 1)]
     for key, source, problem in [
@@ -42,6 +43,7 @@ def test_a_table_with_a_name_may_read_another_file(deploy):
     assert [deploy(table.format(path)) for path in ("a.csv", "b.csv")] == [[("ann", 1)], [("ben", 1)]]
 
 
+@pytest.mark.slow
 def test_a_renamed_table_keeps_its_position_and_state_under_its_state_name(deploy):
     table = "CREATE TABLE {} (who TEXT PRIMARY KEY, shop TEXT) WITH (connector = 'file', path = 'a.csv', {});"
     marks = "delete_if = {'shop': 'closed'}"

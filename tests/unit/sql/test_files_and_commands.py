@@ -55,6 +55,7 @@ def test_a_script_saved_on_windows_with_a_function_and_a_sink():
     assert [json.loads(file.read_bytes()) for file in Path("out").glob("*.jsonl")] == [{"zone": "HÖHE", "cents": 350}]
 
 
+@pytest.mark.slow
 def test_a_file_from_a_spreadsheet_gives_the_same_rows():
     clean = run(HOURLY).rows
     untidy = TRIPS.replace(",", ";").replace(".", ",").replace("2024-03-13", "13.03.2024").replace("zone", " Zone")
@@ -161,6 +162,7 @@ def test_a_nested_field_of_a_later_parquet_file_is_named(capsys):
     assert "has the field user.plan," in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_a_line_has_the_limit_that_it_has_outside_sql():
     Path("a.txt.gz").write_bytes(gzip.compress(b"x" * (1 << 20)) * 70 + gzip.compress(b"\nshort\n"))
     result = run("CREATE TABLE a (line TEXT) WITH (connector = 'file', path = 'a.txt.gz', format = 'lines'); FROM a")

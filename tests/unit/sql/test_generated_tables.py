@@ -27,6 +27,7 @@ def test_columns_of_every_plain_type_get_values():
     assert rows[10][-1].replace(tzinfo=UTC) == datetime(2025, 1, 1, 0, 0, 1, tzinfo=UTC)
 
 
+@pytest.mark.slow
 def test_every_order_finds_its_customer():
     assert rows_of("""
         CREATE TABLE orders WITH (connector = 'generated', example = 'orders', rows = 500);
@@ -34,6 +35,7 @@ def test_every_order_finds_its_customer():
         SELECT count(*), count(city) FROM orders LEFT JOIN customers ON customer_id = customers.id""") == [(500, 500)]
 
 
+@pytest.mark.slow
 def test_windows_close_in_virtual_time():
     query = Query("""
         CREATE TABLE clicks (WATERMARK FOR created AS created)

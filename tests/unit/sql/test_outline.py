@@ -124,6 +124,7 @@ def test_the_errors_of_a_view_are_found_by_its_name(monkeypatch, capsys):
     assert capsys.readouterr().out.split(" ", 2)[2] == "state of totals task 1 on host:6700: no\n"
 
 
+@pytest.mark.slow
 def test_health_and_errors_name_the_views():
     with LocalCluster(virtual_clock=True) as cluster:
         running = cluster.submit(Query(SHOP).topology("shop"))

@@ -161,6 +161,7 @@ def test_explain_says_what_grows_and_a_rank_in_a_subquery_is_a_top_n():
     assert "  window: TUMBLE(t, 3600 s)" in per_window["result-over"]
 
 
+@pytest.mark.slow
 def test_two_results_which_change_are_merged_before_their_table():
     insert = "INSERT INTO totals SELECT k, sum(v) FROM a GROUP BY k HAVING sum(v) {} 5;"
     assert "totals-merge" in Query(TABLES + insert.format("<") + insert.format(">=")).explain()["totals"][-1]

@@ -117,6 +117,7 @@ def lofts(tmp_path, monkeypatch):
         sys.modules.pop(name, None)
 
 
+@pytest.mark.slow
 def test_its_changes_keep_its_sink_current(lofts):
     changes = [("insert", 1, "a"), ("insert", 2, "a"), ("insert", 3, "b")]
     lofts.LOFTS["roof"] = [dict(zip(("op", "id", "k"), change, strict=True)) for change in changes]
@@ -133,6 +134,7 @@ def test_its_changes_keep_its_sink_current(lofts):
         running.wait_until(lambda _: not lofts.BOARD, 60)
 
 
+@pytest.mark.slow
 def test_a_lookup_join_asks_its_table(lofts):
     lofts.LOFTS["roof"] = [{"ring": 7}]
     script = """
@@ -146,6 +148,7 @@ def test_a_lookup_join_asks_its_table(lofts):
         Query(script.replace(" PRIMARY KEY", ""))
 
 
+@pytest.mark.slow
 def test_it_says_how_json_comes_and_whether_columns_may_be_missing(lofts):
     lofts.LOFTS["roof"] = [{"j": json.dumps({"a": 1})}]
     script = "CREATE TABLE roof (j JSON, k TEXT) WITH (connector = '{}'); SELECT json_type(j) FROM roof"
@@ -191,6 +194,7 @@ def test_the_editor_has_forms_for_those_that_work(lofts):
     assert {name for name, _ in forms}.isdisjoint({"lost", "wrong", "broken", "plain", "twice"})
 
 
+@pytest.mark.slow
 def test_a_worker_says_that_it_lacks_the_package(lofts, tmp_path):
     topology = Query("CREATE TABLE roof (a INT) WITH (connector = 'pigeon'); FROM roof").topology()
     (tmp_path / "pigeons-1.0.dist-info" / "entry_points.txt").unlink()

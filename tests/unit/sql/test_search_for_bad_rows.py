@@ -26,6 +26,7 @@ def tries(tmp_path, monkeypatch):
     return made
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("join", "results", "letters"),
     [

@@ -25,6 +25,7 @@ class OneBucket(dict):
         self[record] = data
 
 
+@pytest.mark.slow
 def test_a_store_has_the_sum_of_its_changes_also_in_the_middle_of_a_merge(monkeypatch):
     monkeypatch.setattr(store, "STEP_ROWS", 300)
     monkeypatch.setattr(store, "MERGE_EFFORT", 3)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -67,6 +68,7 @@ EVENTS = st.lists(
 )
 
 
+@pytest.mark.slow
 @example([("change", 2, 1), ("cut", 0, 0), ("change", 2, 0), ("whole", 0, 0), ("drop", 0, 0)])
 @given(EVENTS)
 def test_each_confirmed_copy_brings_a_restore_to_the_moment_of_its_snapshot(events: list[tuple[str, int, int]]) -> None:

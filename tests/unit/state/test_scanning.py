@@ -39,6 +39,7 @@ def keys_in_memory(cluster, running):
     return cluster.do(count)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, {"state_memory_mb": 1}], ids=["in memory", "on disk"])
 def test_each_key_once_through_a_kill_and_a_deploy(cluster, settings):
     rows = [(player, 7) for player in PLAYERS] + [("only a contact", 0), ("p1", 0)]

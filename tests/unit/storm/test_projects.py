@@ -50,6 +50,7 @@ def test_the_order_of_settings(job):
     assert "'one' has par=2" in topology.with_config({"topology.workers": 1}).warnings[0]
 
 
+@pytest.mark.slow
 def test_a_spout_that_never_returns_delivers_and_each_bolt_has_its_own_lists(job):
     before = os.getcwd()
     with LocalCluster() as cluster:

@@ -50,6 +50,7 @@ def plan_of(pair):
     return pair.right and pair.right["plan"]
 
 
+@pytest.mark.slow
 def test_the_newest_row_holds_through_a_kill_and_a_deploy_and_a_window_follows_the_elements():
     def topology(total, tasks):
         builder = StreamBuilder("plans", {"topology.workers": 2}, parallelism=tasks)

@@ -77,6 +77,7 @@ def fresh():
         each.clear()
 
 
+@pytest.mark.slow
 def test_rows_wait_for_the_first_version_which_survives_a_kill_a_bad_version_and_a_deploy():
     with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
         running = cluster.submit(scoring(11, 2))

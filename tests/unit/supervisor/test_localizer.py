@@ -65,6 +65,7 @@ def nimbus(data: bytes = BUNDLE, plan: Plan = PLAN) -> Callable[[Request], Respo
     return call
 
 
+@pytest.mark.slow
 def test_a_topology_arrives(tmp_path: Path) -> None:
     localize(tmp_path, "t-1", nimbus())
     assert localized(tmp_path, "t-1")
@@ -72,11 +73,13 @@ def test_a_topology_arrives(tmp_path: Path) -> None:
     assert (tmp_path / "t-1" / "components").is_dir()
 
 
+@pytest.mark.slow
 def test_what_is_here_is_not_asked_for(tmp_path: Path) -> None:
     localize(tmp_path, "t-1", nimbus())
     localize(tmp_path, "t-1", nobody)
 
 
+@pytest.mark.slow
 def test_a_damaged_plan_is_replaced(tmp_path: Path) -> None:
     localize(tmp_path, "t-1", nimbus())
     (tmp_path / "t-1" / "plan.msgpack").write_bytes(b"\xc1")
@@ -95,6 +98,7 @@ def cut(path: Path) -> None:
     os.utime(path, ns=(times.st_atime_ns, times.st_mtime_ns))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", ["empty", "missing", "no code"])
 def test_what_a_power_cut_took_is_opened_again_from_the_bundle_that_is_here(tmp_path: Path, damage: str) -> None:
     localize(tmp_path, "t-1", nimbus())
@@ -117,6 +121,7 @@ def test_what_a_power_cut_took_is_opened_again_from_the_bundle_that_is_here(tmp_
     assert stat.S_IMODE(lost.stat().st_mode) == 0o600
 
 
+@pytest.mark.slow
 def test_what_its_user_shortened_is_left_alone(tmp_path: Path) -> None:
     localize(tmp_path, "t-1", nimbus())
     (changed, *_others) = (tmp_path / "t-1" / "components").iterdir()
@@ -127,6 +132,7 @@ def test_what_its_user_shortened_is_left_alone(tmp_path: Path) -> None:
     assert changed.read_bytes() == b"short"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kept", [b"", BUNDLE[:-1]])
 def test_a_bundle_that_a_power_cut_took_as_well_comes_from_nimbus(tmp_path: Path, kept: bytes) -> None:
     localize(tmp_path, "t-1", nimbus())
@@ -171,6 +177,7 @@ def test_nonsense_is_refused(answer: Response) -> None:
         download(PLAN.bundle, lambda request: answer)
 
 
+@pytest.mark.slow
 def test_the_thread_says_what_became_of_each(tmp_path: Path) -> None:
     said: queue.SimpleQueue[tuple[str, str]] = queue.SimpleQueue()
     localizer = Localizer(tmp_path, nimbus(), lambda topology, reason: said.put((topology, reason)))

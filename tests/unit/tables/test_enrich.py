@@ -185,6 +185,7 @@ def test_a_bolt_emits_like_a_stream_or_what_its_subclass_says():
     assert run_bolt(Squares(), [[2], [0]], fields=["k"]) == [(4,), (None,)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [ConnectionError("refused"), RuntimeError("refused")])
 def test_rows_wait_in_order_through_an_outage_and_a_kill(tmp_path, error):
     def send(numbers):

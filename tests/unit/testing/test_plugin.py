@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 import rainband.build
 
 TEST = '''
@@ -66,6 +68,7 @@ def run_pytest(directory: Path, *arguments: str, test: str = TEST) -> subprocess
     )
 
 
+@pytest.mark.slow
 def test_fixtures_and_seed(tmp_path: Path) -> None:
     done = run_pytest(tmp_path, "--rainband-seed=random", "-W", "error")
     assert done.returncode == 0, done.stdout
@@ -73,6 +76,7 @@ def test_fixtures_and_seed(tmp_path: Path) -> None:
     assert "2 passed" in done.stdout
 
 
+@pytest.mark.slow
 def test_a_seed_is_a_number(tmp_path: Path) -> None:
     done = run_pytest(tmp_path, "--rainband-seed=lucky")
     assert done.returncode == 4
@@ -91,6 +95,7 @@ def test_loading_the_plugin_imports_next_to_nothing() -> None:
     assert set(done.stdout.split()) <= {"rainband", "rainband.build", "rainband.testing", "rainband.testing.plugin"}
 
 
+@pytest.mark.slow
 def test_a_traceback_shows_the_lines_of_the_user(tmp_path: Path) -> None:
     done = run_pytest(tmp_path, test=FAILING)
     shown = [line for line in done.stdout.splitlines() if line.startswith(">")]

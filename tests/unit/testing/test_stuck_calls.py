@@ -86,6 +86,7 @@ def topology(bolt: Bolt, spout: Spout | None = None) -> Topology:
     return builder.create_topology()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("raise_errors", [True, False])
 @pytest.mark.parametrize(
     ("kind", "said"),
@@ -105,6 +106,7 @@ def test_a_call_that_never_returns_is_named(kind: Callable[[], Bolt], said: str,
     assert said in str(caught.value)
 
 
+@pytest.mark.slow
 def test_a_spout_and_a_single_bolt() -> None:
     with pytest.raises(NotReached, match=r"'spout' task \d has not returned from next_tuple\(\)"):
         complete_topology(topology(Pass(), Reads()), timeout_s=0.5)
@@ -112,6 +114,7 @@ def test_a_spout_and_a_single_bolt() -> None:
         run_bolt(Spins(), [[1]], timeout_s=0.5)
 
 
+@pytest.mark.slow
 def test_in_a_thread_that_is_not_the_main_one() -> None:
     errors: list[BaseException] = []
 

@@ -68,6 +68,7 @@ class Toggling(StatefulBolt, operator=Toggles):
     seen = State(0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("on_disk", [False, True])
 def test_state_is_exact_while_the_loop_copies_and_evicts_it(on_disk, monkeypatch):
     total, reads = 2000, []

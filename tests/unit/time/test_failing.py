@@ -105,6 +105,7 @@ def test_it_fails_again_while_the_cause_is_there_and_can_be_killed_at_once():
         assert cluster.now - began < 5
 
 
+@pytest.mark.slow
 def test_an_outage_is_waited_for_unless_the_bolt_says_otherwise():
     BROKEN.add("all")
     impatient = Picky()

@@ -104,6 +104,7 @@ def around(bolt, tasks=1, spout=None):
     return count_below(builder, "keeper")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "blocking"),
     [
@@ -162,6 +163,7 @@ class Ticker(StatefulBolt, operator=Ticks):
     outputs = ("key",)
 
 
+@pytest.mark.slow
 def test_after_the_end_of_input_the_hold_is_the_watermark_and_timers_delay_the_end():
     builder = TopologyBuilder("ticks")
     builder.set_spout("impulse", Events(1))

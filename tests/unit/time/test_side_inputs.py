@@ -108,6 +108,7 @@ def test_a_silent_side_input_holds_no_window_back_once_the_bolt_is_ready():
         check_counts(running, ROWS)
 
 
+@pytest.mark.slow
 def test_the_spouts_pause_while_many_rows_wait(monkeypatch):
     monkeypatch.setattr(side_inputs, "KEPT_MAX", 20)
     RULES.clear()
@@ -120,6 +121,7 @@ def test_the_spouts_pause_while_many_rows_wait(monkeypatch):
         check_counts(running, ROWS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reports_lag", [True, False])
 def test_a_side_input_catches_up_once_by_its_lag_or_by_silence(reports_lag):
     RULES[:] = [1, 2]
@@ -160,6 +162,7 @@ class UntilRules(StatefulBolt):
         self.release_watermark(name)
 
 
+@pytest.mark.slow
 def test_timers_follow_the_clock_of_a_side_input():
     run_with_trouble(lambda tasks: around(UntilRules(), Events(120, per_call=1), tasks), 2, ROWS)
 

@@ -78,6 +78,7 @@ def build(declared: list[Declared]) -> Topology:
     return builder.create_topology()
 
 
+@pytest.mark.slow
 @given(topologies())
 def test_a_plan_numbers_all_tasks_once_and_splits_them_into_the_executors(declared: list[Declared]) -> None:
     plan = build(declared).plan
@@ -93,6 +94,7 @@ def test_a_plan_numbers_all_tasks_once_and_splits_them_into_the_executors(declar
     assert Plan.decode(plan.encode()) == plan
 
 
+@pytest.mark.slow
 @given(topologies())
 def test_an_edge_is_cyclic_exactly_when_tuples_can_come_back(declared: list[Declared]) -> None:
     plan = build(declared).plan
@@ -129,6 +131,7 @@ def refusals(call: Callable[[], object]) -> tuple[str, ...]:
     return ()
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(st.data())
 def test_nonsense_is_refused_in_one_line_or_accepted(data: st.DataObject) -> None:

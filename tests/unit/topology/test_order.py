@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -27,6 +28,7 @@ def reachable(graph: dict[str, list[str]], start: str) -> set[str]:
     return seen
 
 
+@pytest.mark.slow
 @given(graphs())
 def test_two_nodes_share_a_part_exactly_when_each_reaches_the_other(graph: dict[str, list[str]]) -> None:
     number = part_by_node(cycles(graph))
@@ -38,6 +40,7 @@ def test_two_nodes_share_a_part_exactly_when_each_reaches_the_other(graph: dict[
             assert (number[one] == number[other]) == mutual
 
 
+@pytest.mark.slow
 @given(graphs())
 def test_levels_fall_along_every_edge_between_parts_by_at_least_one(graph: dict[str, list[str]]) -> None:
     parts = cycles(graph)
@@ -47,6 +50,7 @@ def test_levels_fall_along_every_edge_between_parts_by_at_least_one(graph: dict[
         assert {level[node] for node in part} == {max(beyond, default=0)}
 
 
+@pytest.mark.slow
 @given(graphs())
 def test_the_order_of_nodes_and_edges_does_not_matter(graph: dict[str, list[str]]) -> None:
     other = {node: list(reversed(graph[node])) for node in reversed(list(graph))}

@@ -62,6 +62,7 @@ def drain(made: Topology, component: str) -> dict[int, list[tuple[str, Any, int]
     return emitted
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(), max_size=30), st.integers(1, 5))
 def test_every_row_is_emitted_once_with_its_index(values: list[int], tasks: int) -> None:
     emitted = drain(topology(tasks).with_sources({"lines": [[value] for value in values]}), "lines")

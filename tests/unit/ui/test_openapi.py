@@ -44,6 +44,7 @@ def test_every_route_is_documented_and_says_who_may_use_it(tmp_path: Path) -> No
     assert len(found) == sum(len(methods) for methods in DOCUMENT["paths"].values())
 
 
+@pytest.mark.slow
 def test_all_that_is_referred_to_is_there() -> None:
     text = json.dumps(DOCUMENT)
     for name, schema in DOCUMENT["components"]["schemas"].items():

@@ -72,6 +72,7 @@ def test_a_topology_has_its_graph_and_also_the_fields_that_are_zero(page: PageSe
     assert {task["component"] for task in found["tasks"]} == {"words", "count"}
 
 
+@pytest.mark.slow
 def test_live_statistics_come_again_and_again(page: PageServer) -> None:
     connection = connect(page)
     connection.request("GET", "/api/topologies/words/live")
@@ -83,6 +84,7 @@ def test_live_statistics_come_again_and_again(page: PageServer) -> None:
     assert lines[1::2] == ["\n", "\n"]
 
 
+@pytest.mark.slow
 def test_tuples_are_shown_as_they_come(page: PageServer) -> None:
     def tap(where: str) -> tuple[int, Any]:
         connection = connect(page)
@@ -177,6 +179,7 @@ def test_errors_graph_settings_and_stacks_are_answered(page: PageServer) -> None
     assert ask(page, "/api/me") == (200, {"name": "local", "role": "operate"})
 
 
+@pytest.mark.slow
 def test_other_machines_are_served_only_where_there_are_tokens(tmp_path: Path) -> None:
     settings = {"ui.host": "0.0.0.0", "ui.port": 0, "ui.tokens.file": str(tmp_path / "tokens.json")}
     with LocalCluster() as cluster:
@@ -190,6 +193,7 @@ def test_other_machines_are_served_only_where_there_are_tokens(tmp_path: Path) -
             assert order(server, path, "{}", authorization=f"Bearer {token}")[0] == 403
 
 
+@pytest.mark.slow
 def test_a_reader_sees_versions_and_only_an_operator_rolls_back(tmp_path: Path) -> None:
     builder = TopologyBuilder("words")
     builder.set_spout("words", IterableSpout(["rain"], outputs=["word"]))

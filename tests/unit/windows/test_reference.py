@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Any
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -78,6 +79,7 @@ def by_window(spans: Any, rows: list[Row]) -> list[tuple[Any, ...]]:
     return sorted((*place, sorted(numbers)) for place, numbers in found.items())
 
 
+@pytest.mark.slow
 @few
 @given(TIMES, PLACES)
 def test_tumbling_windows(times: list[Any], place: Any) -> None:
@@ -87,6 +89,7 @@ def test_tumbling_windows(times: list[Any], place: Any) -> None:
     assert done.late("bolt") == []
 
 
+@pytest.mark.slow
 @few
 @given(TIMES, PLACES)
 def test_sliding_windows(times: list[Any], place: Any) -> None:
@@ -100,6 +103,7 @@ def test_sliding_windows(times: list[Any], place: Any) -> None:
     assert sorted(done.emitted("bolt")) == expected
 
 
+@pytest.mark.slow
 @few
 @given(TIMES, PLACES)
 def test_sessions(times: list[Any], place: Any) -> None:
@@ -130,6 +134,7 @@ class InOrder(StatefulBolt):
         self.emit([*self.key, "timer", at])
 
 
+@pytest.mark.slow
 @few
 @given(TIMES, PLACES)
 def test_rows_and_timers_in_order(times: list[Any], place: Any) -> None:
@@ -161,6 +166,7 @@ class Pairs(JoinBolt):
         self.emit([*self.key, tup.component, tup["number"]])
 
 
+@pytest.mark.slow
 @few
 @given(TIMES, TIMES, PLACES)
 def test_joins(left_times: list[Any], right_times: list[Any], place: Any) -> None:
@@ -185,6 +191,7 @@ def test_joins(left_times: list[Any], right_times: list[Any], place: Any) -> Non
     assert done.late("pairs") == []
 
 
+@pytest.mark.slow
 @few
 @given(st.lists(st.tuples(st.sampled_from(KEYS), st.integers(0, 150)), max_size=25), PLACES)
 def test_late_is_what_comes_after_its_window_has_closed_and_nothing_else(times: list[Any], place: Any) -> None:

@@ -292,6 +292,7 @@ def test_one_tick_of_a_bolt_is_under_way_at_a_time() -> None:
     assert SlowTick.most == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ackers", [None, 1])
 @pytest.mark.parametrize("place", [(0, 0, 0), (0, 1, 0), (0, 1, 1), (1, 1, 0), (1, 0, 1), (0, 1, 2)])
 def test_a_timeout_is_started_anew_wherever_the_acker_is(ackers: int | None, place: tuple[int, int, int]) -> None:

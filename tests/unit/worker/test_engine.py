@@ -88,6 +88,7 @@ def test_random_graphs_on_random_placements_complete(shape: tuple[Topology, int,
     assert executed == emitted
 
 
+@pytest.mark.slow
 @settings(max_examples=15, deadline=None, suppress_health_check=list(HealthCheck), phases=[Phase.generate])
 @given(seed=st.integers(0, 2**32), loss=st.floats(0, 0.2), credit=st.sampled_from([1, 16, 4096]))
 def test_a_lossy_network_loses_and_repeats_nothing(seed: int, loss: float, credit: int) -> None:

@@ -53,6 +53,7 @@ def topology(spout: Spout) -> Topology:
     return builder.create_topology()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deaths", [1, 2])
 def test_it_continues_after_workers_have_died_while_the_topology_was_inactive(deaths: int) -> None:
     with LocalCluster(virtual_clock=True, supervisors=2) as cluster:
@@ -102,6 +103,7 @@ def test_it_continues_if_the_next_generation_begins_before_the_last_one_has_star
     assert spouts == [spouts[0]] * 3
 
 
+@pytest.mark.slow
 def test_a_checkpoint_becomes_complete_even_if_its_disk_takes_minutes() -> None:
     class SlowFiles(MemoryStateFiles):
         def write(self, name: str, data: bytes) -> None:
@@ -142,6 +144,7 @@ class Streaming(ReliableSpout):
         self.emit([number], message_id=number)
 
 
+@pytest.mark.slow
 def test_it_keeps_its_asyncio_loop() -> None:
     with LocalCluster(virtual_clock=True, supervisors=2) as cluster:
         running = cluster.submit(topology(Streaming()))
@@ -235,6 +238,7 @@ class Noting(Numbers):
         self.events.append(("close", self.index))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("blocking", [False, True])
 def test_it_is_closed_if_a_rebalance_moves_it(blocking: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Noting, "events", [], raising=False)

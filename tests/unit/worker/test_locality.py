@@ -52,6 +52,7 @@ def shuffled(paces, workers, seconds=2):
     return crossed, [count * workers / len(rows) for count in Counter(receiver for _, receiver in rows).values()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("paces", "workers", "least"),
     [([[1], [1]], 2, 0), ([[1]] * 3, 3, 0), ([[3], [1]], 2, 1 / 4), ([[1], [1]], 3, 1 / 3), ([[1], [0]], 2, 1 / 2)],

@@ -82,6 +82,7 @@ def pass_time(bench: Bench, seconds: float) -> None:
         bench.round()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("spout", "bolt", "place", "ackers"),
     [(Paced, Ask, 0, None), (Paced, Ask, 1, None), (Paced, Ask, 1, 1), (PacedAsync, AskAsync, 1, None)],

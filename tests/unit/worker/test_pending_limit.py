@@ -236,6 +236,7 @@ def test_nothing_times_out_at_a_slow_sink_however_short_the_timeout() -> None:
     assert server.timed_out == 0
 
 
+@pytest.mark.slow
 def test_a_sink_that_becomes_slow_times_nothing_out_for_long() -> None:
     server = Server(PendingLimit(1 << 20, TIMEOUT_S, 0.0, HOPS), 1000, lambda number: 0.01)
     server.run(30)
@@ -263,6 +264,7 @@ def test_trees_of_differing_length_are_not_held_back() -> None:
     assert server.run(300) >= 0.8 * 256 / 5.25
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batch", [65, 100, 300, 1000, 3000])
 def test_a_bolt_may_hold_more_than_the_window_had_at_first(batch: int) -> None:
     server = Server(PendingLimit(1 << 20, TIMEOUT_S, 0.0, HOPS), 20_000, batch=batch)
