@@ -61,6 +61,9 @@ class Aggregate(StatefulBolt, ABC):
         self.value = total = self.merge(self.start() if total is None else total, partial)
         self.emit([*self.key, self.result(total)])
 
+    def _is_running_aggregate(self) -> bool:
+        return self.__combiner__() is not None
+
     def __combiner__(self) -> Combiner | None:
         # A partial result has only one time, but order and expiry depend on that of each row.
         expires = any(state.ttl_s is not None for state in declarations_of(self).values())

@@ -33,6 +33,7 @@ class KinesisSink(Sink):
     """
 
     blocking = True
+    allows_at_least_once = True
     delivery_guarantee = "each row is written at least once"
 
     def __init__(

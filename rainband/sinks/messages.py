@@ -63,6 +63,7 @@ class MessageSink(Sink):
     """
 
     blocking = True
+    allows_at_least_once = True
 
     def __init__(self, address: Address, format: Format | None, route: str) -> None:
         self.address = address

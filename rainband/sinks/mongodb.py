@@ -57,6 +57,7 @@ class MongoSink(TableSink):
 
     _store = "MongoDB"
     delete_if: Mapping[str, object]
+    allows_at_least_once = True
 
     def __init__(
         self,

@@ -22,6 +22,7 @@ class PrintSink(Sink):
     """Prints each tuple as a line of JSON, or in `format`. On a cluster, the lines go to the log of the worker."""
 
     blocking = True
+    allows_at_least_once = True
     delivery_guarantee = "each row is printed once, or again if its worker dies"
     _is_json = False  # stored pickles may lack it
 

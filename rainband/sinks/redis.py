@@ -31,7 +31,9 @@ ALWAYS_FITS_BYTES = 1 << 20  # the lowest proto-max-bulk-len
 WRITE_ONCE = """
 local function parsed(text)
     local batch, to_come = string.match(text, '(%S+) ?(%d*)')
-    return tonumber(batch), tonumber(to_come) or 0
+    if batch == '-1' then return '', 0 end
+    -- Padded text, because a number of Lua has only 53 bits.
+    return string.rep('0', 20 - #batch) .. batch, tonumber(to_come) or 0
 end
 local stored = redis.call('HGET', KEYS[1], ARGV[1]) or '-1'
 local stored_batch, stored_to_come = parsed(stored)
@@ -74,6 +76,7 @@ class RedisSink(TableSink):
     _store = "Redis"
     _deletes_by_key_fields = True
     delete_if: Mapping[str, object]
+    allows_at_least_once = True
 
     def __init__(
         self,

@@ -21,7 +21,8 @@ FORMATS: dict[str, Any] = {
 }
 OWN_OPTIONS = {"batch_s": 1.0, "batch_rows": 200_000, "idle_s": 30.0, "parallelism": 1}
 READING_OPTIONS = ("delete_if", "ttl_s")  # which some sinks have too, with their own meaning
-OTHER_OPTIONS = ("op_field", "state_name", "cache_s", "cache_rows")
+OTHER_OPTIONS = ("op_field", "state_name", "cache_s", "cache_rows", "delivery")
+DELIVERIES = ("exactly-once", "at-least-once")
 VAGUE_TYPES = ("TIMESTAMP_S", "TIMESTAMP_MS", "TIMESTAMP_NS", "UBIGINT")
 FROM_COLUMNS = ("of", "outputs", "event_time")
 
@@ -103,6 +104,13 @@ def sink_of(table: Table, columns: Columns, *, is_endless: bool = False) -> Sink
     if isinstance(sink, TableSink):
         sink._is_result = is_endless
     return sink
+
+
+def sink_config(table: Table | None) -> dict[str, Any]:
+    """The settings of the component that writes the table."""
+    if table is None or "delivery" not in table.options:
+        return {}
+    return {"topology.sink.delivery": table.options["delivery"]}
 
 
 def place_of(table: Table) -> dict[str, Any]:

@@ -11,7 +11,7 @@ from pathlib import PurePath
 from rainband import Bolt, TopologyBuilder
 from rainband.groupings.bucket_keys import bucket_key
 from rainband.sources import IterableSpout
-from rainband.sql.connectors import own_option, place_of, poll_ms, sink_of
+from rainband.sql.connectors import own_option, place_of, poll_ms, sink_config, sink_of
 from rainband.sql.outline import Parts
 from rainband.sql.plan import TIME, Branch, Revising, Side, Stage, Static, Table
 from rainband.sql.planning.aliases import unescaped
@@ -30,6 +30,10 @@ from rainband.sql.running.streams import MISSED
 from rainband.sql.running.totals import Totals
 from rainband.sql.syntax import listed, unique
 
+RETRACTS = (
+    "its query retracts rows, and after a crash it might not retract one that was written before. Keep exactly once "
+    "for it (delivery = 'exactly-once' in the WITH of its table), or use a query that only appends or upserts rows"
+)
 STAGE_BOLTS: dict[str, type[StageBolt]] = {"session": HoldSessions, "totals": Totals}
 KEEP_BOLTS: dict[str, type[Keep]] = {
     "latest": KeepLatest,
@@ -116,11 +120,15 @@ class Assembly:
             if table and table.key:
                 self._add_keyed_sink(component, sink, table, rows)
                 continue
-            declarer = self.builder.set_bolt(component, sink, own_option(table, "parallelism") if table else 1)
+            tasks = own_option(table, "parallelism") if table else 1
+            declarer = self.builder.set_bolt(component, sink, tasks, config=sink_config(table))
             if output.is_log:
                 declarer.global_grouping(rows)
             else:
                 declarer.local_or_shuffle_grouping(rows)
+        for output, _, component in self.parts.results:
+            if output.rows.changes:
+                self.builder.require_exactly_once(component, RETRACTS)
         if self.loaded:
             self._add_static_letters(f"{name}-static")
 
@@ -130,7 +138,8 @@ class Assembly:
 
     def _add_keyed_sink(self, name: str, sink: Bolt, table: Table, rows: str, stream: str = "default") -> None:
         tasks = own_option(table, "parallelism") if stream == "default" else 1
-        self.builder.set_bolt(name, sink, tasks).fields_grouping(rows, table.key, stream=stream)
+        declarer = self.builder.set_bolt(name, sink, tasks, config=sink_config(table))
+        declarer.fields_grouping(rows, table.key, stream=stream)
 
     def _sharing_table(self, output: Output) -> list[Output]:
         """All INSERTs into the table of this one, if there are several and one of them deletes rows."""

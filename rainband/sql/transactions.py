@@ -6,7 +6,7 @@ from functools import cached_property
 
 from rainband import Bolt
 from rainband.sinks import SqlSink
-from rainband.sql.connectors import poll_ms
+from rainband.sql.connectors import poll_ms, sink_config
 from rainband.sql.plan import Revising, Stage, Table
 from rainband.sql.planning.script import Output
 from rainband.sql.running.run import Stream
@@ -15,6 +15,10 @@ from rainband.sql.syntax import unique
 from rainband.sql.topology import PENDING_ENDLESS, Assembly, component_name, digest_of
 
 SPOUT, BY_TABLE, SINK = "transactions", "transactions-by-table", "transactions-writer"
+WHOLE_TRANSACTIONS = (
+    "consistency = 'transaction' shows each transaction once and as a whole, which needs a checkpoint before each "
+    "write. Remove one of the two settings"
+)
 
 
 class TransactionAssembly(Assembly):
@@ -40,7 +44,12 @@ class TransactionAssembly(Assembly):
         self.parts.results = [(output, rows, SINK) for output, rows, _ in self.parts.results]
         del self.described[SINK]  # its name was only reserved, and it is shown last
         self._describe(SINK, f"writes {', '.join(self.sinks)} in one transaction, after a commit of the source")
-        declarer = self.builder.set_bolt(SINK, TransactionSink(self.sinks)).global_grouping(BY_TABLE, stream=COMMIT)
+        # If any table asks for at least once, the check of the plan refuses it with the reason.
+        asked = [sink_config(output.table) for output in self.script.outputs]
+        config = next((each for each in asked if "at-least-once" in each.values()), asked[0])
+        declarer = self.builder.set_bolt(SINK, TransactionSink(self.sinks), config=config)
+        declarer.global_grouping(BY_TABLE, stream=COMMIT)
+        self.builder.require_exactly_once(SINK, WHOLE_TRANSACTIONS)
         for rows, sink in self.sinks.items():
             declarer.fields_grouping(rows, sink.key)
 

@@ -87,7 +87,7 @@ class Assembly:
                 if step.keep_answers is not None:
                     raise InvalidTopology(f"to({step.name!r}) was given a bolt and keep_answers ({step.site})")
                 made = Assembled(step.name, step.bolt, step.parallelism or 1, inputs, step.key, step.site)
-                yield replace(made, rate=step.rate, cost=step.cost)
+                yield replace(made, config=step.config, rate=step.rate, cost=step.cost)
             elif not self.readers[step] and step.method not in ("to", "yes", "no", "branch"):
                 self.publish(step, ())
         inlets = {stage: dict(self.inlets(stage.first)) for stage in self.stages}

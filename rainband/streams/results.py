@@ -38,6 +38,8 @@ class Results(list[T]):
 
 
 class Discard(Sink):
+    allows_at_least_once = True
+
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
         pass
 

@@ -72,6 +72,9 @@ class Running(Merging, StatefulBolt, operator=RunningOperator):
         super().__init__(aggregate)
         self.value = State(aggregate.start)
 
+    def _is_running_aggregate(self) -> bool:
+        return True
+
     def __combiner__(self) -> Combiner | None:
         combiner = super().__combiner__()
         return replace(combiner, total="value") if combiner and self.program.only_emits_pairs() else combiner
@@ -194,6 +197,7 @@ class CombiningSteps(Steps, StatefulBolt, operator=CombineOperator):
     """The steps before a window that takes partial results. It keeps nothing, but needs a clock."""
 
     open_since: Callable[[], float]  # set by the operator
+    _keeps_rows = False
 
     def __init__(self, window: Any, lateness_s: float | None) -> None:
         self.window = window

@@ -146,6 +146,7 @@ class Write(Step):
     bolt: Bolt
     fields: tuple[str, ...]
     key: tuple[str, ...]
+    config: dict[str, object] = field(default_factory=dict)
 
 
 def reads_above(steps: Iterable[Step]) -> set[Read]:

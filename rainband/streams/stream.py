@@ -212,13 +212,16 @@ class Stream(Generic[T]):
         *,
         fields: Sequence[str] = (),
         key: Sequence[str] = (),
+        delivery: str | None = None,
         **options: Unpack[Calls],
     ) -> None:
         """Give the elements to a function, or as rows to a bolt or a sink, grouped by the fields in `key`.
 
         The rows have the fields of the elements' class. If no annotation names it, pass `fields`, or there is one
-        field, `value`.
+        field, `value`. `delivery` is `topology.sink.delivery` for this sink: "exactly-once" or "at-least-once".
         """
+        if delivery is not None and not isinstance(target, Sink | type):
+            raise InvalidTopology(f"to({name!r}) was given delivery, but no sink", "Leave it out")
         if isinstance(target, type) and issubclass(target, Bolt):
             raise InvalidTopology(f"to({name!r}) was given a class", f"Write {target.__name__}(...)")
         if not isinstance(target, Bolt):
@@ -230,6 +233,8 @@ class Stream(Generic[T]):
             key = key or ["key"]
         steps = self._as_rows(bool(fields)).steps
         write = Write("to", steps, Shape(), name=name, bolt=target, fields=tuple(fields), key=tuple(key), **options)
+        if delivery is not None:
+            write.config["topology.sink.delivery"] = delivery
         self.builder.add_step(write)
 
     def print(self, *, name: str = "") -> None:

@@ -135,6 +135,7 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
     outputs: Any = ("key", "left", "right")
     blocking = True
     waits_out = (TableUnavailable,)
+    _keeps_rows = False
     table: Any = None
     on: Any = None
     cache_s: Seconds = CACHE_S

@@ -26,3 +26,8 @@ class Batch(str):
     def is_at_least_once(self) -> bool:
         """Whether it was made in that delivery mode. Then its rows may come again in a later batch after a crash."""
         return self.number >= GENERATION_SPAN
+
+    @property
+    def _first_of_generation(self) -> int:
+        """At least once: a number above those of all earlier generations, and below those of this one."""
+        return self.number - self.number % GENERATION_SPAN

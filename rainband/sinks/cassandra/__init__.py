@@ -50,6 +50,7 @@ class CassandraSink(TableSink):
     """
 
     _store = "Cassandra"
+    allows_at_least_once = True
     delivery_guarantee = "a repeated write changes nothing, and an old write never replaces a newer one"
 
     def __init__(

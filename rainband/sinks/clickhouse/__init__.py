@@ -40,6 +40,8 @@ class ClickHouseSink(TableSink):
     """
 
     _store = "ClickHouse"
+    allows_at_least_once = True
+    _write_gap_s = 0.25  # each insert makes a part, which the server has to merge
     delivery_guarantee = "each row is written exactly once, unless the sink reports that its table cannot do that"
 
     def __init__(

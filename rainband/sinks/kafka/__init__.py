@@ -37,6 +37,7 @@ class KafkaSink(Sink):
     """
 
     blocking = True
+    allows_at_least_once = True
 
     # Private, so that they cannot collide with attributes of subclasses. Stored pickles may lack them.
     __format: Format | None = None
@@ -92,6 +93,7 @@ class KafkaSink(Sink):
     def prepare(self, context: TopologyContext) -> None:
         if find_spec("confluent_kafka") is None:
             raise missing_extra("KafkaSink", "confluent-kafka", "kafka")
+        from rainband.sinks.kafka.direct import DirectWriter
         from rainband.sinks.kafka.transactions import TopicWriter
 
         client = {
@@ -102,12 +104,17 @@ class KafkaSink(Sink):
             **settings_in(context, self.secret),
         }
         self.__writer = TopicWriter(self.topic, client, self.__prefix)
+        self.__direct = DirectWriter(self.topic, client)
 
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
-        self.__writer.write(tups, Batch(batch), lambda some: encode_batch(some, self.__messages))
+        # The batch decides, because after a deploy it may have been made in the other mode.
+        name = Batch(batch)
+        writer = self.__direct if name.is_at_least_once else self.__writer
+        writer.write(tups, name, lambda some: encode_batch(some, self.__messages))
 
     def cleanup(self) -> None:
         self.__writer.close()
+        self.__direct.close()
 
     @cached_property
     def __encoder(self) -> MessageEncoder:

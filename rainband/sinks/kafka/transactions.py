@@ -39,26 +39,97 @@ Encode = Callable[[Sequence[Tuple]], list[list[Any]]]
 """Gives the values and the keys of the messages, and perhaps their timestamps and headers."""
 
 
-class TopicWriter:
-    """`client` has the settings of librdkafka. It connects at the first batch, and again after each error."""
+class TopicProducer:
+    """Sends messages to a topic, in or outside a transaction. `client` has the settings of librdkafka."""
 
-    def __init__(self, topic: str, client: Mapping[str, Any], prefix: str) -> None:
+    def __init__(self, topic: str, client: Mapping[str, Any]) -> None:
         self.topic = topic
         self.client = client
-        self.prefix = prefix
         self.batch_bytes = int(client.get("batch.size", DEFAULT_BYTES))
         self.needs_keys = False
-        self.writer: str | None = None
-        self.number = 0  # of the last batch that was begun
-        self.rows_written: int | None = None  # of that batch, unless it is complete
-        self.part_rows = maxsize
-        self.flush_s = max(1, int(min(TIMEOUT_S, int(client.get("transaction.timeout.ms", TRANSACTION_MS)) / 2000)))
         # librdkafka's default partitioner spreads empty keys at random. Their CRC is 0, so that is their partition.
         is_spread = client.get("partitioner", "consistent_random") == "consistent_random"
         self.empty_key_partition = 0 if is_spread else ANY_PARTITION
         self.producer_settings: dict[str, Any] = {}
         self.producer: Any = None
         self.group: Any = None
+
+    def fit_to_topic(self) -> None:
+        """Set `producer_settings` so that the client itself refuses most of what the topic would."""
+        topic = self._topic_settings()
+        self.needs_keys = "compact" in topic.get("cleanup.policy", "")
+        limit = int(topic.get("max.message.bytes", DEFAULT_BYTES))  # the broker applies both to whole batches
+        limit = min(limit, int(topic.get("segment.bytes", limit)))
+        own = {"batch.size": min(self.batch_bytes, limit)}
+        is_compressed = self.client.get("compression.type", self.client.get("compression.codec", "none")) != "none"
+        largest = min(max(limit, DEFAULT_BYTES if is_compressed else 1000), 10**9)
+        self.producer_settings = {"message.max.bytes": largest, **self.client, **own}
+
+    def _topic_settings(self) -> dict[str, str]:
+        """Empty without the right to read them. Says why if the topic cannot be reached, as a timeout would not."""
+        errors: list[Any] = []
+        admin = AdminClient({"allow.auto.create.topics": True, **self.client, "error_cb": errors.append})
+        admin.poll(0)  # which asks the user's oauth_cb for a token
+        for _ in range(TOPIC_LOOKS):
+            try:
+                problem = admin.list_topics(self.topic, timeout=CONNECT_S).topics[self.topic].error
+            except KafkaException as error:
+                admin.poll(0)
+                why = (errors or error.args)[0].str()
+                raise ConnectionError(f"cannot reach Kafka at {self.client['bootstrap.servers']}: {why}") from None
+            if problem is None:
+                break
+            admin.poll(0.3)
+        else:
+            raise UsageError(f"the topic '{self.topic}': {problem.str()}", "Create it, or check its name and rights")
+        (answer,) = admin.describe_configs([ConfigResource("topic", self.topic)], request_timeout=CONNECT_S).values()
+        return {} if answer.exception() else {name: entry.value for name, entry in answer.result().items()}
+
+    def check_keys(self, tups: Sequence[Tuple], keys: list[Any]) -> None:
+        if self.needs_keys and None in keys:
+            keyless = [tup for tup, key in zip(tups, keys, strict=True) if key is None]
+            raise FailTuple("a compacted topic takes no message without a key", tups=keyless)
+
+    def produce(self, tups: Sequence[Tuple], messages: list[list[Any]]) -> dict[Tuple, str]:
+        """Queue the messages of these tuples. Returns those that the client refuses."""
+        values, keys, *more = messages
+        produce, topic = self.producer.produce, self.topic
+        refused: dict[Tuple, str] = {}
+        for at, value in enumerate(values):
+            key = keys[at]
+            partition = ANY_PARTITION if key or key is None else self.empty_key_partition
+            while True:
+                try:
+                    if more:
+                        produce(topic, value, key, partition, timestamp=more[0][at], headers=more[1][at])
+                    else:
+                        produce(topic, value, key, partition)
+                except BufferError:  # the client's queue is full: let it send
+                    self.producer.poll(0.1)
+                    continue
+                except Exception as error:
+                    if (reason := reason_of(error)) is None:
+                        self._raise_failure()
+                        raise
+                    refused[tups[at]] = reason
+                break
+        return refused
+
+    def _raise_failure(self) -> None:
+        """Raise the earlier error that has made `produce` fail, if there is one."""
+
+
+class TopicWriter(TopicProducer):
+    """It connects at the first batch, and again after each error."""
+
+    def __init__(self, topic: str, client: Mapping[str, Any], prefix: str) -> None:
+        super().__init__(topic, client)
+        self.prefix = prefix
+        self.writer: str | None = None
+        self.number = 0  # of the last batch that was begun
+        self.rows_written: int | None = None  # of that batch, unless it is complete
+        self.part_rows = maxsize
+        self.flush_s = max(1, int(min(TIMEOUT_S, int(client.get("transaction.timeout.ms", TRANSACTION_MS)) / 2000)))
 
     def write(self, tups: Sequence[Tuple], batch: Batch, encode: Encode) -> None:
         """Write the tuples that are not written yet. Raises FailTuple with those that are refused.
@@ -93,14 +164,8 @@ class TopicWriter:
     def _connect(self, writer: str) -> None:
         """End the transaction that another process may have left open, and find out which batches are written."""
         self._disconnect()
-        topic = self._topic_settings()
-        self.needs_keys = "compact" in topic.get("cleanup.policy", "")
-        limit = int(topic.get("max.message.bytes", DEFAULT_BYTES))  # the broker applies both to whole batches
-        limit = min(limit, int(topic.get("segment.bytes", limit)))
-        own = {"transactional.id": self.prefix + writer, "batch.size": min(self.batch_bytes, limit)}
-        is_compressed = self.client.get("compression.type", self.client.get("compression.codec", "none")) != "none"
-        largest = min(max(limit, DEFAULT_BYTES if is_compressed else 1000), 10**9)
-        self.producer_settings = {"message.max.bytes": largest, **self.client, **own}
+        self.fit_to_topic()
+        self.producer_settings["transactional.id"] = self.prefix + writer
         self._start_over()
         self.group = Consumer({**self.client, "group.id": writer, "enable.auto.commit": False})
         (found,) = committed_offsets(self.group, [TopicPartition(self.topic, 0)], TIMEOUT_S)
@@ -113,37 +178,17 @@ class TopicWriter:
         self.producer = Producer(self.producer_settings)
         self.producer.init_transactions(TIMEOUT_S)
 
-    def _topic_settings(self) -> dict[str, str]:
-        """Empty without the right to read them. Says why if the topic cannot be reached, as a timeout would not."""
-        errors: list[Any] = []
-        admin = AdminClient({"allow.auto.create.topics": True, **self.client, "error_cb": errors.append})
-        admin.poll(0)  # which asks the user's oauth_cb for a token
-        for _ in range(TOPIC_LOOKS):
-            try:
-                problem = admin.list_topics(self.topic, timeout=CONNECT_S).topics[self.topic].error
-            except KafkaException as error:
-                admin.poll(0)
-                why = (errors or error.args)[0].str()
-                raise ConnectionError(f"cannot reach Kafka at {self.client['bootstrap.servers']}: {why}") from None
-            if problem is None:
-                break
-            admin.poll(0.3)
-        else:
-            raise UsageError(f"the topic '{self.topic}': {problem.str()}", "Create it, or check its name and rights")
-        (answer,) = admin.describe_configs([ConfigResource("topic", self.topic)], request_timeout=CONNECT_S).values()
-        return {} if answer.exception() else {name: entry.value for name, entry in answer.result().items()}
-
     def _commit(self, tups: Sequence[Tuple], number: int, rows_written: int | None, encode: Encode) -> None:
         try:
             waited_s = self._send(tups, encode)
             self._send_number(number, rows_written)
             self.producer.commit_transaction(TIMEOUT_S)
         except (KafkaException, TimeoutError) as error:
-            if _reason_of(error) is None:
+            if reason_of(error) is None:
                 self.part_rows = max(1, len(tups) // 4)
                 raise
             self._start_over()
-            if refused := find_refused(tups, partial(self._attempt, encode), _reason_of):
+            if refused := find_refused(tups, partial(self._attempt, encode), reason_of):
                 raise FailTuple("rejected by Kafka", tups=refused) from None
             self.batch_bytes = max(1, self.batch_bytes // 4)  # each message fits, but not so many together
             raise
@@ -180,31 +225,10 @@ class TopicWriter:
 
         Raises FailTuple for those that the client itself refuses.
         """
-        values, keys, *more = encode(tups)
-        if self.needs_keys and None in keys:
-            keyless = [tup for tup, key in zip(tups, keys, strict=True) if key is None]
-            raise FailTuple("a compacted topic takes no message without a key", tups=keyless)
-        produce, topic = self.producer.produce, self.topic
+        messages = encode(tups)
+        self.check_keys(tups, messages[1])
         self.producer.begin_transaction()
-        refused: dict[Tuple, str] = {}
-        for at, value in enumerate(values):
-            key = keys[at]
-            partition = ANY_PARTITION if key or key is None else self.empty_key_partition
-            while True:
-                try:
-                    if more:
-                        produce(topic, value, key, partition, timestamp=more[0][at], headers=more[1][at])
-                    else:
-                        produce(topic, value, key, partition)
-                except BufferError:  # the client's queue is full: let it send
-                    self.producer.poll(0.1)
-                    continue
-                except Exception as error:
-                    if (reason := _reason_of(error)) is None:
-                        self._raise_failure()
-                        raise
-                    refused[tups[at]] = reason
-                break
+        refused = self.produce(tups, messages)
         waited_s = self._flush()
         if refused:
             self._raise_failure()
@@ -220,7 +244,8 @@ class TopicWriter:
         raise TimeoutError(f"Kafka has not confirmed the messages in {self.flush_s} s, so fewer are sent at a time")
 
 
-def _reason_of(error: Exception) -> str | None:
+def reason_of(error: Exception) -> str | None:
+    """Why a message is refused, or None if the error is not about a message."""
     if not isinstance(error, KafkaException):
         return reason_of_value(error)
     return ROW_ERRORS.get(error.args[0].code())

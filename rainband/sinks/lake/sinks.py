@@ -46,6 +46,7 @@ class LakeSink(TableSink):
     """Stages each batch beside a table, and commits them together. A subclass opens the table."""
 
     _option_attributes = "_delete_if", "_truncate_if"
+    _exactly_once_reason = "a lake table shows rows only at its commits, and would get a file for every few rows"
     _library: tuple[str, str]  # and its extra
     _writer: LakeWriter | None = None
 

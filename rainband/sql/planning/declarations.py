@@ -12,7 +12,7 @@ from sqlglot import exp
 
 from rainband import UsageError
 from rainband.connectors.registry import connector_names, loaded_connector, warn_if_hidden
-from rainband.sql.connectors import OWN_OPTIONS, option_names
+from rainband.sql.connectors import DELIVERIES, OWN_OPTIONS, option_names
 from rainband.sql.database import Function, empty
 from rainband.sql.plan import Table
 from rainband.sql.planning.aliases import unescaped
@@ -87,6 +87,8 @@ def _add_options(table: Table, create: exp.Create) -> None:
         if name in OWN_OPTIONS and not (type(value) in (int, type(OWN_OPTIONS[name])) and value > 0):
             fix = f"Write a number above 0, such as {OWN_OPTIONS[name]}"
             raise QueryRefused(at(options[name], f"{name} is {value!r}"), fix)
+        if name == "delivery" and value not in DELIVERIES:
+            raise QueryRefused(at(options[name], f"delivery is {value!r}"), "Write 'exactly-once' or 'at-least-once'")
     key = table.options.pop("key", [])
     table.key = [key] if isinstance(key, str) else key
 

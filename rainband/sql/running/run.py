@@ -108,6 +108,7 @@ class Run(StatefulBolt, operator=RunOperator):
     """Makes tables of what it is given: batches of a source, releases of a stage, or ordinary tuples."""
 
     waits_out = (TableUnavailable,)
+    _keeps_rows = False
     now: Callable[[], float]
 
     def __init__(self, feeds: Feeds, statics: Sequence[Static], functions: Sequence[Function]) -> None:

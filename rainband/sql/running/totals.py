@@ -78,3 +78,6 @@ class Totals(StageBolt, operator=TotalsOperator):
     total = State[tuple[Any, ...] | None](None)
     totals = MapState[str, tuple[Any, ...]]()
     version = State(0)
+
+    def _is_running_aggregate(self) -> bool:
+        return True
