@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -88,7 +89,7 @@ class Inbound:
         self.received: i64 = 0
         self.refused: i64 = 0
         self.stamps: ReadStamps | None = None  # only in a stateful topology
-        self.read_at = 0.0  # of the message that is being delivered, or 0 if it does not say
+        self.read_at = inf  # of the message that is being delivered, if it has a stamp
 
     def receive_tuples(self, sender: str, payload: bytes) -> None:
         """Process one batch of tuples. Raises WireError for bytes that no worker of this version sends."""
@@ -131,7 +132,7 @@ class Inbound:
         self.received += count
         if self.stamps is not None:
             stamp = further_roots.pop(READ_STAMP, None)
-            self.read_at = self.stamps.time_of(stamp) if isinstance(stamp, int) else 0.0
+            self.read_at = self.stamps.time_of(stamp) if isinstance(stamp, int) else inf
         sources = [self.source(number, task) for task in tasks]
         trees = ReceivedRuns(runs, self.run_queue.edge_ids.restarted_from(edge_state), further_roots)
         self.deliver(sender, credited, rows, unread, targets, sources, spans, trees)

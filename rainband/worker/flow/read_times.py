@@ -26,7 +26,7 @@ def read_at(tree: Tree) -> float:
     turn = tree.message_id
     if isinstance(turn, Turn):
         return tree.started - turn.collected_s
-    return tree.started if tree.own or tree.started != 0.0 else inf
+    return tree.started  # for a proxy, `Inbound` has set it
 
 
 class ReadStamps:
