@@ -16,6 +16,7 @@ from rainband.records.checkpoints import FILES_MAX, Checkpoint, DiskPart, chain_
 PIECE_BYTES = 8 << 20
 SMALL_FILES = 16
 SMALL_BYTES = 4 << 20
+TRICKLE_BYTES = 512 << 10  # in one checkpoint
 
 Step = tuple[str, bytes] | None
 """A piece to store before the next step, with its name. None after a step that has only copied rows."""
@@ -50,7 +51,11 @@ def unmerged(sizes: list[int]) -> int:
 
 
 class FileChain:
-    """`names` are the pieces of its files, oldest first. They begin with `prefix`. `size` is that of the last part."""
+    """`names` are the pieces of its files, oldest first. They begin with `prefix`. `size` is that of the last part.
+
+    At a fast pace, a checkpoint counts only as its `share` of the usual interval. So all rows are copied no more often
+    per second than at that interval. `age` is the sum of the shares since the chain began.
+    """
 
     def __init__(self, prefix: str, generation: int, start: Checkpoint | None, chain_length: int = FILES_MAX) -> None:
         self.prefix = prefix
@@ -67,6 +72,9 @@ class FileChain:
         self.damaged: set[str] = set()  # no later checkpoint may have these files
         self.disk: DiskPart | None = None
         self.size = self.bytes_whole = self.bytes_since = 0
+        self.share = 1.0
+        self.age = self.bytes_counted = 0.0
+        self.is_ended = False
 
     @property
     def files(self) -> list[str]:
@@ -83,9 +91,11 @@ class FileChain:
         """About the size of all its files."""
         return self.bytes_whole + self.bytes_since + (0 if self.disk is None else self.disk.chain_bytes)
 
-    def begin(self, number: int) -> bool:
+    def begin(self, number: int, share: float = 1.0) -> bool:
         """Begin the file of checkpoint `number`. Returns whether it must have all rows."""
-        is_new_chain = chain_number(number, self.chain_length) != chain_number(self.number, self.chain_length)
+        is_new_chain = self._begins_chain(number)
+        self.share, self.is_ended = share, False
+        self.age = 1.0 if is_new_chain else self.age + share
         if is_new_chain:
             self.last_chain = [*self.confirmed, *self.files] if self.confirmed or self.names else []
         if self.starts_over(is_new_chain) or not self.damaged.isdisjoint(self.names):
@@ -93,9 +103,24 @@ class FileChain:
         self.number, self.size = number, 0
         return not self.names
 
+    def _begins_chain(self, number: int) -> bool:
+        return self.is_ended or chain_number(number, self.chain_length) != chain_number(self.number, self.chain_length)
+
+    @property
+    def should_end(self) -> bool:
+        """Whether the next checkpoint should begin a new chain, because of its number or the age of this one."""
+        return self.age >= FILES_MAX or self._begins_chain(self.number + 1)
+
+    def end_after(self, number: int) -> None:
+        """Let the next checkpoint begin a new chain, which may go on until the numbers have doubled.
+
+        Each part reports the length, from which a Nimbus of any release can tell where the chain begins.
+        """
+        self.chain_length, self.is_ended = number + 1, True
+
     def starts_over(self, is_new_chain: bool) -> bool:
         # Files with changes save writing, but a restart must read them all, and a damaged one spoils its whole chain.
-        return is_new_chain or self.bytes_since > self.bytes_whole
+        return is_new_chain or self.bytes_counted > self.bytes_whole
 
     def steps(self, snapshot: Snapshot) -> Iterator[Step]:
         """Write the file of `snapshot`. After the last step it belongs to the chain."""
@@ -103,8 +128,10 @@ class FileChain:
         added = yield from self.extension(self.name, small, snapshot.changed_records(), snapshot.other_records())
         if self.names:
             self.bytes_since, self.small = self.bytes_since + added.size, added.small
+            # The files of a fast pace repeat the same hot keys, which one file per interval would have only once.
+            self.bytes_counted += added.size * (self.share if added.size < TRICKLE_BYTES else 1.0)
         else:
-            self.bytes_whole, self.bytes_since, self.small = added.size, 0, []
+            self.bytes_whole, self.bytes_since, self.bytes_counted, self.small = added.size, 0, 0.0, []
         self.names = self.names[: len(self.names) - added.replaces] + added.pieces
         self.newest_pieces = len(added.pieces)
 

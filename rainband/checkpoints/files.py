@@ -69,6 +69,9 @@ class StateFiles(Protocol):
     def written(self, name: str) -> bool:
         """Whether the file is stored safely. Raises StoreError if writing it has failed."""
 
+    def when_written(self, name: str, wake: Callable[[], None]) -> None:
+        """Call `wake`, on any thread, once `written` has news about a file for which it has returned False."""
+
     def read(self, name: str) -> bytes:
         """The contents of a file. Raises DamagedFile if it is gone, and StoreError if it cannot be read now."""
 
@@ -171,6 +174,9 @@ class MemoryStateFiles:
 
     def written(self, name: str) -> bool:
         return name in self.files
+
+    def when_written(self, name: str, wake: Callable[[], None]) -> None:
+        """Nobody has to wait for memory."""
 
     def read(self, name: str) -> bytes:
         if name not in self.files:

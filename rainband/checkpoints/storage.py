@@ -1,6 +1,6 @@
 """Files with state, on this host or in any storage that fsspec supports. A separate thread writes them.
 
-A file is written under another name, synced and then renamed, so it is always complete.
+A file is written under another name and then renamed. No checkpoint names it before it has been synced.
 """
 
 from __future__ import annotations
@@ -43,6 +43,9 @@ class WrittenBeside:
             fix = "Nothing is lost, and the next checkpoint will retry"
             raise StoreError(f"cannot write the state file {name}: {error}", fix)
         return True
+
+    def when_written(self, name: str, wake: Callable[[], None]) -> None:
+        self._writes[name].add_done_callback(lambda write: wake())
 
     def adopt(self, name: str, read: Callable[[], bytes], path: Path | None) -> int:
         # On the thread, or an earlier `keep_only` could delete the file.
@@ -100,12 +103,14 @@ class HostStateFiles(WrittenBeside):
             return 0
 
     def _put(self, name: str, data: bytes) -> None:
-        os.makedirs(self.root, mode=0o700, exist_ok=True)
+        if not os.path.isdir(self.root):
+            os.makedirs(self.root, mode=0o700, exist_ok=True)
         with open(name + PART, "wb") as file:
             file.write(data)
             file.flush()
+            # In this order, a journaling file system commits the data and the name together.
+            os.replace(name + PART, name)
             os.fsync(file.fileno())
-        os.replace(name + PART, name)
         directory = os.open(self.root, os.O_RDONLY)
         try:
             os.fsync(directory)
@@ -113,11 +118,11 @@ class HostStateFiles(WrittenBeside):
             os.close(directory)
 
     def _clean(self, prefix: str, names: frozenset[str]) -> None:
-        kept = {Path(name).name for name in names}
-        for path in Path(self.root).iterdir():
-            if str(path).startswith(prefix) and path.name not in kept:
+        kept = set(map(os.path.basename, names))
+        for name in os.listdir(self.root):
+            if (self.root + name).startswith(prefix) and name not in kept:
                 with contextlib.suppress(OSError):
-                    path.unlink()
+                    os.unlink(self.root + name)
 
 
 class RemoteStateFiles(WrittenBeside):

@@ -99,7 +99,8 @@ def _options() -> Iterator[Option]:
     throttle = "interval of topology.max.error.report.per.interval"
     yield _seconds("topology.error.throttle.interval.secs", 10.0, throttle)
     yield _whole("topology.max.error.report.per.interval", 5, 1, 10_000, "most errors per interval and component")
-    yield _seconds("topology.checkpoint.interval.secs", 1.0, "time between two checkpoints of state")
+    interval = "time between two checkpoints of state; unless it is set, results for cheap sinks get one after 0.1 s"
+    yield _seconds("topology.checkpoint.interval.secs", 1.0, interval)
     delivery = "exactly-once: sinks write when a checkpoint is complete; at-least-once: as rows arrive"
     deliveries = ("exactly-once", "at-least-once")
     yield Option("topology.sink.delivery", "str", "exactly-once", delivery, COMPONENT, choices=deliveries)
@@ -150,6 +151,8 @@ def _daemon_options() -> Iterator[Option]:
     yield _seconds("nimbus.task.launch.secs", 120.0, launch, DAEMON)
     yield _seconds("nimbus.client.timeout.secs", 4.0, "how long a client tries all seeds", DAEMON)
     yield _seconds("nimbus.upload.expiry.secs", 600.0, "an incomplete upload is deleted after this time", DAEMON)
+    rate = "how many checkpoints a second all topologies together may take ahead of their interval"
+    yield _whole("nimbus.checkpoints.per.sec", 100, 1, 100_000, rate, scope=DAEMON)
     yield _whole("nimbus.versions.kept", 5, 1, 50, "earlier versions of a topology kept for rollbacks", scope=DAEMON)
     yield Option("supervisor.id", "str", None, "name of the supervisor; none: the one in its state directory", DAEMON)
     yield Option("supervisor.host", "str", "127.0.0.1", "address that its workers listen on", DAEMON)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Union
 
+from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.heartbeats import WorkerHeartbeat
 from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import Answer, Question
@@ -23,6 +24,13 @@ class HeartbeatMessage(Record, frozen=True, tag="beat"):
     """From a worker, every second and whenever its state changes."""
 
     beat: WorkerHeartbeat
+
+
+class PartWritten(Record, frozen=True, tag="part_written"):
+    """From a worker that has been granted a pace, instead of a whole heartbeat for each checkpoint."""
+
+    pid: int
+    part: CheckpointPart
 
 
 class StillRestoring(Record, frozen=True, tag="still_restoring"):
@@ -53,15 +61,16 @@ class CheckpointDone(Record, frozen=True, tag="checkpoint_done"):
     """To a worker: checkpoint `number` of its topology is complete.
 
     The files in `uploading` must not be deleted yet. `is_copied`: Nimbus copies the state ahead of a pause. The next
-    checkpoint must do without the files in `damaged`.
+    checkpoint must do without the files in `damaged`. `pace_s` is the pace that Nimbus grants, or 0.
     """
 
     number: int
     uploading: tuple[str, ...] = ()
     is_copied: bool = False
     damaged: tuple[str, ...] = ()
+    pace_s: float = 0.0
 
 
 # Questions of clients go to the workers as they are, and so do their answers to the supervisor.
-FromWorker = Union[Hello, HeartbeatMessage, StillRestoring, Answer]
-ToWorker = Union[Assign, Stop, PeerDied, CheckpointDone, Question]
+FromWorker = Union[Hello, HeartbeatMessage, PartWritten, StillRestoring, Answer]
+ToWorker = Union[Assign, Stop, PeerDied, CheckpointDone, PacedCheckpoint, Question]

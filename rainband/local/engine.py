@@ -213,6 +213,9 @@ class Engine:
         for host in self.hosts:
             if host.alive:
                 deadline = min(deadline, host.step(now))
+                if host.parts:
+                    self._pass_parts(host, now, wall)
+                    deadline = now
                 if host.beats(now):
                     self._beat(host, now, wall)
                     self._tick_at = now
@@ -354,6 +357,7 @@ class Engine:
                 instruments=probe,
                 raise_errors=run_options.raise_errors,
                 virtual=run_options.virtual,
+                keeps_interval=run_options.virtual,
                 alone=False,
                 secrets=self.secrets,
                 pid=0 if run_options.virtual else os.getpid(),
@@ -395,6 +399,17 @@ class Engine:
         for topology_id, names in reply.state_wanted.items():
             for pieces in verified(names, self.submitted_topologies[topology_id].state_files.read):
                 self._upload_state(topology_id, pieces)
+
+    def _pass_parts(self, host: LocalSupervisor, now: float, wall: float) -> None:
+        """Complete and confirm the checkpoints of a fast pace, which need no heartbeats."""
+        parts, host.parts = host.parts, []
+        for part in parts:
+            self.nimbus.handle(part, now, wall)
+        confirmations, self.nimbus.confirmations = self.nimbus.confirmations, []
+        for name, confirmation in confirmations:
+            self.host(name).pushed(confirmation, self.clock.now())
+        if not confirmations:
+            self._tick_at = now  # Nimbus may want heartbeats instead
 
     def _adopt(self, topology_id: str) -> None:
         """Give a topology that a rebalance has made the code and the records of the one before it."""

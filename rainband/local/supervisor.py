@@ -11,7 +11,14 @@ from functools import partial
 
 import msgspec
 
-from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat, WorkerHeartbeat, WorkerState
+from rainband.records.checkpoints import PassPart
+from rainband.records.heartbeats import (
+    HeartbeatReply,
+    HeartbeatWanted,
+    SupervisorHeartbeat,
+    WorkerHeartbeat,
+    WorkerState,
+)
 from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import WorkerAnswer
 from rainband.supervisor import core, slot
@@ -74,6 +81,7 @@ class LocalSupervisor:
         self.core = SupervisorCore(SupervisorMemory(name, ""), self.local_slots, times, now)
         self._make_worker = make_worker
         self._send = send
+        self.parts: list[PassPart] = []  # for Nimbus, ahead of the next heartbeat
         self._starts = 0
         self._raised: list[BaseException] = []
         self._final_heartbeats: list[WorkerHeartbeat] = []  # of workers that have ended since the last report
@@ -117,6 +125,9 @@ class LocalSupervisor:
     def obey(self, reply: HeartbeatReply, now: float) -> None:
         """Make the slots run what Nimbus has assigned to them."""
         self._do(self.core.answered(reply, now), now)
+
+    def pushed(self, push: HeartbeatWanted, now: float) -> None:
+        self._do(self.core.pushed(push, now), now)
 
     def _do(self, actions: Iterable[SupervisorAction], now: float) -> None:
         for action in actions:
@@ -202,7 +213,9 @@ class LocalSupervisor:
                 continue
             before = worker.state
             wanted_at = worker.step(now)
-            if worker.keeper.has_news:
+            if (part := worker.keeper.take_paced_part()) is not None:
+                self.parts.append(PassPart(self.name, self.incarnation, worker.assignment.topology_id, port, part))
+            elif worker.keeper.has_news:
                 self.core.heartbeat_at = now
             if worker.state is WorkerState.CRASHED:
                 self._keep_heartbeat(port, now)

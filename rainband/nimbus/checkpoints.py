@@ -104,17 +104,20 @@ class TopologyCheckpoints:
         if any(part.generation != assignment.generation for part in parts) or number <= self.number:
             return None
         self.tries += 1
-        spare, tallies = self._spare(number, assignment), summed([assignment.tallies, *[p.tallies for p in parts]])
+        spare, tallies = self._spare(parts[0], assignment), summed([assignment.tallies, *[p.tallies for p in parts]])
         return Checkpoint(number, assignment.generation, tuple(parts), wall, before=spare, tallies=tallies)
 
-    def _spare(self, number: int, assignment: Assignment) -> Checkpoint | None:
-        """The checkpoint to return to if a file of checkpoint `number` is damaged."""
-        last = self.last
+    def _spare(self, part: CheckpointPart, assignment: Assignment) -> Checkpoint | None:
+        """The checkpoint to return to if a file of the checkpoint with this part is damaged."""
+        last, number = self.last, part.number
         if last is None or last.generation != assignment.generation:
             spare = assignment.checkpoint
         else:
             length = last.parts[0].series_length if last.parts else FILES_MAX
-            spare = last.before if chain_number(last.number, length) == chain_number(number, length) else last
+            is_new_chain = chain_number(last.number, length) != chain_number(number, length)
+            # At a fast pace, a checkpoint that never became complete may have announced the new chain.
+            is_announced = last.number < part.series_length <= number
+            spare = last if is_new_chain or is_announced else last.before
         return None if spare is None else msgspec.structs.replace(spare, before=None)
 
     def before_damage(self) -> Checkpoint | None:

@@ -40,6 +40,7 @@ from rainband.nimbus.handover import check_can_follow
 from rainband.nimbus.lifecycle import Phase, TopologyEvent
 from rainband.nimbus.liveness import Liveness
 from rainband.nimbus.load_checks import LoadChecks
+from rainband.nimbus.pace import ClusterPace
 from rainband.nimbus.questions import Questions
 from rainband.nimbus.registry import SupervisorRegistry, check_cluster
 from rainband.nimbus.savepoints import check_last
@@ -47,10 +48,16 @@ from rainband.nimbus.statistics import TopologyStatistics
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.nimbus.waits import Waits
 from rainband.nimbus.worker_questions import WorkerQuestions
-from rainband.records.checkpoints import Checkpoint
+from rainband.records.checkpoints import Checkpoint, CheckpointPart, PacedCheckpoint, PassPart
 from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, LoadChecked
 from rainband.records.drains import Drain
-from rainband.records.heartbeats import ErrorRecord, HeartbeatReply, SupervisorHeartbeat, WorkerHeartbeat
+from rainband.records.heartbeats import (
+    ErrorRecord,
+    HeartbeatReply,
+    HeartbeatWanted,
+    SupervisorHeartbeat,
+    WorkerHeartbeat,
+)
 from rainband.records.history import SavedTotals
 from rainband.records.placement import Slot, TopologyStatus
 from rainband.records.requests import (
@@ -131,6 +138,8 @@ class NimbusCore:
         self._drains = Drains(drained, topologies, write)
         self.worker_questions = WorkerQuestions()
         self._backups = Backups(topologies, require_bundle, now)
+        self.pace = ClusterPace(self.config["nimbus.checkpoints.per.sec"])
+        self.confirmations: list[tuple[str, HeartbeatWanted]] = []  # for the shell to push to these supervisors
         self._watched_at = now
         self._handlers: dict[type, Callable[..., Response]] = {
             Submit: self._submit,
@@ -145,6 +154,7 @@ class NimbusCore:
             Activate: partial(self._set_status, TopologyEvent.ACTIVATE),
             Deactivate: partial(self._set_status, TopologyEvent.DEACTIVATE),
             SupervisorHeartbeat: self._heartbeat,
+            PassPart: self._hear_part,
             Upload: self._take_upload,
             Download: lambda request, now, wall: self._bundles.give(request, now),
             TakeSavepoint: self._take_savepoint,
@@ -501,9 +511,11 @@ class NimbusCore:
         checks = self._load_checks.hear(beat, now)
         ended = tuple(sorted([i for i in beat.known.keys() - {*known} if i not in self._topologies.by_id]))
         cluster_id, copying = self._store.cluster_id, self._copies.sources()
+        paces = {i: pace_s for i, (entry, last) in newest.items() if (pace_s := self._pace_s(entry, last, now))}
         return HeartbeatReply(
-            changed, known, self.epoch, cluster_id, lacking, done, state, checks, ended, copying, damaged, (*restoring,)
-        )
+            changed, known, self.epoch, cluster_id, lacking, done, state, checks, ended, copying, damaged,
+            (*restoring,), paces,
+        )  # fmt: skip
 
     def _check_known_assignments(self, beat: SupervisorHeartbeat) -> None:
         """Rewrite assignments of which a supervisor has a later version."""
@@ -549,7 +561,7 @@ class NimbusCore:
                 if worker.failure:
                     self._hear_failure(known.entry, worker)
                 if entry.plan.has_state:
-                    self._hear_state(known, slot, worker, wall)
+                    self._hear_state(known, slot, worker, now, wall)
         self.news.rows_lost(entry, statistics.take_lost())
         statistics.silence(own - reported)
         statistics.observe(entry)
@@ -565,21 +577,58 @@ class NimbusCore:
         if worker.generation == entry.assignment.generation and not entry.row.failure:
             self._topologies.try_write(entry, assignments.with_failure(entry, worker.failure, self.epoch))
 
-    def _hear_state(self, topology: KnownTopology, slot: Slot, worker: WorkerHeartbeat, wall: float) -> None:
+    def _hear_state(
+        self, topology: KnownTopology, slot: Slot, worker: WorkerHeartbeat, now: float, wall: float
+    ) -> None:
         """Process a worker's part of a checkpoint, or its request for a new generation."""
         # Look the entry up again, because an earlier worker of this heartbeat may have started a new generation.
-        entry, known, topology_id = topology.entry, topology.checkpoints, topology.entry.topology_id
+        entry, known = topology.entry, topology.checkpoints
         assert entry.assignment is not None
-        part = worker.part if self._savepoints.may_follow(entry) else None
         if worker.ended_generation == entry.assignment.generation:
             last = self._topologies.last_checkpoint(entry)
             # What came before a savepoint belongs to other tasks or hosts.
             goes_back = worker.is_damaged and last is not None and not last.plan
             self._begin_generation(entry, known.before_damage() if goes_back else last, wall)
-        elif (checkpoint := known.completed_by(slot, part, entry.assignment, wall)) is not None:
-            change = Put(f"checkpoint/{topology_id}", msgspec.msgpack.encode(checkpoint))
-            if self._topologies.attempt(topology_id, partial(self._store.write, self.epoch, [change])):
-                known.written(checkpoint)  # valid from now on
-                self._topologies.to_notify |= entry.supervisors
+        elif self._add_part(topology, slot, worker.part, now, wall):
+            self._topologies.to_notify |= entry.supervisors
+
+    def _add_part(
+        self, topology: KnownTopology, slot: Slot, part: CheckpointPart | None, now: float, wall: float
+    ) -> Checkpoint | None:
+        """Store the checkpoint that this part completes, if there is one, and return it."""
+        entry, known, topology_id = topology.entry, topology.checkpoints, topology.entry.topology_id
+        if entry.assignment is None or not self._savepoints.may_follow(entry):
+            return None
+        if (checkpoint := known.completed_by(slot, part, entry.assignment, wall)) is None:
+            return None
+        change = Put(f"checkpoint/{topology_id}", msgspec.msgpack.encode(checkpoint))
+        if not self._topologies.attempt(topology_id, partial(self._store.write, self.epoch, [change])):
+            known.not_written(self.troubles[topology_id])
+            return None
+        known.written(checkpoint)  # valid from now on
+        self.pace.completed(topology_id, checkpoint, now)
+        return checkpoint
+
+    def _hear_part(self, request: PassPart, now: float, wall: float) -> Response:
+        """Process a part that has come without a heartbeat, and confirm its checkpoint without one if possible."""
+        topology, slot = self._topologies.by_id.get(request.topology_id), Slot(request.supervisor, request.port)
+        is_current = self._registry.is_current(request.supervisor, request.incarnation)
+        if not is_current or topology is None or slot not in topology.entry.slots:
+            return Done()
+        if (checkpoint := self._add_part(topology, slot, request.part, now, wall)) is not None:
+            supervisors = topology.entry.supervisors
+            if pace_s := self._pace_s(topology.entry, checkpoint, now):
+                paced = PacedCheckpoint(checkpoint.generation, checkpoint.number, pace_s)
+                push = HeartbeatWanted(request.topology_id, checkpoint=paced)
+                self.confirmations += [(supervisor, push) for supervisor in sorted(supervisors)]
             else:
-                known.not_written(self.troubles[topology_id])
+                self._topologies.to_notify |= supervisors
+        return Done()
+
+    def _pace_s(self, entry: TopologyEntry, last: Checkpoint | None, now: float) -> float:
+        """The pace that follows a topology's last checkpoint. 0 while its workers must hear more than its number."""
+        if last is None or last.plan or entry.assignment is None or last.generation != entry.assignment.generation:
+            return 0.0
+        if entry.row.status is not TopologyStatus.ACTIVE or entry.topology_id in self._copies.sources():
+            return 0.0
+        return 0.0 if self._savepoints.damaged_in(entry.topology_id, last) else self.pace.grant(last, now)

@@ -85,6 +85,10 @@ class SupervisorRegistry:
         others = [one for one in replaced if one != beat.incarnation]
         self._replaced[name] = (*others, before.incarnation)[-REPLACED_MAX:]
 
+    def is_current(self, name: str, incarnation: int) -> bool:
+        """Whether this process has sent the last heartbeat under that id."""
+        return name in self._newest and self._newest[name].incarnation == incarnation
+
     def silent_s(self, names: Iterable[str], now: float) -> dict[str, float]:
         """Those of `names` that have missed several heartbeats, with the seconds."""
         last = {name: now - self._last[name] for name in sorted(names) if name in self._last}

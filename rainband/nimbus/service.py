@@ -43,6 +43,7 @@ from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.history import HistoryRecorder
 from rainband.nimbus.log_requests import LogRequests
 from rainband.nimbus.storage import OpenedStorage, open_storage
+from rainband.records.checkpoints import PassPart
 from rainband.records.heartbeats import HeartbeatWanted, SupervisorHeartbeat
 from rainband.records.logs import FoundLogs, GetLogs
 from rainband.records.requests import (
@@ -193,6 +194,9 @@ class NimbusService:
         for peer, request_id, request in requests:
             if isinstance(request, Submit) and self._must_wait(peer, request_id, request):
                 continue
+            if isinstance(request, PassPart):
+                self._take_part(request, peer)
+                continue
             response = self._answer(request, peer)
             self._orders.add(request, response)
             if isinstance(request, GetStates) and isinstance(response, Done):
@@ -207,6 +211,15 @@ class NimbusService:
         self._ticked_at = now
         self._take_copies()
         self._tick(now)
+
+    def _take_part(self, request: PassPart, peer: bytes) -> None:
+        began_at = self.clock.now()
+        self._answer(request, peer)
+        if (nimbus := self._nimbus) is not None:
+            confirmations, nimbus.confirmations = nimbus.confirmations, []
+            for supervisor, confirmation in confirmations:
+                self._push(supervisor, confirmation)
+            nimbus.pace.spent(self.clock.now() - began_at)
 
     def _wait_s(self, now: float) -> float:
         wait_s: float = self.config["nimbus.monitor.freq.secs"]

@@ -465,11 +465,12 @@ class TopologyStatistics:
 def is_repeated(beat: WorkerHeartbeat, last: WorkerHeartbeat) -> bool:
     """Whether the supervisor has sent the worker's last report again.
 
-    It writes its own observations into each copy, and the positions of spouts take turns in them.
+    It writes its own observations and the newest part into each copy, and the positions of spouts take turns in them.
     """
     if beat.uptime_s != last.uptime_s:
         return False
-    added = {name: getattr(last, name) for name in ("memory_left_bytes", "blocked_by", "over_memory", "positions")}
+    names = "memory_left_bytes", "blocked_by", "over_memory", "positions", "part"
+    added = {name: getattr(last, name) for name in names}
     return msgspec.structs.replace(beat, **added) == last
 
 

@@ -94,11 +94,35 @@ class CheckpointPart(Record, frozen=True):
     has_class_keys: bool = False  # some keys are instances of users' classes, so other code may hash them differently
     series_length: int = FILES_MAX  # so many checkpoints share one chain of files: see `chain_number`
     classes: dict[str, StoredClass] | None = None  # those in its tables, by name. None if they are unknown
+    pace_s: float = 0.0  # the shortest time between checkpoints that its worker can afford. 0: it keeps the interval
 
     @property
     def has_groups(self) -> bool:
         """Whether its records say which table and which key groups they belong to."""
         return self.format >= 3
+
+
+class PassPart(Record, frozen=True, tag="pass_part"):
+    """From a supervisor to Nimbus, at a fast pace: a part without the rest of a heartbeat. It gets no answer.
+
+    If it is lost, the next heartbeat has the same part.
+    """
+
+    supervisor: str
+    incarnation: int
+    topology_id: str
+    port: int
+    part: CheckpointPart
+
+
+class PacedCheckpoint(Record, frozen=True, tag="paced_checkpoint"):
+    """From Nimbus to the workers, after a `PassPart`: this checkpoint is complete, and the next may follow `pace_s`
+    after its start. If it is lost, the answer to the next heartbeat says the same.
+    """
+
+    generation: int
+    number: int
+    pace_s: float
 
 
 class CheckpointSummary(Record, frozen=True):
@@ -192,5 +216,8 @@ class Checkpoint(Record, frozen=True):
 
 
 def chain_number(number: int, length: int = FILES_MAX) -> int:
-    """Checkpoints of one generation share files if they have one chain number. The first chains are short."""
+    """Checkpoints of one generation share files if they have one chain number. The first chains are short.
+
+    At a fast pace, the length is the number of the checkpoint that begins the newest chain: see `FileChain.end_after`.
+    """
     return number.bit_length() if number < length else length + number // length

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from rainband.records.checkpoints import CheckpointPart
+from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.logs import LogQuery
 from rainband.records.placement import Assignment
@@ -271,7 +271,8 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     topology id, that belong to a savepoint. `ended` are the ids that the supervisor knows, but that no longer exist.
     `copying` are the ids of all topologies whose state is being copied ahead of a pause. `damaged` are files of the
     newest checkpoint that workers must write again, by topology id. `restoring` are the names of topologies that start
-    from files of this host and have completed no checkpoint yet, so all their homes must stay.
+    from files of this host and have completed no checkpoint yet, so all their homes must stay. `paces` has the
+    shortest time between two checkpoints, for the topologies that may take them faster than their interval.
     """
 
     assignments: tuple[Assignment, ...] = ()
@@ -286,15 +287,17 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     copying: tuple[str, ...] = ()
     damaged: dict[str, tuple[str, ...]] = {}
     restoring: tuple[str, ...] = ()
+    paces: dict[str, float] = {}
 
 
 class HeartbeatWanted(Record, frozen=True, tag="progress"):
     """Pushed by Nimbus to a supervisor: send a heartbeat now.
 
-    With a `question`, pass it on to the topology's workers instead. With `logs`, search the workers' logs instead, and
-    send FoundLogs.
+    With a `question` or a `checkpoint`, pass it on to the topology's workers instead. With `logs`, search the workers'
+    logs instead, and send FoundLogs.
     """
 
     topology_id: str = ""
     question: Question | None = None
     logs: LogQuery | None = None
+    checkpoint: PacedCheckpoint | None = None

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Union
 
 from rainband.records.backups import GetBackup, ScheduleReport, TopologyBackup
-from rainband.records.checkpoints import Checkpoint, CheckpointSummary, Selection
+from rainband.records.checkpoints import Checkpoint, CheckpointSummary, PassPart, Selection
 from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, KeptVersion, LoadChecked, Versions
 from rainband.records.drains import Drain, DrainProgress
 from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat
@@ -197,7 +197,7 @@ Request = Union[
     SupervisorHeartbeat, Upload, Download, Submit, Kill, Activate, Deactivate, Rebalance, Drain,
     ListTopologies, GetStatistics, GetErrors, GetTopology, GetAnswers, GetHistory,
     GetCluster, TakeSavepoint, StateCopied, GetCheckpoints, GetLogs, FoundLogs, CheckLoad, GetVersions, CopyEarly,
-    GetStates, PassStates, GetBackup, Restore, ScheduleReport,
+    GetStates, PassStates, GetBackup, Restore, ScheduleReport, PassPart,
 ]
 Order = Submit | Kill | Activate | Deactivate | Rebalance | Drain | TakeSavepoint | GetAnswers | GetBackup
 """The requests that can change something or show users' data. Each says `by` whom it is, for the audit log."""

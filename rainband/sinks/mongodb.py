@@ -58,6 +58,7 @@ class MongoSink(TableSink):
     _store = "MongoDB"
     delete_if: Mapping[str, object]
     allows_at_least_once = True
+    _commits_cheaply = True
 
     def __init__(
         self,

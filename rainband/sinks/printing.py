@@ -23,6 +23,7 @@ class PrintSink(Sink):
 
     blocking = True
     allows_at_least_once = True
+    _commits_cheaply = True
     delivery_guarantee = "each row is printed once, or again if its worker dies"
     _is_json = False  # stored pickles may lack it
 

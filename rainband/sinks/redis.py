@@ -77,6 +77,7 @@ class RedisSink(TableSink):
     _deletes_by_key_fields = True
     delete_if: Mapping[str, object]
     allows_at_least_once = True
+    _commits_cheaply = True
 
     def __init__(
         self,

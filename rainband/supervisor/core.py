@@ -311,7 +311,13 @@ class SupervisorCore:
         """
         wanted = wanted_by_port(self.memory.assignments, self.memory.supervisor)
         done = {
-            of: CheckpointDone(number, reply.state_wanted.get(of, ()), of in reply.copying, reply.damaged.get(of, ()))
+            of: CheckpointDone(
+                number,
+                reply.state_wanted.get(of, ()),
+                of in reply.copying,
+                reply.damaged.get(of, ()),
+                reply.paces.get(of, 0.0),
+            )
             for of, number in reply.checkpoints.items()
         }
         return [
@@ -338,6 +344,8 @@ class SupervisorCore:
 
     def pushed(self, progress: HeartbeatWanted, now: float) -> list[SupervisorAction]:
         """Handle a request of Nimbus: for a heartbeat, for an answer of a topology's workers, or for their logs."""
+        if progress.checkpoint is not None:
+            return [SendToWorker(port, progress.checkpoint) for port in self._ports_of(progress.topology_id)]
         if progress.logs is not None:
             return [SearchLogs(progress.logs)]
         if progress.question is not None:

@@ -40,6 +40,7 @@ from rainband.messaging.keys import Keys, key_file
 from rainband.messaging.network import ZmqNetwork
 from rainband.messaging.rpc import RpcClient
 from rainband.messaging.sockets import check_exposure
+from rainband.records.checkpoints import CheckpointPart, PassPart
 from rainband.records.heartbeats import SupervisorHeartbeat
 from rainband.records.placement import Assignment
 from rainband.records.questions import Answer, WorkerAnswer
@@ -149,6 +150,9 @@ class Supervisor:
         if current.topology is not None:
             named = WorkerAnswer(f"{self.host}:{port} pid {current.pid}", answer)
             self.answers[current.topology] = (*self.answers.get(current.topology, ()), named)
+
+    def pass_part(self, topology_id: str, port: int, part: CheckpointPart) -> None:
+        self.nimbus_link.pass_on(PassPart(self.disk.memory.supervisor, self.incarnation, topology_id, port, part))
 
     def remember(self) -> None:
         """Save the memory. An error is only logged, because only the next supervisor needs the file."""

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from rainband.errors import RainbandError, SupervisorReplaced
 from rainband.messaging.rpc import TIMEOUT_S, RpcClient
 from rainband.messaging.sockets import WakeUp
+from rainband.records.checkpoints import PassPart
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted, SupervisorHeartbeat
 from rainband.records.states import PassStates
 
@@ -62,7 +63,7 @@ class NimbusLink:
         self._client = client
         self._patience_s = patience_s(lease_s)
         self._wake = wake
-        self._out: queue.SimpleQueue[SupervisorHeartbeat | PassStates | None] = queue.SimpleQueue()
+        self._out: queue.SimpleQueue[SupervisorHeartbeat | PassStates | PassPart | None] = queue.SimpleQueue()
         self._bell = WakeUp()
         self._news: queue.SimpleQueue[NimbusEvent] = queue.SimpleQueue()
         self.busy = False
@@ -76,9 +77,9 @@ class NimbusLink:
         self._out.put(heartbeat)
         self._bell.ring()
 
-    def pass_on(self, answer: PassStates) -> None:
-        """Send an answer of a worker. If it is lost, its client asks again."""
-        self._out.put(answer)
+    def pass_on(self, message: PassStates | PassPart) -> None:
+        """Send an answer or a part of a worker. If it is lost, its client asks again, or a heartbeat repeats it."""
+        self._out.put(message)
         self._bell.ring()
 
     def take(self) -> list[NimbusEvent]:

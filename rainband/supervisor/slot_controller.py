@@ -22,9 +22,19 @@ from rainband.host.directories import forget_executing, read_plan, stacks_path
 from rainband.host.exit_codes import NEVER_RAN_CODE
 from rainband.host.heartbeat_budget import ERRORS_BYTES_MAX, PositionTurns, first_errors, share_positions
 from rainband.host.loop_progress import LoopProgress
-from rainband.host.messages import Assign, FromWorker, HeartbeatMessage, Hello, StillRestoring, Stop, ToWorker
+from rainband.host.messages import (
+    Assign,
+    FromWorker,
+    HeartbeatMessage,
+    Hello,
+    PartWritten,
+    StillRestoring,
+    Stop,
+    ToWorker,
+)
 from rainband.logs.lines import Origin, as_text, topology_in
 from rainband.metrics.causes import thinned
+from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot
 from rainband.records.probes import AskProbe, LoopBlocked
@@ -83,6 +93,9 @@ class SupervisorServices(Protocol):
         """Tell a worker that says hello about earlier deaths."""
 
     def collect_answer(self, port: int, answer: Answer) -> None: ...
+
+    def pass_part(self, topology_id: str, port: int, part: CheckpointPart) -> None:
+        """Send Nimbus a part of a checkpoint at once, without a heartbeat."""
 
     def remember(self) -> None: ...
 
@@ -397,6 +410,8 @@ class SlotController:
                 self._greet(pid, incarnation)
             case HeartbeatMessage(beat=beat):
                 self._take_beat(beat, now)
+            case PartWritten(pid=pid, part=part):
+                self._take_part(pid, part)
             case StillRestoring():
                 self.slot = slot.with_more_time(self.slot, now, self.supervisor.limits)
             case StacksText(text=text):
@@ -435,6 +450,11 @@ class SlotController:
         self.changed |= bool(beat.errors) or last is None or urgent_facts(last) != urgent_facts(beat) or still_news
         if beat.state is WorkerState.RUNNING:
             self.feed(slot.WorkerReady(beat.pid), now)
+
+    def _take_part(self, pid: int, part: CheckpointPart) -> None:
+        if self.beat is not None and pid == self.beat.pid == self.slot.pid:
+            self.beat = msgspec.structs.replace(self.beat, part=part)  # the next heartbeat repeats it
+            self.supervisor.pass_part(self.beat.topology_id, self.port, part)
 
     # What Nimbus is told
 

@@ -379,6 +379,7 @@ class Sink(Bolt):
     many small batches whose numbers need 63 bits. After a crash, rows come again under new batch names."""
     _exactly_once_reason = ""  # why a built-in sink can never allow that
     _write_gap_s = 0.0  # the least time between two such writes, for a destination that suffers from many small ones
+    _commits_cheaply = False  # the `write` of a built-in sink
 
     def needs_replaced_rows(self) -> bool:
         """If False, a batch may lack rows that a newer one with the same `key` and fields replaces, which is faster.
@@ -386,6 +387,15 @@ class Sink(Bolt):
         The newer row takes the place of the older. If `write` refuses a row, it is called again with all of them.
         """
         return True
+
+    def has_cheap_commits(self) -> bool:
+        """Whether ten small writes a second are no burden for the destination, unlike files or paid requests.
+
+        If all sinks of a topology say so, waiting results get a checkpoint about every 100 ms instead of once a second.
+        It is called when the topology is created, and again after `prepare`. A subclass of a built-in sink that
+        overrides `write` has to say so itself.
+        """
+        return self._commits_cheaply and type(self).write.__module__.startswith("rainband.")
 
     def writes_columns(self) -> bool:
         """Whether it stores fields in the columns of a table, where `msgspec.UNSET` leaves a column as it is."""

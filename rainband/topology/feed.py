@@ -49,6 +49,9 @@ class Feed(Protocol):
     """The number of the last batch that will never have to be read again."""
     is_drained: bool
     """False from a call of `drain` until what it waits for has happened."""
+    checkpoint_pace: tuple[float, float] | None
+    """While checkpoints may come faster than their interval: when the last one began, and how many seconds after that
+    the next one begins if results are waiting."""
     notes: dict[str, Any]
     """Stored with the position, without being part of it."""
     stored_notes: dict[str, Any]

@@ -110,6 +110,7 @@ class ComponentPlan(msgspec.Struct, frozen=True):
     keyed_by: tuple[ElementKey, ...] = ()
     has_fixed_groups: bool = False
     forgets_committed: bool = False  # a spout that seeks, but not to a position before the last one that it committed
+    has_cheap_commits: bool = False  # see Sink.has_cheap_commits
 
     @property
     def owners(self) -> list[int]:

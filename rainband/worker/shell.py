@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from rainband.host.messages import Assign, CheckpointDone, PeerDied, Stop
+from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import Answer
@@ -29,11 +30,19 @@ class WorkerShell:
     """`worker` exists after `begin`, and each generation replaces it.
 
     `send_heartbeat(now)` sends that of the current worker. It is called at least every `beat_s` seconds.
+    At a fast pace, `send_part` sends each part of a checkpoint without a heartbeat.
     """
 
     worker: Worker
 
-    def __init__(self, make_worker: MakeWorker, send_heartbeat: Callable[[float], None], beat_s: float) -> None:
+    def __init__(
+        self,
+        make_worker: MakeWorker,
+        send_heartbeat: Callable[[float], None],
+        beat_s: float,
+        send_part: Callable[[CheckpointPart], object] | None = None,
+    ) -> None:
+        self.send_part = send_part
         self.make_worker = make_worker
         self.send_heartbeat = send_heartbeat
         self.beat_s = beat_s
@@ -66,6 +75,8 @@ class WorkerShell:
             self.worker.peer_died(message.slot, message.incarnation, now, message.age_s)
         elif isinstance(message, CheckpointDone):
             self.worker.keeper.confirm(message, now)
+        elif isinstance(message, PacedCheckpoint):
+            self.worker.keeper.confirm_paced(message, now)
         elif isinstance(message, Stop):
             self.stop_wanted = True
             if not message.drain:
@@ -94,6 +105,8 @@ class WorkerShell:
             # Pause the spouts, so that the tuples in this worker can be finished before it ends.
             self.worker.lifecycle.set_active(False)
             self.stop_at = now + DRAIN_S
+        if self.send_part is not None and (part := self.worker.keeper.take_paced_part()) is not None:
+            self.send_part(part)
         has_ended = idle and self.has_worked and now >= self.last_beat_at + BUSY_SHARE * self.beat_s
         if now >= self.beat_at or has_ended or self.worker.keeper.has_news:
             self.beat(now)

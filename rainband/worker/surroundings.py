@@ -54,5 +54,6 @@ class Surroundings:
     still_restoring: Callable[[], object] = lambda: None
     state_directory: Path | None = None
     code_directory: Path | None = None  # see TopologyContext
+    keeps_interval: bool = False  # checkpoints never come faster, so that tests in virtual time know when they do
     burst: int = 1  # how many calls of a spout may happen at one moment of a virtual clock
     simulates_wakeups: bool = False  # the worker sleeps although its clock is virtual

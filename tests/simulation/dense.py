@@ -55,16 +55,18 @@ class DenseCluster:
 
     With an even seed, frames get lost and come twice, workers also die while others restart, and tasks move. With a
     `directory`, the state is on disk there, and a worker that dies may lose its database. With `waits`,
-    the topology is that of waiting.py, and all workers restart some time after one has halted.
+    the topology is that of waiting.py, and all workers restart some time after one has halted. With `paced`, they
+    are granted the fastest pace whatever they offer, and now and then none.
     """
 
-    def __init__(self, seed: int, directory: Path | None = None, waits: bool = False) -> None:
+    def __init__(self, seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False) -> None:
         self.directory = directory
+        self.paced = paced
         self.random = rng = Random(f"dense {seed}")
         self.slots = [Slot("h", 6700 + number) for number in range(rng.choice((1, 2, 2, 3, 3)))]
         options = Options(
             seed, roots=ROWS, rate=rng.choice((0.7, 2.0, 7.0)), workers=len(self.slots), stateful=True,
-            credit=rng.choice((1, 2, 8, 4096)), pending=rng.choice((1, 4, 1000)), wait_ms=5.0,
+            credit=rng.choice((1, 2, 8, 4096)), pending=rng.choice((1, 4, 1000)), wait_ms=5.0, paced=paced,
         )  # fmt: skip
         self.rough = seed % 2 == 0
         self.kills = rng.choice((0.0, 0.002, 0.01))
@@ -169,7 +171,8 @@ class DenseCluster:
     def confirm(self, worker: Worker, number: int) -> None:
         """Tell a worker that a checkpoint is complete, if it still runs."""
         if self.workers.get(worker.slot) is worker:
-            worker.keeper.confirm(CheckpointDone(number), self.clock.now())
+            pace_s = self.random.choice((0.0, 0.1, 0.1, 0.1)) if self.paced else 0.0
+            worker.keeper.confirm(CheckpointDone(number, pace_s=pace_s), self.clock.now())
 
     def round(self) -> None:
         self.clock.advance(STEP_S)
@@ -215,9 +218,9 @@ class DenseCluster:
         self.violations.append(f"C8: after {ROUNDS_MAX} passes, rows {self.oracle.unfinished()} are not stored")
 
 
-def run_dense(seed: int, directory: Path | None = None, waits: bool = False) -> DenseOutcome:
+def run_dense(seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False) -> DenseOutcome:
     """One whole run."""
-    cluster = DenseCluster(seed, directory, waits)
+    cluster = DenseCluster(seed, directory, waits, paced)
     cluster.play()
     for worker in cluster.workers.values():
         worker.keeper.close()
@@ -236,6 +239,12 @@ def little_memory():
         yield
 
 
-def run_on_disk(seed: int) -> DenseOutcome:
+def run_on_disk(seed: int, paced: bool = False) -> DenseOutcome:
     with TemporaryDirectory() as directory, little_memory():
-        return run_dense(seed, Path(directory))
+        return run_dense(seed, Path(directory), paced=paced)
+
+
+def run_paced(seed: int) -> DenseOutcome:
+    """Chains grow old after a few checkpoints, so that the workers often have to agree on a new one."""
+    with patch.multiple(file_chain, FILES_MAX=2, SMALL_FILES=3):
+        return run_dense(seed, paced=True)

@@ -20,6 +20,7 @@ from rainband.cluster.positions import MemoryPositions
 from rainband.errors import SupervisorReplaced
 from rainband.host.heartbeat_budget import PositionTurns
 from rainband.host.messages import FromWorker, ToWorker
+from rainband.records.checkpoints import CheckpointPart, PassPart
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted
 from rainband.records.placement import Assignment
@@ -273,6 +274,10 @@ class Supervisor:
 
     def collect_answer(self, port: int, answer: Answer) -> None:
         """Nobody asks anything here."""
+
+    def pass_part(self, topology_id: str, port: int, part: CheckpointPart) -> None:
+        request = PassPart(self.machine.name, self.incarnation, topology_id, port, part)
+        self.world.tell(self.machine.name, request)
 
     def remember(self) -> None:
         """Write the memory down, synced."""

@@ -34,7 +34,7 @@ class Options:
     `id_bits`: so few that ids of edges collide. `steady`: clocks on the wall do not jump although faults say so.
     `stateful`: the topologies keep state, and are judged by other laws. `times`: so much longer than the seed says.
     `crowded`: workers treat a few tuples as they treat thousands, so frames wait for later passes, and spouts for room.
-    `on_disk`: only a few rows of that state fit into memory.
+    `on_disk`: only a few rows of that state fit into memory. `paced`: they leave the checkpoint interval to rainband.
     """
 
     seed: int
@@ -70,6 +70,7 @@ class Options:
     steady: bool = False
     stateful: bool = False
     on_disk: bool = False
+    paced: bool = False
     times: int = 1
     crowded: bool = False
     faults: tuple[str, ...] = ()
@@ -171,6 +172,7 @@ def with_state(options: Options, times: int = 10) -> Options:
         safety_s=options.safety_s * times,
         id_bits=62,
         stateful=True,
+        paced=options.seed % 4 == 1,
         times=times,
         faults=tuple(sorted({*options.faults, "kill_worker"})),
     )

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from rainband.host.exit_codes import NEVER_RAN_CODE
-from rainband.host.messages import Assign, HeartbeatMessage, Hello, Stop, ToWorker
+from rainband.host.messages import Assign, HeartbeatMessage, Hello, PartWritten, Stop, ToWorker
+from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import WorkerState
 from rainband.records.placement import Assignment, Slot
 from rainband.supervisor.processes import ProcessExit, ProcessIdentity
@@ -96,7 +97,7 @@ class WorkerProcess:
         self.sent: list[ToWorker] = []  # by the supervisor, and on the way
         self.said: list[ToWorker] = []
         self.greeted = 0
-        self.shell = WorkerShell(self._make_worker, self._send_heartbeat, BEAT_S)
+        self.shell = WorkerShell(self._make_worker, self._send_heartbeat, BEAT_S, self._send_part)
         self.asking_until = 0.0
         self.exit = ProcessExit(None, "", False)
         self.is_closed = False
@@ -317,6 +318,10 @@ class WorkerProcess:
         if supervisor is not None and self.greeted != supervisor.incarnation:
             self.greeted = supervisor.incarnation
             supervisor.told(self.port, Hello(self.port, self.pid, self.incarnation, self.topology_id))
+
+    def _send_part(self, part: CheckpointPart) -> None:
+        if self.host.supervisor is not None and self.greeted == self.host.supervisor.incarnation:
+            self.host.supervisor.told(self.port, PartWritten(self.pid, part))
 
     def _send_heartbeat(self, now: float) -> None:
         assert self.worker is not None

@@ -6,6 +6,7 @@ behind a double. Each manifest is judged when it is written, so every checkpoint
 C1 rows below the saved positions = rows in state + rows noted as under way
 C2 all workers of a generation begin from one checkpoint, and no slot enters one twice
 C5 `ack` only for what a manifest covers, and once; `fail` never
+C6 at a fast pace, all workers keep the files of the spare checkpoint, which shares none with the newest one
 C7 a sink writes each row once, in order, and only what a manifest covers
 """
 
@@ -136,6 +137,9 @@ class Keep(Seen, StatefulBolt):
 class Store(Sink):
     oracle: StateOracle
 
+    def has_cheap_commits(self) -> bool:
+        return True
+
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
         self.oracle.writes(batch, [tup.values for tup in tups])
 
@@ -158,7 +162,9 @@ class StatefulLoad(Load):
             "topology.checkpoint.interval.secs": rng.choice((0.1, 0.3, 1.0)),
         }
         # Simulated hosts read each other's files. Half of the topologies do not know that, and wait for their hosts.
-        if options.seed % 2 == 0:
+        if options.paced:
+            del config["topology.checkpoint.interval.secs"]
+        elif options.seed % 2 == 0:
             config["topology.state.url"] = "memory://hosts"
         if options.on_disk:
             config["topology.state.memory.mb"] = 1
@@ -221,6 +227,7 @@ class StateOracle(Oracle):
         self.batches: dict[str, list[Any]] = {}
         self.counts: dict[int, int] = {}
         self.judged = 0
+        self.last: Checkpoint | None = None
 
     @property
     def restores(self) -> int:
@@ -246,6 +253,8 @@ class StateOracle(Oracle):
     def judge(self, checkpoint: Checkpoint) -> None:
         """C1: a manifest was written."""
         self.judged += 1
+        if self.load.options.paced:
+            self._judge_spare(checkpoint)
         positions: dict[int, int] = {}
         state: dict[tuple[int, Any], tuple[Row, ...]] = {}
         to_state: Counter[Row] = Counter()
@@ -284,6 +293,17 @@ class StateOracle(Oracle):
         self.committed = kept
         self.executions += kept.total()
         self.note(f"checkpoint {checkpoint.number}: {len(read)} rows, {to_state.total()} under way")
+
+    def _judge_spare(self, checkpoint: Checkpoint) -> None:
+        """C6. The spare must have lasted until now. With state on disk, the database is the second copy."""
+        last, self.last = self.last, checkpoint
+        if last is None or last.generation != checkpoint.generation or any(part.disk for part in last.parts):
+            return
+        if (spare := last.before) is not None and spare.generation == last.generation:
+            if shared := spare.files & last.files:
+                self.wrong("C6", f"checkpoint {last.number} shares {min(shared)} with its spare {spare.number}")
+            if gone := spare.files - self.files.keys():
+                self.wrong("C6", f"{min(gone)} of the spare {spare.number} of checkpoint {last.number} is gone")
 
     def _compare(self, what: str, found: Counter[Row], wanted: Counter[Row]) -> None:
         if found != wanted:

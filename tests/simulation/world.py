@@ -271,6 +271,13 @@ class World:
             self.callers[source] = Caller(self, source)
         self.callers[source].ask(request, answer, timeout_s, asker)
 
+    def tell(self, source: str, request: Request) -> None:
+        """Send a request to the Nimbus that has answered last. No answer follows."""
+        leader = self.callers[source].leader if source in self.callers else ""
+        for nimbus in self.living_nimbuses():
+            if nimbus.address == leader and self.wires.passes(self.address_of(source), leader) and not self.loses():
+                self.after(self.delay(), nimbus.arrive, source, request, lambda reply: None)
+
     def push(self, address: str, supervisor: str, progress: HeartbeatWanted) -> None:
         host = self.host(supervisor)
         if host.supervisor is not None and self.wires.passes(address, host.address) and not self.loses():

@@ -8,6 +8,7 @@ and `mariadb` what differs. `writer` runs the transactions.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
     from rainband.sinks.sql.writer import TableWriter
 
 RECREATED = "The sink has created it. If those rows are needed, restore it, or fill it again with a new topology"
+
+CHEAP_DATABASES = ("sqlite", "postgresql", "postgres", "mysql", "mariadb")
 
 
 class SqlSink(TableSink):
@@ -51,6 +54,7 @@ class SqlSink(TableSink):
     _store = "the database"
     _option_attributes = "_SqlSink__delete_if", "_SqlSink__truncate_if"
     allows_at_least_once = True
+    _commits_cheaply = True
 
     # Private, so that they cannot collide with attributes of subclasses. Stored pickles may lack them.
     __schema: str | None = None
@@ -120,6 +124,14 @@ class SqlSink(TableSink):
     def needs_replaced_rows(self) -> bool:
         """A subclass may, such as one with its own `write`. A truncate needs the order of rows of different keys."""
         return type(self) is not SqlSink or bool(self._deletions.truncate_if)
+
+    def has_cheap_commits(self) -> bool:
+        """Other databases may be warehouses, which charge for each statement. A secret is known only once prepared."""
+        if not super().has_cheap_commits():
+            return False
+        engine = getattr(self, "engine", None)
+        database = engine.dialect.name if engine is not None else re.split("[+:]", str(self.url).strip())[0]
+        return not database or database in CHEAP_DATABASES
 
     def writes_columns(self) -> bool:
         """A subclass with its own `write` may do something else."""

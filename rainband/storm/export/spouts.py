@@ -120,6 +120,7 @@ class RowFeed:
         self.host, self.context, self.deploy = host, host.context, host.context.topology
         self.safe = self.last = 0
         self.is_drained = False  # only topologies with state ask, which are not exported
+        self.checkpoint_pace: tuple[float, float] | None = None
         self.notes: dict[str, Any] = {}
         self.stored_notes: dict[str, Any] = {}
         self.heard: Mapping[int, Mapping[str, Any]] = {}

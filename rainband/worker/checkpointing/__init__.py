@@ -2,6 +2,7 @@
 
     state_keeper     the one object that the worker calls. It does nothing in a topology without state
     protocol         sends and receives barriers, takes the snapshot, writes it, and confirms it
+    pace             starts checkpoints early while results are waiting, as far as the worker can afford it
     restore_point    the checkpoint or savepoint from which the worker starts, and the ways to read it
     restoring        gives its records to the tasks
     savepoints       redistributes the records of another topology among the tasks of this one

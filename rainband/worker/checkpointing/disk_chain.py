@@ -71,6 +71,7 @@ class DiskChain(FileChain):
         self.writes: Writes = []
         self.changed_bytes = 0
         self.may_compact = True
+        self.since_slice = 0.0  # in usual intervals. A fast pace does not compact any faster
         self.copy_from: CopyPosition | None = CopyPosition()  # None once the chain has all rows
         self.progress = 0  # the steps of copies, for which a savepoint waits
 
@@ -121,7 +122,9 @@ class DiskChain(FileChain):
             self.progress += 1
         # A checkpoint may be given up at any step. So the chain changes only after the last one.
         rows, self.writes = replace(self.rows), []
-        if self.may_compact:
+        self.since_slice += self.share
+        if self.may_compact and self.since_slice >= 1.0:
+            self.since_slice = 0.0
             yield from self._compact(rows)
         yield from self._changes(rows)
         yield from super().steps(snapshot)
@@ -134,7 +137,7 @@ class DiskChain(FileChain):
         if rows.compaction is None and self.disk is not None and rows.size + FILE_BYTES * len(rows.pieces) > limit:
             rows.compaction, rows.before_compaction = CopyPosition(), (len(rows.pieces), rows.size, self.tables.number)
         if rows.compaction is not None:
-            size = slice_bytes(self.changed_bytes, rows.before_compaction[1] - limit)
+            size = slice_bytes(int(self.changed_bytes / self.share), rows.before_compaction[1] - limit)
             rows.compaction = yield from self._slice(rows, f"{self.name}.slice", rows.compaction, size)
             if rows.compaction is None:
                 pieces, size, rows.base = rows.before_compaction

@@ -134,8 +134,9 @@ class DiskState:
         return expires
 
     def wakes_at(self, now: float) -> float:
-        """When there are more rows to delete."""
-        return now + TIDY_S if self.has_stray_rows else inf
+        """When a failed write is retried, or there are more rows to delete."""
+        retry_at = self.store_at if self.unstored is not None and self.storing is None else inf
+        return min(retry_at, now + TIDY_S if self.has_stray_rows else inf)
 
     def _start_tidying(self, now: float) -> None:
         self.database.end_reading()
@@ -164,6 +165,8 @@ class DiskState:
         self.database.end_reading()  # so that later reads see it
         if self.storing is None and now >= self.store_at:
             self.storing = self.thread.submit(self._write, writes, self.unstored_number, now < self.preloaded_until)
+            if not self.inline:
+                self.storing.add_done_callback(lambda storing: self.checkpoints.wake())
         if self.storing is None or not (self.inline or self.storing.done()):
             return False
         storing, self.storing = self.storing, None

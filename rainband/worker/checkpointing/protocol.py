@@ -7,11 +7,15 @@ still arrive from workers whose barrier has not arrived were in flight. They are
 all barriers have arrived, every tuple has been saved exactly once.
 
     A sends: ... 7 8 | 9 10      B takes its snapshot at the barrier, |, or before. It saves 7 and 8, or their effects
+
+At a fast pace (pace.py), the number of a checkpoint no longer says how old its chain of files is. Then one worker marks
+the barriers of the last checkpoint of each chain. Nobody finishes a part without that barrier, so all workers agree.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
+from math import inf
 from struct import Struct
 from typing import Final
 
@@ -22,9 +26,10 @@ from rainband.checkpoints.snapshot import Snapshot
 from rainband.errors import RainbandError, StoreError, WireError, describe_error
 from rainband.records.checkpoints import FILES_MAX, FORMAT, CheckpointPart
 from rainband.records.placement import Assignment, Slot, TopologyStatus
-from rainband.records.tallies import Tally, summed, tallies_of
+from rainband.records.tallies import Tally, summed
 from rainband.state.fingerprints import StoredClasses
 from rainband.topology.tuples import Tuple
+from rainband.worker.checkpointing.pace import WorkerPace
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.giving_up import announce
 from rainband.worker.letters.letter import Letter, letter_of
@@ -35,16 +40,25 @@ from rainband.worker.wiring import Wiring
 
 BARRIER: Final = b"\xc1"  # MessagePack never uses this byte, so no message with tuples starts with it
 NUMBER: Final = Struct("<cQ")
+ENDS_CHAIN: Final = b"\x01"  # follows the number. Only for workers that have agreed on a pace
 GIVE_UP_S: Final = 30.0
 FAILED_WRITES: Final = 3
 SHORTEST_S: Final = 0.05  # checkpoints rarely follow each other faster
+PACED_STEPS: Final = 8  # of copying in one pass, at a fast pace. A pass costs more than the few rows of such a step
 
 
 class WorkerCheckpoints:
     """Takes snapshots, writes and confirms them. `part` is the last part written, for the next heartbeat."""
 
     def __init__(
-        self, files: StateFiles, slot: Slot, assignment: Assignment, wiring: Wiring, flusher: Flusher, interval_s: float
+        self,
+        files: StateFiles,
+        slot: Slot,
+        assignment: Assignment,
+        wiring: Wiring,
+        flusher: Flusher,
+        pace: WorkerPace,
+        wake: Callable[[], None],
     ) -> None:
         self.files = files
         self.assignment = assignment
@@ -52,7 +66,9 @@ class WorkerCheckpoints:
         self.wiring = wiring
         self.tasks = wiring.tasks
         self.flusher = flusher
-        self.interval_s = interval_s
+        self.pace = pace
+        self.interval_s = interval_s = pace.usual_s
+        self.wake = wake  # the worker's loop, from any thread
         self.first_task = min(wiring.plan.root_tasks)  # the lowest of the topology's tasks that start trees
         self.wall = wiring.wall
         self.report = wiring.errors.report
@@ -86,6 +102,8 @@ class WorkerCheckpoints:
         self.began_at = 0.0
         self.give_up_s = GIVE_UP_S
         self.next_at = 0.0
+        self.paced_at = inf  # when waiting results get a checkpoint before `next_at`
+        self.cleaned_at = -inf
         self.impatient: list[BoltTask | SpoutFeed] = []  # they may want a checkpoint before `next_at`
         self.part: CheckpointPart | None = None
 
@@ -93,8 +111,14 @@ class WorkerCheckpoints:
 
     def take_snapshot(self, number: int, now: float) -> None:
         """Take the snapshot for checkpoint `number`. The rows of tables are copied later, a few at a time."""
+        is_whole = self.chain.begin(number, self.pace.share_of_interval(now))
+        barrier = NUMBER.pack(BARRIER, number)
+        # Only after a complete checkpoint, because Nimbus learns only of the newest announcement.
+        if self.pace.is_agreed and self.starts_checkpoints and self.confirmed == number - 1 and self.chain.should_end:
+            self.chain.end_after(number)
+            barrier += ENDS_CHAIN
         # All other workers must send a barrier too, even if they have sent nothing before it.
-        awaited_barriers = self.flusher.send_barrier(NUMBER.pack(BARRIER, number))
+        awaited_barriers = self.flusher.send_barrier(barrier)
         if self.confirmed == self.number:
             self.give_up_s = GIVE_UP_S
         elif now >= self.began_at + self.give_up_s:
@@ -107,16 +131,18 @@ class WorkerCheckpoints:
         self.paused_in = self.assignment.version if self.is_paused else -1
         self.began_at = now
         self.writing = ""
-        self.snapshot = Snapshot(number, self.chain.begin(number), now, self.wall(), self.classes.reducers)
+        self.snapshot = Snapshot(number, is_whole, now, self.wall(), self.classes.reducers)
         self.snapshot.awaited_barriers = awaited_barriers
         self.steps = self.chain.steps(self.snapshot)
         for local_task in self.tasks.values():
             local_task.take_snapshot(self.snapshot)
         self.impatient = [bolt for bolt in self.wiring.bolts() if bolt.wants_checkpoint is not None]
         self.impatient += [spout.feed for spout in self.wiring.local_spouts.values() if spout.feed is not None]
-        counts = [local_task.report(now) for local_task in self.tasks.values()]
-        self.tallies = tallies_of(counts)
+        self.tallies = summed([{task.component: tally} for task in self.tasks.values() if (tally := task.tally())])
+        # A full report is expensive, and only a pause has to know this.
+        counts = [local_task.report(now) for local_task in self.tasks.values()] if self.is_paused else []
         self.is_stuck = any(count.outage and count.retrying for count in counts)
+        self.pace.note_snapshot(self.snapshot)
 
     @property
     def awaited_barriers(self) -> set[str]:
@@ -130,12 +156,16 @@ class WorkerCheckpoints:
 
     def receive_barrier(self, address: str, payload: bytes, now: float) -> None:
         """Process the barrier of the worker at `address`. Raises WireError if this is not a barrier."""
-        if len(payload) != NUMBER.size:
+        if len(payload) < NUMBER.size or payload[NUMBER.size :] not in (b"", ENDS_CHAIN):
             raise WireError("a barrier with a wrong length")
-        number: int = NUMBER.unpack(payload)[1]
+        number: int = NUMBER.unpack_from(payload)[1]
         # Only the first barrier causes a snapshot. A later one says that its sender has no more tuples in flight.
         if number > self.number:
             self.take_snapshot(number, now)
+        if len(payload) > NUMBER.size:
+            self.chain.end_after(number)
+            if number < self.number:  # this snapshot should have begun the new chain, so it must not become complete
+                self.take_snapshot(self.number + 1, now)
         if number == self.number:
             self.awaited_barriers.discard(address)
 
@@ -175,8 +205,11 @@ class WorkerCheckpoints:
         if not self.is_snapshotting:
             has_news = now >= self.next_at and self.work_done() != self.work_covered
             is_wanted = self.confirmed == self.number and any(each.wants_checkpoint for each in self.impatient)
-            if has_news or is_wanted or (self.is_awaited(now) and self.starts_checkpoints):
+            self.paced_at = self.pace.next_at(now)
+            if has_news or is_wanted or now >= self.paced_at or (self.is_awaited(now) and self.starts_checkpoints):
                 self.take_snapshot(self.number + 1, now)
+                if self.is_paced and not (self.was_delayed or self.waits_for_disk):
+                    self._continue_writing(now)
             return
         if self.starts_checkpoints and now >= self.began_at + self.give_up_s:
             self.take_snapshot(self.number + 1, now)  # a part was lost, but the next checkpoint contains everything
@@ -186,6 +219,19 @@ class WorkerCheckpoints:
                 self.take_snapshot(self.number + 1, now)
         elif not self.waits_for_disk:
             self._continue_writing(now)
+
+    @property
+    def is_paced(self) -> bool:
+        """Whether checkpoints are small and frequent at the moment."""
+        return 0 < self.pace.granted_s < self.interval_s
+
+    def due_at(self, now: float) -> float:
+        """When `step` has something to do, unless a message or a thread wakes the loop before."""
+        if self.is_busy:
+            return now
+        if self.is_snapshotting:
+            return self.began_at + self.give_up_s if self.starts_checkpoints else inf
+        return min([at for at in (self.next_at, self.paced_at) if at > now], default=inf)
 
     def hurry(self) -> None:
         """Start the next checkpoint without waiting for its interval, unless one is under way or has failed."""
@@ -241,13 +287,18 @@ class WorkerCheckpoints:
             if self.writing and not self.files.written(self.writing):
                 return
             self.writing = ""
+            steps_left = PACED_STEPS if self.is_paced and not self.snapshot.whole else 1
             for step in self.steps:
                 if step is None:
-                    return
+                    steps_left -= 1
+                    if steps_left == 0:
+                        return
+                    continue
                 # This returns at once, because tuples must not wait for a slow disk or object store.
                 self.files.write(*step)
                 if not self.files.written(step[0]):
                     self.writing = step[0]
+                    self.files.when_written(step[0], self.wake)
                     return
         except StoreError as error:
             self.note_failed_write(error)
@@ -292,6 +343,7 @@ class WorkerCheckpoints:
             has_class_keys=any(rows.has_class_keys for _, _, rows in self.snapshot.tables),
             series_length=self.chain.chain_length,
             classes=self.classes.by_name(),
+            pace_s=self.pace.offered_s,
         )
 
     def confirm(self, number: int, now: float) -> None:
@@ -300,9 +352,14 @@ class WorkerCheckpoints:
             return
         self.confirmed = number
         self.next_at = self.began_at + self.interval_s
+        if number == self.number:
+            self.pace.note_confirmed(self.chain.size, now)
         for local_task in self.tasks.values():
             local_task.confirm(number)
         if number == self.number:
             self.work_covered = self.work_at_snapshot
-            self.files.keep_only(self.chain.prefix, self.chain.confirm() | self.uploading)
+            needed = self.chain.confirm()
+            if not self.is_paced or now >= self.cleaned_at + self.interval_s:
+                self.cleaned_at = now
+                self.files.keep_only(self.chain.prefix, needed | self.uploading)
             self.on_confirmed()

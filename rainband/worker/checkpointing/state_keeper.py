@@ -10,11 +10,12 @@ import msgspec
 
 from rainband.checkpoints.snapshot import Restoring
 from rainband.host.messages import CheckpointDone
-from rainband.records.checkpoints import CheckpointPart
+from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.heartbeats import TaskCount
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.worker.checkpointing.disk_state import DiskState
 from rainband.worker.checkpointing.on_hold import without_sinks
+from rainband.worker.checkpointing.pace import WorkerPace
 from rainband.worker.checkpointing.protocol import BARRIER, WorkerCheckpoints
 from rainband.worker.checkpointing.restoring import restore_tasks, saved_state
 from rainband.worker.flow.flush import Flusher
@@ -24,7 +25,7 @@ from rainband.worker.surroundings import Surroundings
 from rainband.worker.watermarks import WorkerWatermarks
 from rainband.worker.wiring import Wiring
 
-WRITING_LOOK_S = 0.005  # how often a worker without work checks whether its state file is written
+WRITING_LOOK_S = 0.005  # how often to check whether a state file is written, where no thread can wake a virtual clock
 
 
 class StateKeeper:
@@ -43,8 +44,9 @@ class StateKeeper:
         self.told_part: CheckpointPart | None = None
         if wiring.plan.has_state and surroundings.state_files is not None:
             interval_s = float(wiring.config["topology.checkpoint.interval.secs"])
+            pace = WorkerPace(wiring, interval_s, not surroundings.keeps_interval)
             self.checkpoints = WorkerCheckpoints(
-                surroundings.state_files, slot, assignment, wiring, flusher, interval_s
+                surroundings.state_files, slot, assignment, wiring, flusher, pace, surroundings.network.wake
             )
             self.inbound.give_up = self.checkpoints.give_up_received
             if assignment.on_hold:
@@ -76,6 +78,7 @@ class StateKeeper:
         restore_tasks(
             saved_state(checkpoints, wiring.plan, surroundings, self.disk), restoring, wiring, self.watermarks
         )
+        checkpoints.pace.begin()
 
     def close(self) -> None:
         if self.disk is not None:
@@ -111,18 +114,29 @@ class StateKeeper:
             return inf
         has_more = self.disk is not None and self.disk.step(now)
         checkpoints.step(now)
-        if has_more or checkpoints.is_busy:
+        if has_more:
             return now
         assert self.watermarks is not None
         wake_at = min(self.watermarks.wake_at, inf if self.disk is None else self.disk.wakes_at(now))
-        return min(wake_at, now + WRITING_LOOK_S if checkpoints.is_writing else inf)
+        if self.surroundings.virtual and checkpoints.is_writing:
+            wake_at = min(wake_at, now + WRITING_LOOK_S)
+        return min(wake_at, checkpoints.due_at(now))
 
     def confirm(self, done: CheckpointDone, now: float) -> None:
         """Confirm a checkpoint that is complete in all workers, and take note of what Nimbus says about its files."""
         if (checkpoints := self.checkpoints) is not None:
             checkpoints.uploading, checkpoints.is_copied = frozenset(done.uploading), done.is_copied
+            checkpoints.pace.grant(done.pace_s)
             checkpoints.confirm(done.number, now)
             checkpoints.replace_damaged(done.damaged)
+
+    def confirm_paced(self, done: PacedCheckpoint, now: float) -> None:
+        """The same for the short message of a fast pace, which may overtake assignments, or be overtaken."""
+        checkpoints = self.checkpoints
+        if checkpoints is not None and done.generation == checkpoints.assignment.generation:
+            if done.number > checkpoints.confirmed:
+                checkpoints.pace.grant(done.pace_s)
+                checkpoints.confirm(done.number, now)
 
     # Reports
 
@@ -130,6 +144,14 @@ class StateKeeper:
     def has_news(self) -> bool:
         """Whether to send a heartbeat at once, because a part of a checkpoint has been written but not reported."""
         return self.checkpoints is not None and self.checkpoints.part is not self.told_part
+
+    def take_paced_part(self) -> CheckpointPart | None:
+        """The part that is news, if it can be reported without a heartbeat, because Nimbus has granted a pace."""
+        checkpoints = self.checkpoints
+        if checkpoints is None or not self.has_news or not checkpoints.pace.granted_s:
+            return None
+        self.told_part = checkpoints.part
+        return checkpoints.part
 
     def report(self) -> dict[str, Any]:
         """Its fields of a WorkerHeartbeat."""

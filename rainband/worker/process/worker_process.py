@@ -53,13 +53,14 @@ from rainband.host.directories import (
 from rainband.host.exit_codes import NEVER_RAN_CODE
 from rainband.host.heartbeat_budget import first_errors
 from rainband.host.loop_progress import LoopProgress
-from rainband.host.messages import Assign, HeartbeatMessage, Hello, StillRestoring, Stop
+from rainband.host.messages import Assign, HeartbeatMessage, Hello, PartWritten, StillRestoring, Stop
 from rainband.host.signals import handle_signals
 from rainband.logs.lines import Origin, topology_in
 from rainband.messaging.keys import Keys
 from rainband.messaging.network import ZmqNetwork
 from rainband.metrics.causes import thinned
 from rainband.packaging.bundle import load_component
+from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment
 from rainband.records.questions import AskProfile, AskStacks, SetLogLevel, StacksText
@@ -113,7 +114,7 @@ class WorkerProcess:
         self.secrets = Secrets(directory=arguments.secrets, env=os.environ)
         self.start_number = arguments.start
         self.lease_s = arguments.lease_s
-        self.shell = WorkerShell(self._make_worker, self._send_heartbeat, arguments.beat_s)
+        self.shell = WorkerShell(self._make_worker, self._send_heartbeat, arguments.beat_s, self._send_part)
         self.log = log
         self.origin = Origin(topology_in(self.home.name))
         self.importing: str | None = None
@@ -432,6 +433,9 @@ class WorkerProcess:
         if self.importing is not None or not hasattr(self.shell, "worker"):
             return msgspec.structs.replace(self.origin, component=self.importing)
         return task_origin(self.origin, self.worker.wiring.tasks, self.progress.current_task[0])
+
+    def _send_part(self, part: CheckpointPart) -> None:
+        self.supervisor_link.send(PartWritten(os.getpid(), part))
 
     def _send_heartbeat(self, now: float) -> None:
         self.own_log.repair()

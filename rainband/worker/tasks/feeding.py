@@ -47,6 +47,7 @@ class SpoutFeed:
         self.safe_at_read = 0
         self.records = 0
         self.wants_checkpoint = False
+        self.checkpoint_pace: tuple[float, float] | None = None
         self.is_drained = True
         self.is_draining = False
         self.awaits_restored = spout.emitter.by_turn  # the tuples from the checkpoint, in any worker
@@ -59,6 +60,7 @@ class SpoutFeed:
         """Serve this task from now on."""
         self.spout, self.context = spout, context
         spout.feed = self
+        self.checkpoint_pace = None
         self.task.serve_feed(self.step)
 
     @property

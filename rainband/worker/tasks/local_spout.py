@@ -85,7 +85,11 @@ class LocalSpout(LocalTask):
             counts["pending"] -= trees.tracked - trees.acked - trees.failed
         for name in ("tracked", "acked"):
             counts[name] += self.context.metrics.more_emitted
-        return counts | {"finished": self.has_finished, "late_by_s": self.runner.emitter.progress.disorder_s}
+        return counts | {"finished": self.has_finished, "late_by_s": self.late_by_s}
+
+    @property
+    def late_by_s(self) -> float:
+        return self.runner.emitter.progress.disorder_s
 
     # Checkpoints: see saving.py
 

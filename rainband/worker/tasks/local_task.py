@@ -11,6 +11,7 @@ from typing import Any
 from rainband.checkpoints.files import LETTERS, UNREAD
 from rainband.checkpoints.snapshot import Restoring, Snapshot
 from rainband.records.heartbeats import TaskCount
+from rainband.records.tallies import Tally
 from rainband.topology.context import TopologyContext
 from rainband.topology.mailbox import Mailbox
 from rainband.worker.flow.outputs import OutputStream
@@ -76,6 +77,16 @@ class LocalTask:
         )
 
     # Checkpoints: see saving.py
+
+    @property
+    def late_by_s(self) -> float:
+        return self.letters.late_by_s
+
+    def tally(self) -> Tally | None:
+        """The rows that it has given up since the worker started, or None if there is nothing to count."""
+        letters = self.letters
+        counts = letters.dead_letters, letters.late, self.late_by_s, letters.evicted, letters.replayed
+        return Tally(*counts) if any(counts) else None
 
     def work_done(self) -> int:
         """A number that grows whenever there is something new to save."""

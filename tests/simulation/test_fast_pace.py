@@ -1,0 +1,46 @@
+"""Exactly once holds at the fast pace, and all workers agree with Nimbus on where their chains of files begin."""
+
+from __future__ import annotations
+
+import os
+from multiprocessing import Pool
+from unittest.mock import patch
+
+from rainband.nimbus.core import NimbusCore
+from rainband.worker.checkpointing import protocol
+from simulation.dense import run_on_disk, run_paced
+from simulation.faults import draw_faults
+from simulation.options import draw, with_state
+from simulation.world import run
+
+
+def run_without_announcements(seed: int) -> str:
+    with patch.object(protocol, "ENDS_CHAIN", b""):
+        return run_paced(seed).violation
+
+
+def run_cluster(seed: int) -> tuple[str, int]:
+    """The violation, and how many parts have reached Nimbus without a heartbeat."""
+    options = with_state(draw(seed), times=2)
+    with patch.object(NimbusCore, "_hear_part", autospec=True, side_effect=NimbusCore._hear_part) as hear_part:
+        return run(options, draw_faults(options), False).violation, hear_part.call_count
+
+
+def test_checkpoints_and_restores_are_consistent() -> None:
+    with Pool(os.cpu_count()) as pool:
+        outcomes = pool.map(run_paced, range(1, 11), 1) + pool.starmap(run_on_disk, [(1, True), (2, True)], 1)
+    assert [outcome for outcome in outcomes if outcome.violation] == []
+    assert sum(outcome.checkpoints for outcome in outcomes) > 300
+    assert sum(outcome.restores for outcome in outcomes) > 10
+
+
+def test_a_worker_that_misses_the_end_of_a_chain_is_found() -> None:
+    with Pool(os.cpu_count()) as pool:
+        assert any("C6" in violation for violation in pool.map(run_without_announcements, range(1, 5), 1))
+
+
+def test_a_whole_cluster_with_faults_breaks_no_law() -> None:
+    with Pool(os.cpu_count()) as pool:
+        violations, parts = zip(*pool.map(run_cluster, (1, 5, 9, 13), 1), strict=True)
+    assert not any(violations)
+    assert sum(parts) > 100

@@ -1,0 +1,95 @@
+"""Nimbus grants the slowest pace that the workers offer, within the rate of the cluster."""
+
+import pytest
+
+from kit.clusters import beat, heartbeat
+from rainband.cluster.blobs import MemoryBlobs
+from rainband.cluster.memory_store import MemoryStore
+from rainband.nimbus.core import NimbusCore
+from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint, PassPart
+from rainband.records.requests import Deactivate, GetCheckpoints, Submit
+from rainband.topology.plan import ComponentPlan, InputPlan, Plan, StreamPlan
+
+
+class Cluster:
+    """Each supervisor has one slot."""
+
+    def __init__(self, topologies=1, workers=2, settings=None):
+        self.core = NimbusCore(MemoryStore(), MemoryBlobs(), settings or {}, 0.0, require_bundle=False)
+        self.now = 0.0
+        for number in range(topologies * workers):
+            self.handle(heartbeat(f"s{number}", ports=(6700,)))
+        spout = ComponentPlan("rows", "spout", {"default": StreamPlan(("n",))}, (), 1, 1, 64, level=1)
+        bolt = ComponentPlan("end", "bolt", {}, (InputPlan("rows", "default", "shuffle"),), 1, 1, 64, stateful=True)
+        for number in range(topologies):
+            plan = Plan(f"t{number}", {"rows": spout, "end": bolt}, {"topology.workers": workers})
+            self.handle(Submit(plan.name, plan.encode()))
+        self.assignments = [entry.assignment for entry in self.core._entries.values()]
+
+    def handle(self, request):
+        return self.core.handle(request, self.now, self.now)
+
+    def report(self, number, offers, topology=0):
+        """The pace that the answer to the last heartbeat grants."""
+        assignment = self.assignments[topology]
+        known = {assignment.topology_id: (assignment.epoch, assignment.version)}
+        for slot, pace_s in zip(assignment.slots(), offers, strict=True):
+            worker = beat(assignment.topology_id, part=CheckpointPart(number, 0, (), (), pace_s=pace_s))
+            reply = self.handle(heartbeat(slot.supervisor, worker, ports=(6700,), known=known))
+        assert reply.checkpoints == {assignment.topology_id: number}
+        return reply.paces.get(assignment.topology_id)
+
+    def pass_parts(self, number, incarnation=1, generation=0):
+        assignment = self.assignments[0]
+        for slot in assignment.slots():
+            part = CheckpointPart(number, generation, (), (), pace_s=0.1)
+            self.handle(PassPart(slot.supervisor, incarnation, assignment.topology_id, slot.port, part))
+        confirmations, self.core.confirmations = self.core.confirmations, []
+        return {supervisor: push.checkpoint for supervisor, push in confirmations}
+
+    def stored(self):
+        return [done.number for done in self.handle(GetCheckpoints("t0")).checkpoints]
+
+
+def test_the_slowest_worker_sets_the_pace():
+    assert Cluster().report(1, [0.4, 0.1]) == 0.4
+
+
+def test_a_worker_of_an_earlier_release_keeps_all_at_the_interval():
+    assert Cluster().report(1, [0.0, 0.1]) is None
+
+
+def test_parts_without_heartbeats_are_stored_and_confirmed_to_all_hosts():
+    cluster = Cluster()
+    assert cluster.pass_parts(1) == dict.fromkeys(["s0", "s1"], PacedCheckpoint(0, 1, 0.1))
+    assert cluster.stored() == [1]
+
+
+@pytest.mark.parametrize("stale", [{"incarnation": 2}, {"generation": 1}])
+def test_parts_of_another_supervisor_process_or_generation_are_ignored(stale):
+    cluster = Cluster()
+    assert cluster.pass_parts(1, **stale) == {}
+    assert cluster.stored() == []
+
+
+def test_a_paused_topology_is_confirmed_by_heartbeats():
+    cluster = Cluster()
+    cluster.handle(Deactivate("t0"))
+    cluster.core.tick(0.0)
+    assert cluster.pass_parts(1) == {}
+    assert (cluster.stored(), cluster.core.tick(0.0)) == ([1], ["s0", "s1"])
+
+
+def test_busy_topologies_share_the_rate_of_the_cluster():
+    cluster = Cluster(topologies=10, workers=1, settings={"nimbus.checkpoints.per.sec": 20})
+    assert [cluster.report(1, [0.1], topology) for topology in range(10)][-1] == 0.5
+    cluster.now = 5.0
+    assert cluster.report(2, [0.1]) == 0.1
+
+
+def test_a_slow_store_lowers_the_rate_but_one_slow_write_does_not():
+    cluster, paces = Cluster(workers=1), []
+    for number in range(1, 12):
+        paces.append(cluster.pass_parts(number)["s0"].pace_s)
+        cluster.core.pace.spent(0.15)
+    assert (paces[2], paces[-1]) == (0.1, pytest.approx(0.5))
