@@ -16,8 +16,9 @@ from servers.mariadb import MariaDb
 
 from kit.needs import started
 from kit.sinks import BATCHES, FAULTS_S, Colour, prepared, reads_back, write_values, writing
-from rainband import UsageError
+from rainband import Batch, FailTuple, Tuple, UsageError
 from rainband.sinks import SqlSink
+from rainband.sinks.sql.transactions import Target, TransactionWriter
 from rainband.testing import check_sink
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
@@ -260,3 +261,95 @@ def test_a_url_that_cannot_be_read_is_not_shown(password):
         prepared(SqlSink("t", url=f"postgresql://me:{password}@127.0.0.1:1/shop"))
     assert "Sesame" not in str(raised.value)
     assert raised.value.__context__ is None
+
+
+def in_one_transaction(db, tables, *, staged=False):
+    """`tables` has the fields and rows by the suffix of each name. A key alone is a deletion. Returns refused keys."""
+    sinks = {name: prepared(SqlSink(db.table + name, url=db.url, key=["id"], delete_if={"op": "-"})) for name in tables}
+    targets, tups = [], {}
+    for name, (fields, rows) in tables.items():
+        fields = [*fields.split(), "op"]
+        full = [(*row, None) if len(row) > 1 else (*row, *[None] * (len(fields) - 2), "-") for row in rows]
+        targets.append(Target(sinks[name]._new_writer(), name, fields))
+        tups[name] = [Tuple.of(row, fields, name) for row in full]
+    writer, batch = TransactionWriter(targets), uuid4().hex
+    try:
+        if staged:
+            writer.write(None, tups, Batch(f"{batch}-1"))
+        writer.write({} if staged else tups, {}, Batch(f"{batch}-2"))
+    except FailTuple as error:
+        writer.write({} if staged else tups, {}, Batch(f"{batch}-2"))
+        return sorted(tup["id"] for tup in error.tups)
+    finally:
+        for sink in sinks.values():
+            sink.cleanup()
+    return []
+
+
+@on("postgres", "mariadb")
+@pytest.mark.parametrize(("action", "staged"), [("", False), ("ON DELETE CASCADE", True)])
+def test_a_transaction_obeys_foreign_keys_in_any_order_of_tables(db, action, staged):
+    db.run(
+        "CREATE TABLE {t}c (id INT PRIMARY KEY, email VARCHAR(30) NOT NULL UNIQUE)",
+        f"CREATE TABLE {{t}}o (id INT PRIMARY KEY, c INT NOT NULL, FOREIGN KEY (c) REFERENCES {{t}}c (id) {action})",
+        f"CREATE TABLE {{t}}i (id INT PRIMARY KEY, o INT NOT NULL, FOREIGN KEY (o) REFERENCES {{t}}o (id) {action})",
+        "INSERT INTO {t}c VALUES (1, 'ann'), (2, 'ben')",
+        "INSERT INTO {t}o VALUES (1, 1), (2, 2)",
+        "INSERT INTO {t}i VALUES (1, 1), (2, 2)",
+    )
+    # Ann gets another id and keeps her order, Ben leaves with his, and Cem is new. Nobody has the id 9.
+    tables = {
+        "o": ("id c", [(1, 3), (2,), (4, 4), (5, 9)]),
+        "i": ("id o", [(2,), (4, 4)]),
+        "c": ("id email", [(1,), (2,), (3, "ann"), (4, "cem")]),
+    }
+    assert in_one_transaction(db, tables, staged=staged) == [5]
+    found = [db.run(f"SELECT * FROM {{t}}{name} ORDER BY id") for name in "coi"]
+    assert found == [[(3, "ann"), (4, "cem")], [(1, 3), (4, 4)], [(1, 1), (4, 4)]]
+
+
+@pytest.mark.parametrize(
+    ("column", "values"),
+    [
+        ("INT", (1, 2, 3)),
+        ("VARCHAR(5) NOT NULL", "abc"),
+        ("INT NOT NULL CHECK (v BETWEEN 1 AND 3)", (1, 2, 3)),
+    ],
+)
+def test_a_transaction_may_rotate_unique_values(db, column, values):
+    db.run(f"CREATE TABLE {{t}}u (id INT PRIMARY KEY, v {column}, UNIQUE (v))")
+    one, two, three = values
+    assert in_one_transaction(db, {"u": ("id v", [(1, one), (2, two), (3, three)])}) == []
+    assert in_one_transaction(db, {"u": ("id v", [(1, two), (2, three), (3, one)])}) == []
+    assert db.run("SELECT * FROM {t}u ORDER BY id") == [(1, two), (2, three), (3, one)]
+
+
+def test_a_duplicate_beside_a_swap_keeps_its_old_row(db):
+    db.run(
+        "CREATE TABLE {t}u (id INT PRIMARY KEY, v INT NOT NULL UNIQUE, note VARCHAR(9))",
+        "INSERT INTO {t}u VALUES (1, 1, 'mine'), (2, 2, 'yours'), (3, 3, NULL), (4, 4, NULL)",
+    )
+    assert in_one_transaction(db, {"u": ("id v", [(1, 2), (2, 1), (3, 4)])}) == [3]
+    assert db.run("SELECT * FROM {t}u ORDER BY id") == [(1, 2, "mine"), (2, 1, "yours"), (3, 3, None), (4, 4, None)]
+
+
+@on("postgres", "mariadb")
+def test_rows_of_a_transaction_may_refer_to_each_other(db):
+    db.run("CREATE TABLE {t}e (id INT PRIMARY KEY, boss INT, FOREIGN KEY (boss) REFERENCES {t}e (id))")
+    ring = [(number, (number + 1) % 8) for number in range(8)]
+    assert in_one_transaction(db, {"e": ("id boss", [(20, 99), *ring])}) == [20]
+    assert db.run("SELECT * FROM {t}e ORDER BY id") == ring
+    assert in_one_transaction(db, {"e": ("id boss", [(number,) for number in range(8)])}) == []
+    assert db.run("SELECT * FROM {t}e") == []
+
+
+@on("postgres")
+def test_a_transaction_defers_constraints_and_still_finds_the_row_that_breaks_one(db):
+    db.run(
+        "CREATE TABLE {t}a (id INT PRIMARY KEY, b INT NOT NULL)",
+        "CREATE TABLE {t}b (id INT PRIMARY KEY, a INT NOT NULL REFERENCES {t}a DEFERRABLE)",
+        "ALTER TABLE {t}a ADD FOREIGN KEY (b) REFERENCES {t}b DEFERRABLE",
+    )
+    assert in_one_transaction(db, {"a": ("id b", [(1, 1), (2, None)]), "b": ("id a", [(1, 1)])}) == [2]
+    assert in_one_transaction(db, {"a": ("id b", [(3, 1), (4, 9)]), "b": ("id a", [(3, 3)])}) == [4]
+    assert db.run("SELECT id FROM {t}a UNION ALL SELECT id FROM {t}b ORDER BY 1") == [(1,), (1,), (3,), (3,)]

@@ -121,6 +121,9 @@ class Table:
     def begin(self, connection: Connection, *, by_halves: bool) -> None:
         """Set up the transaction of a batch."""
 
+    def defer_constraints(self, connection: Connection) -> None:
+        """Check them only when the transaction commits, as far as the database can."""
+
     def is_about_row(self, error: sql.exc.DBAPIError) -> bool:
         return isinstance(error, (sql.exc.DataError, sql.exc.IntegrityError))
 

@@ -207,6 +207,9 @@ class PostgresTable(Table):
         if by_halves:  # or a deferred constraint would fail only at the end
             connection.exec_driver_sql("SET CONSTRAINTS ALL IMMEDIATE")
 
+    def defer_constraints(self, connection: Connection) -> None:
+        connection.exec_driver_sql("SET CONSTRAINTS ALL DEFERRED")
+
     def is_about_row(self, error: sql.exc.DBAPIError) -> bool:
         state: str | None = getattr(error.orig, "sqlstate", None) or getattr(error.orig, "pgcode", None)
         return state.startswith(ROW_STATES) and state != SEQUENCE_EXHAUSTED if state else super().is_about_row(error)

@@ -2,15 +2,13 @@
 
 Until then, rows wait in the table `rainband_staged`, so their number is not limited by memory. They are spread over
 parts by their keys. Publishing reads a few parts at a time, and so writes each key once: not even a trigger sees a
-value in between.
+value in between, unless rows have to be parked (see `conflicts.py`).
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
-from functools import partial
 from operator import itemgetter
 from typing import Any
 
@@ -19,8 +17,9 @@ from sqlalchemy import Connection
 
 from rainband import Batch, FailTuple, RainbandError, Tuple, UsageError, stable_hash
 from rainband.messaging.values import decode_rows, encode_rows
-from rainband.sinks.refusals import find_refused
 from rainband.sinks.sql.changes import Change
+from rainband.sinks.sql.conflicts import Conflicts, Pending, write_accepted
+from rainband.sinks.sql.constraints import Constraints
 from rainband.sinks.sql.shaping import create_missing
 from rainband.sinks.sql.writer import ALTERATIONS_MAX, TableWriter
 
@@ -44,6 +43,7 @@ class Target:
         self.name = f"{writer.table.quoted} {component}"
         self.key_of = itemgetter(*map(fields.index, writer.table.key))
         self.refused: set[object] = set()
+        self.has_staged = False
 
     def by_part(self, tups: Sequence[Tuple]) -> dict[int, dict[object, Row]]:
         """The newest row of each key."""
@@ -54,6 +54,18 @@ class Target:
 
     def tuples(self, rows: Mapping[object, Row]) -> list[Tuple]:
         return [Tuple.of(row, self.fields, self.component) for key, row in rows.items() if key not in self.refused]
+
+    def split(self, tups: list[Tuple]) -> tuple[list[Tuple], list[Tuple]]:
+        """The upserts and the deletions."""
+        marks = self.writer.delete_if
+        if not marks or not marks.keys() <= set(self.fields):
+            return tups, []
+        mark_of, mark = itemgetter(*map(self.fields.index, marks)), itemgetter(*marks)(marks)
+        upserts: list[Tuple] = []
+        deletions: list[Tuple] = []
+        for tup in tups:
+            (deletions if mark_of(tup.values) == mark else upserts).append(tup)
+        return upserts, deletions
 
 
 class MustAlter(Exception):
@@ -71,6 +83,7 @@ class TransactionWriter:
         self.targets = targets
         self.first = first = targets[0].writer
         self.engine = first.engine
+        self.constraints: Constraints | None = None
         self.staged = sql.Table(
             STAGED,
             sql.MetaData(),
@@ -95,27 +108,33 @@ class TransactionWriter:
 
         Raises FailTuple with the rows that are refused. The next call leaves them out.
         """
-        try:
-            self._write_or_alter(published, staged, batch, by_halves=False)
-        except Exception as error:
-            if all(target.writer.reason_of(error) is None for target in self.targets):
+        # Deferred constraints allow more orders, but only immediate ones show which row breaks them.
+        for by_halves, defers in ((False, True), (True, True), (True, False)):
+            try:
+                self._write_or_alter(published, staged, batch, by_halves=by_halves, defers=defers)
+                break
+            except FailTuple:
                 raise
+            except Exception as error:
+                if not defers or all(target.writer.reason_of(error) is None for target in self.targets):
+                    raise
             for target in self.targets:
                 target.writer.table.columns = {}  # read them again: a user may have made room for this value
-            self._write_or_alter(published, staged, batch, by_halves=True)
         for target in self.targets:
             target.refused.clear()
 
-    def _write_or_alter(self, published: Rows | None, staged: Rows, batch: Batch, *, by_halves: bool) -> None:
+    def _write_or_alter(
+        self, published: Rows | None, staged: Rows, batch: Batch, *, by_halves: bool, defers: bool
+    ) -> None:
         for _ in range(ALTERATIONS_MAX * len(self.targets)):
             try:
-                return self._write(published, staged, batch, by_halves=by_halves)
+                return self._write(published, staged, batch, by_halves=by_halves, defers=defers)
             except MustAlter as wish:
                 shaper = wish.writer.shaper
                 (shaper.alter if wish.writer.table.columns else shaper.create)(self.engine, wish.changes)
         raise UsageError("the columns of the tables keep changing", "Create the tables yourself")
 
-    def _write(self, published: Rows | None, staged: Rows, batch: Batch, *, by_halves: bool) -> None:
+    def _write(self, published: Rows | None, staged: Rows, batch: Batch, *, by_halves: bool, defers: bool) -> None:
         with self.engine.connect() as connection:
             for table in [target.writer.table for target in self.targets]:
                 if table.columns or sql.inspect(connection).has_table(table.name, table.schema):
@@ -123,39 +142,85 @@ class TransactionWriter:
             if not self.first.is_new(connection, batch):
                 return
             self.first.table.begin(connection, by_halves=by_halves)
-            refused: dict[Tuple, str] = {}
+            if defers:
+                self.first.table.defer_constraints(connection)
+            refused = {} if published is None else self._publish(connection, published, by_halves)
             for target in self.targets:
-                if published is not None:
-                    refused |= self._publish(connection, target, published.get(target.component, ()), by_halves)
                 self._stage(connection, target, staged.get(target.component, ()))
             if refused:
                 raise FailTuple("rejected by the database", tups=refused, were_staged=True)
             connection.commit()
 
-    def _publish(
-        self, connection: Connection, target: Target, newest: Sequence[Tuple], by_halves: bool
-    ) -> dict[Tuple, str]:
-        """Returns the rows that are refused."""
-        writer, table = target.writer, target.writer.table
+    def _publish(self, connection: Connection, newest: Rows, by_halves: bool) -> dict[Tuple, str]:
+        """Returns the rows that are refused.
+
+        Parents are written before their children, and deleted after them. Their deletions come last of all, because a
+        child may be about to get another parent.
+        """
+        if self.constraints is None or self.constraints.is_outdated or by_halves:
+            self.constraints = Constraints(connection, [target.writer.table for target in self.targets])
+        by_table = {target.writer.table: target for target in self.targets}
+        targets = [by_table[table] for table in self.constraints.parents_first]
+        pending: list[Pending] = []
+        postponed: dict[Target, None] = {}
+        for target in targets:
+            is_parent = self.constraints.is_parent(target.writer.table)
+            for upserts, deletions in self._changes(connection, target, newest):
+                if is_parent and deletions:
+                    postponed[target] = None
+                else:
+                    pending += self._apply(connection, target, deletions, by_halves, deletes=True)
+                pending += self._apply(connection, target, upserts, by_halves, deletes=False)
+        for target in reversed(postponed):
+            for _, deletions in self._changes(connection, target, newest):
+                if any(not rows.deletes for rows in pending):
+                    pending.append(Pending(target.writer, True, dict.fromkeys(deletions, "")))
+                else:
+                    pending += self._apply(connection, target, deletions, by_halves, deletes=True)
         refused: dict[Tuple, str] = {}
-        for tups in filter(None, map(target.tuples, self._merged(connection, target, newest))):
-            changes = writer.changes_of(tups)
-            if not table.columns or writer.shaper.alterations(connection, changes):
-                raise MustAlter(writer, changes)
-            if not by_halves:
-                writer.apply(connection, changes)
-            else:
-                refused |= _refused(connection, writer, tups)
-            if table.current_version(connection) != table.version:  # only now is it locked
-                raise RainbandError(f"the table '{table.name}' was altered while a batch was written")
-        target.refused.update([target.key_of(tup.values) for tup in refused])
+        for writer, _, reasons in Conflicts(connection, self.constraints).resolve(pending):
+            target = by_table[writer.table]
+            target.refused.update([target.key_of(tup.values) for tup in reasons])
+            refused |= reasons
+        for target in targets:
+            if target.has_staged:
+                connection.execute(self.staged.delete().where(self._of(target)))
         return refused
 
+    def _changes(
+        self, connection: Connection, target: Target, newest: Rows
+    ) -> Iterator[tuple[list[Tuple], list[Tuple]]]:
+        """The upserts and the deletions of a table, some at a time."""
+        for tups in map(target.tuples, self._merged(connection, target, newest.get(target.component, ()))):
+            if tups and not target.writer.table.columns:
+                raise MustAlter(target.writer, target.writer.changes_of(tups))
+            yield target.split(tups)
+
+    def _apply(
+        self, connection: Connection, target: Target, tups: Sequence[Tuple], by_halves: bool, *, deletes: bool
+    ) -> list[Pending]:
+        """Returns the rows that are refused for now."""
+        if not tups:
+            return []
+        writer, table = target.writer, target.writer.table
+        changes = writer.changes_of(tups)
+        if writer.shaper.alterations(connection, changes):
+            raise MustAlter(writer, changes)
+        refused = {}
+        if by_halves:
+            refused = write_accepted(connection, writer, tups)
+        else:
+            writer.apply(connection, changes)
+        if table.current_version(connection) != table.version:  # only now is it locked
+            raise RainbandError(f"the table '{table.name}' was altered while a batch was written")
+        return [Pending(writer, deletes, refused)] if refused else []
+
     def _merged(self, connection: Connection, target: Target, newest: Sequence[Tuple]) -> Iterator[dict[object, Row]]:
-        """Takes the staged rows out, and yields the last row of each key, for some parts at a time."""
+        """The last row of each key among the staged and the `newest` ones, for some parts at a time."""
         column, own = self.staged.c, self._of(target)
         sizes = sql.select(column.part, sql.func.sum(column.row_count)).where(own).group_by(column.part)
         counts = {part: count for part, count in connection.execute(sizes)}  # noqa: C416 (a result has `keys`)
+        target.has_staged = bool(counts)
         if not counts:
             yield {target.key_of(tup.values): tup.values for tup in newest}
             return
@@ -171,7 +236,6 @@ class TransactionWriter:
                     rows.update(later.get(part, {}))
                 yield rows
                 start, size = end + 1, 0
-        connection.execute(self.staged.delete().where(own))
 
     def _stage(self, connection: Connection, target: Target, tups: Sequence[Tuple]) -> None:
         if tups:
@@ -185,11 +249,3 @@ class TransactionWriter:
 
     def _of(self, target: Target) -> sql.ColumnElement[bool]:
         return self.staged.c.target == target.name
-
-
-def _refused(connection: Connection, writer: TableWriter, tups: Sequence[Tuple]) -> dict[Tuple, str]:
-    """Write those that are accepted."""
-    with suppress(Exception):  # the search raises an error that is not about a row
-        writer.attempt(connection, tups)
-        return {}
-    return find_refused(tups, partial(writer.attempt, connection), writer.reason_of)

@@ -59,6 +59,7 @@ class TableWriter:
     ) -> None:
         self.engine = engine
         self.table = table
+        self.delete_if = delete_if
         self.shaper = TableShaper(table, {name: annotations[name] for name in annotations if name not in delete_if})
         self.changes_of = partial(changes_of, key=table.key, delete_if=delete_if, truncate_if=truncate_if)
         writer, number = sql.Column("writer", sql.String(255), primary_key=True), sql.Column("number", sql.BigInteger)
