@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 NUMBER_WIDTH = 6  # of what `number` and `latency` make
 FLOW = ("tasks", "in/s", "out/s", "p50", "p99", "queued", "busy", "blocked", "errors")
 WIDEST_NAME = 24
-TEXTS = ("component", "worker", "state", "hot key", "waits for")
+TEXTS = ("component", "worker", "state", "hot key", "waits for", "sink", "delivery")
 STANDS_S = 2.0  # a clock that has not moved for longer stands still
 DAY_S = 86400.0
 FIRST_DATE = 1e8  # event times below are no dates, but numbers of a test
@@ -106,6 +106,16 @@ def components(now: Statistics, width: int) -> str:
         given_up = (number(component.dead_letters), number(component.late)) if more else ()
         rows.append((name, number(component.tasks), *flow(component, component.kind == "spout"), *given_up))
     return columns(("component", *FLOW, *more), rows, width, ("p50",) if more else ())
+
+
+def sinks(now: Statistics, width: int) -> str:
+    """A line for each sink, with the delay from reading a row to writing its result. Empty without sinks."""
+    rows = []
+    for name in in_order(now):
+        sink = now.components[name]
+        if sink.delivery:
+            rows.append((name, sink.delivery.replace("-", " "), latency(sink.delay.p50_s), latency(sink.delay.p99_s)))
+    return columns(("sink", "delivery", "delay p50", "delay p99"), rows, width) if rows else ""
 
 
 def time_and_state(now: Statistics, width: int, wall: float) -> str:

@@ -46,6 +46,7 @@ WITH_STATE = {
     "untracked": "rows since the last checkpoint are lost when a process dies",
 }
 REPEATS = "without position() it starts over whenever autoscaling changes the size"
+WRITES_EARLY = "each row is written at least once, without waiting for a checkpoint; rows may repeat after a crash"
 UNREAD = "a row that keeps failing is set aside, and reported as an error"
 
 
@@ -296,11 +297,16 @@ def report_guarantee(
 
     `before` has the spouts from whose positions they can continue, or is None if there was no topology before.
     """
+    from rainband.topology.delivery import AT_LEAST_ONCE, delivery_of
+
     spouts = [c for _, c in sorted(topology.plan.components.items()) if c.kind == "spout"]
     starts = {spout.id: start_of(topology.components[spout.id], spout.id, before) for spout in spouts}
     unread = unread_dead_letters(topology.plan)
-    guarantee = "exactly once" if topology.plan.has_state else "at least once"
-    report(f"guarantee: {guarantee}, as far as the spouts and sinks allow it")
+    deliveries = {name: mode for name in topology.plan.components if (mode := delivery_of(topology.plan, name))}
+    has_early_sink = AT_LEAST_ONCE in deliveries.values()
+    guarantee = "exactly once" if topology.plan.has_state and not has_early_sink else "at least once"
+    of_state = "; state stays exactly once" if has_early_sink else ""
+    report(f"guarantee: {guarantee}, as far as the spouts and sinks allow it{of_state}")
     for line in promises(topology, spouts, starts, unread):
         report(line)
     for removed in sorted(set(before or ()) - starts.keys()):
@@ -308,6 +314,7 @@ def report_guarantee(
     return {
         "guarantee": guarantee,
         "spouts": {spout.id: spout.guarantee for spout in spouts},
+        "delivery": deliveries,
         "starts": starts,
         "unread_dead_letters": unread,
         "warnings": topology.warnings,
@@ -329,6 +336,7 @@ def promises(
 ) -> list[str]:
     """Say what each spout and each sink contributes to the guarantee."""
     from rainband.topology.components import Sink, can_seek
+    from rainband.topology.delivery import is_at_least_once
 
     lines = []
     is_scaled = topology.plan.config.get("topology.autoscale.workers.max") is not None
@@ -339,7 +347,9 @@ def promises(
         parts.append(UNREAD if spout.id in unread else "")
         lines.append(f"spout {spout.id}: {'; '.join(filter(None, parts))}")
     for name, component in sorted(topology.components.items()):
-        if isinstance(component, Sink):
+        if is_at_least_once(topology.plan, name):
+            lines.append(f"sink {name}: {WRITES_EARLY}")
+        elif isinstance(component, Sink):
             lines.append(f"sink {name}: {promise_of(component)}")
     return lines
 

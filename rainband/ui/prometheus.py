@@ -177,6 +177,12 @@ def of_component(component: ComponentStatistics, labels: Labels, wall: float) ->
         yield f"component_{field}_ratio", labels, getattr(component, field)
     yield from latencies("component", labels, component.latency)
     yield "component_latency_seconds", labels, Observed(component.latency_totals)
+    if component.delivery:
+        yield "sink_info", {**labels, "delivery": component.delivery}, 1
+        yield "sink_delay_seconds", labels, Observed(component.delay_totals)
+    if component.delay.count:
+        yield "sink_delay_p50_seconds", labels, component.delay.p50_s
+        yield "sink_delay_p99_seconds", labels, component.delay.p99_s
     if component.lag is not None:
         yield "component_lag", labels, component.lag
     if component.event_clock is not None:

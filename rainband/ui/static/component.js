@@ -46,7 +46,12 @@ function factsOf(one, planned) {
   if (!planned) return `${one.kind}, ${count(one.tasks, "task")}`;
   const { executors, type_name: type, stateful, guarantee, resources } = planned;
   const asked = Object.entries(resources).map(([name, amount]) => `${name}=${amount}`).join(" ");
-  return [one.kind, `${count(one.tasks, "task")} on ${count(executors, "executor")}`, asked && `each reserves ${asked}`, stateful && "keeps state", guarantee, type].filter(Boolean).join(", ");
+  return [one.kind, `${count(one.tasks, "task")} on ${count(executors, "executor")}`, asked && `each reserves ${asked}`, stateful && "keeps state", guarantee, ...deliveryOf(one), type].filter(Boolean).join(", ");
+}
+
+function deliveryOf({ delivery, delay }) {
+  if (!delivery) return [];
+  return [`writes ${delivery.replaceAll("-", " ")}`, delay.count > 0 && `delay p50 ${latency(delay.p50_s)} and p99 ${latency(delay.p99_s)}`];
 }
 
 function streams(now, { part: name, link, plan }) {

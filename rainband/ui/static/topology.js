@@ -144,7 +144,15 @@ export class TopologyPage {
         chart({ title: "Waiting", points, seconds: this.span, unit: number, log: now.lag !== null, lines: [
           { name: "in flight", kind: "first", of: (point) => point.pending }, { name: "queued", kind: "waits", of: (point) => point.queued },
           ...(now.lag === null ? [] : [{ name: "in the source", kind: "second", of: (point) => point.lag }])] })),
-      this.components(now), timeAndState(now, inOrder(now), this.link), checkpoints(this.checkpoints), now.probe && probe(now.probe, now.labels), workers(now), this.trace.view(now, this.link));
+      this.sinks(now), this.components(now), timeAndState(now, inOrder(now), this.link), checkpoints(this.checkpoints), now.probe && probe(now.probe, now.labels), workers(now), this.trace.view(now, this.link));
+  }
+
+  sinks(now) {
+    const rows = inOrder(now).filter((name) => now.components[name].delivery).map((name) => {
+      const { delivery, delay, executed_per_s } = now.components[name];
+      return { key: name, cells: [h("a", { href: this.link(name), title: name }, labelOf(now.labels, name)), delivery.replaceAll("-", " "), rate(executed_per_s), latency(delay.p50_s), latency(delay.p99_s)] };
+    });
+    return table("Sinks: delay from reading a row to writing its result", ["Sink", "Delivery", ">In", ">Delay p50", ">Delay p99"], rows);
   }
 
   components(now) {
