@@ -1,0 +1,77 @@
+"""The running total from Kafka to Kafka. The result of an order is the first committed total that includes it."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import tempfile
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+from servers.kafka import KafkaBroker
+
+from benchmarks.peers.processes import Group, cpu_seconds
+from benchmarks.results import WrongCount
+from benchmarks.steady.traffic import Figures, Traffic
+
+CUSTOMERS, PARTITIONS, CENTS = 1000, 4, 250
+
+
+class Orders(Traffic):
+    """Customers order in turn, and always for the same amount. So a total says which orders it includes."""
+
+    def __init__(self, servers: str, source: str, results: str) -> None:
+        super().__init__()
+        self.source = source
+        self.producer = Producer({"bootstrap.servers": servers, "linger.ms": 1, "log_level": 0})
+        reading = {"group.id": "check", "isolation.level": "read_committed", "enable.auto.commit": False}
+        self.consumer = Consumer({"bootstrap.servers": servers, "fetch.wait.max.ms": 5, **reading})
+        self.consumer.assign([TopicPartition(results, 0, 0)])
+        self.counted: Counter[int] = Counter()
+        self.wrong: list[object] = []
+
+    def send(self, rows: range) -> None:
+        for row in rows:
+            customer = f"c{row % CUSTOMERS}"
+            self.producer.produce(self.source, f'{{"id":{row},"customer":"{customer}","cents":{CENTS}}}', customer)
+        self.producer.poll(0)
+
+    def receive(self) -> list[int]:
+        first = self.consumer.poll(0.1)
+        rows: list[int] = []
+        for message in [first, *self.consumer.consume(10_000, 0)] if first else []:
+            if message.error():
+                continue
+            total = json.loads(message.value())
+            if total.get("diff") == -1:  # Pathway retracts the old total first
+                continue
+            customer, (orders, rest) = int(total["customer"][1:]), divmod(total["cents"], CENTS)
+            if rest or customer + CUSTOMERS * (orders - 1) >= len(self.sent_at):
+                self.wrong.append(total)
+            elif orders > self.counted[customer]:
+                rows += [customer + CUSTOMERS * order for order in range(self.counted[customer], orders)]
+                self.counted[customer] = orders
+        return rows
+
+
+def run(broker: KafkaBroker, program: str, before: Sequence[str], after: Sequence[str], seconds: float) -> Figures:
+    """Measure the command `before` SERVERS SOURCE RESULTS `after`, beside a copy of `program`. Raises WrongCount."""
+    home = Path(tempfile.mkdtemp(dir=broker.directory))
+    shutil.copy(Path(__file__).with_name(program), home)
+    source, results = [f"{name}-{home.name}".replace("_", "-") for name in ("orders", "totals")]
+    broker.create_topic(source, PARTITIONS)
+    broker.create_topic(results, 1)
+    orders = Orders(broker.servers, source, results)
+    job = Group([*before, broker.servers, source, results, *after], home / "log", cwd=home)
+    try:
+        figures = orders.measure(lambda: cpu_seconds([job.pid], descendants=True), seconds)
+    except WrongCount as error:
+        raise WrongCount(f"{program}: {error}: {orders.wrong[:3]} {job.log.read_text()[-1000:]}") from None
+    finally:
+        job.stop(grace_s=1.0)
+        orders.consumer.close()
+    if orders.wrong:
+        raise WrongCount(f"{program} has written wrong totals, such as {orders.wrong[0]}")
+    return figures

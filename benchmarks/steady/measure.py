@@ -1,0 +1,90 @@
+"""Runs each engine in turn at all rates, and gives the median of each figure over the rounds."""
+
+from __future__ import annotations
+
+import statistics
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from servers.kafka import KafkaBroker
+
+from benchmarks.everyday.measure import PATHWAY
+from benchmarks.kafka_job.measure import BYTEWAX, QUIX
+from benchmarks.peers.venvs import python_with
+from benchmarks.steady import kafka, postgres
+from benchmarks.steady.traffic import Figures
+from rainband.build import optimisation
+
+EXACT, EARLY = "exactly-once", "at-least-once"
+GUARANTEES = {
+    "stream": EXACT,
+    "stream-at-least-once": EARLY,
+    "sql": EXACT,
+    "sql-at-least-once": EARLY,
+    "quix": EARLY,
+    "quix-exactly-once": EXACT,
+    "bytewax": EARLY,
+    "pathway": EARLY,
+    "postgres": EXACT,
+    "postgres-at-least-once": EARLY,
+}
+PEERS = {
+    "quix": ("quixstreams", QUIX),
+    "bytewax": ("bytewax", BYTEWAX, "confluent-kafka", "orjson"),
+    "pathway": ("pathway", PATHWAY, "opentelemetry-sdk<1.39"),
+}
+
+
+def run_on_kafka(broker: KafkaBroker, form: str, seconds: float) -> Figures:
+    engine, guarantee = form.partition("-")[0], GUARANTEES[form]
+    if engine in PEERS:
+        program = f"on_{engine}.py"
+        after = [guarantee] if engine == "quix" else []
+        return kafka.run(broker, program, [str(python_with(*PEERS[engine])), program], after, seconds)
+    local = [sys.executable, "-P", "-m", "rainband", "local", f"on_rainband.py:{engine}", "--state", "state"]
+    return kafka.run(broker, "on_rainband.py", [*local, "-c", f"topology.sink.delivery={guarantee}", "--"], [], seconds)
+
+
+@contextmanager
+def warm_broker() -> Iterator[KafkaBroker]:
+    """The broker's JVM is slow until it has compiled its code, which would count against the first engine."""
+    with tempfile.TemporaryDirectory(prefix="rainband-bench-") as directory:
+        broker = KafkaBroker(Path(directory))
+        broker.start()
+        try:
+            run_on_kafka(broker, "stream", 1.0)
+            yield broker
+        finally:
+            broker.kill()
+
+
+def medians(rounds: list[Figures]) -> Figures:
+    return {
+        rate: {name: round(statistics.median([found[rate][name] for found in rounds]), 1) for name in figures}
+        for rate, figures in rounds[0].items()
+    }
+
+
+def compare(rounds: int, only: str = "", seconds: float | None = None) -> dict[str, object]:
+    """`only` names some of the forms in GUARANTEES, with commas. Each rate is measured for `seconds`."""
+    forms, seconds = only.split(",") if only else list(GUARANTEES), seconds or 8.0
+    if unknown := sorted(set(forms) - GUARANTEES.keys()):
+        raise SystemExit(f"error: there is no form {unknown[0]}. Choose from {', '.join(GUARANTEES)}")
+    found: dict[str, list[Figures]] = {form: [] for form in forms}
+    on_kafka = [form for form in forms if not form.startswith("postgres")]
+
+    def note(form: str, figures: Figures) -> None:
+        found[form].append(figures)
+        print(form, medians([figures]), file=sys.stderr, flush=True)
+
+    if on_kafka:
+        with warm_broker() as broker:
+            for form in on_kafka * rounds:
+                note(form, run_on_kafka(broker, form, seconds))
+    for form in [form for form in forms if form not in on_kafka] * rounds:
+        note(form, postgres.run(GUARANTEES[form], seconds))
+    results = {form: {"guarantee": GUARANTEES[form], "by_rate": medians(found[form])} for form in forms}
+    return {"build": optimisation(), "seconds": seconds, "rounds": rounds, "forms": results}

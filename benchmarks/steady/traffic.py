@@ -1,0 +1,88 @@
+"""Sends rows at a steady rate through a job, and times each one until its result can be read."""
+
+from __future__ import annotations
+
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from benchmarks.results import WrongCount
+
+RATES = (0, 100, 1000, 10_000)  # rows per second
+WARM_UP_S, START_S, CATCH_UP_S = 1.5, 90.0, 60.0
+TICK_S = 0.002
+
+Figures = dict[str, dict[str, float]]
+"""By rate: `cpu_percent` of one core, and `p50_ms` and `p99_ms` unless the job was idle."""
+
+
+class Traffic(ABC):
+    """Rows are numbered from 0. A subclass sends them, and says which have arrived."""
+
+    def __init__(self) -> None:
+        self.sent_at: list[float] = []
+        self.delays: dict[int, float] = {}
+
+    @abstractmethod
+    def send(self, rows: range) -> None: ...
+
+    @abstractmethod
+    def receive(self) -> list[int]:
+        """The rows whose results have become visible, after a short wait if there are none."""
+
+    @contextmanager
+    def receiving(self) -> Iterator[None]:
+        is_over = threading.Event()
+
+        def note_arrivals() -> None:
+            while not is_over.is_set():
+                rows, now = self.receive(), time.monotonic()
+                for row in rows:
+                    self.delays.setdefault(row, now - self.sent_at[row])
+
+        thread = threading.Thread(target=note_arrivals, daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            is_over.set()
+            thread.join()
+
+    def keep_sending(self, rate: int, seconds: float) -> range:
+        """Returns the rows that were sent."""
+        first, began = len(self.sent_at), time.monotonic()
+        while (now := time.monotonic()) < began + seconds:
+            rows = range(len(self.sent_at), first + int((now - began) * rate))
+            if rows:
+                self.sent_at += [now] * len(rows)
+                self.send(rows)
+            time.sleep(TICK_S)
+        return range(first, len(self.sent_at))
+
+    def wait_for_all(self, timeout_s: float) -> None:
+        """Raises WrongCount."""
+        until = time.monotonic() + timeout_s
+        while len(self.delays) < len(self.sent_at):
+            if time.monotonic() > until:
+                raise WrongCount(f"only {len(self.delays):,} of {len(self.sent_at):,} rows have a result")
+            time.sleep(0.05)
+
+    def measure(self, cpu_s: Callable[[], float], seconds: float) -> Figures:
+        """Run each of the rates for `seconds`. `cpu_s` is the CPU time of the job so far. Raises WrongCount."""
+        figures: Figures = {}
+        with self.receiving():
+            self.keep_sending(100, 0.5)
+            self.wait_for_all(START_S)
+            for rate in RATES:
+                self.keep_sending(rate, WARM_UP_S)
+                began, cpu_before_s = time.monotonic(), cpu_s()
+                rows = self.keep_sending(rate, seconds)
+                cores = (cpu_s() - cpu_before_s) / (time.monotonic() - began)
+                self.wait_for_all(CATCH_UP_S)
+                figures[str(rate)] = found = {"cpu_percent": 100 * cores}
+                if delays := sorted([self.delays[row] for row in rows]):
+                    found["p50_ms"] = 1000 * delays[len(delays) // 2]
+                    found["p99_ms"] = 1000 * delays[len(delays) * 99 // 100]
+        return figures
