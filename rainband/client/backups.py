@@ -21,11 +21,21 @@ from msgspec.structs import replace
 
 from rainband.client.blobs import Control, expect, is_uploaded
 from rainband.client.running import sleep
-from rainband.client.savepoints import RECORD, add_blobs, new_archive, take_savepoint, upload_blobs
+from rainband.client.savepoints import POLL_MAX_S, RECORD, add_blobs, new_archive, take_savepoint, upload_blobs
 from rainband.clock import SystemClock
 from rainband.cluster.savepoint_folder import SavepointFolder
-from rainband.errors import RainbandError, Refused, SavepointOutdated, StoreError, TopologyNotFound, UsageError
+from rainband.errors import (
+    InvalidTopology,
+    RainbandError,
+    Refused,
+    SavepointOutdated,
+    StoreError,
+    TopologyNotFound,
+    UsageError,
+    WireError,
+)
 from rainband.records.backups import GetBackup, TopologyBackup
+from rainband.records.deploys import CopiedEarly, CopyEarly
 from rainband.records.lineage import Lineage, lineage_or_implied
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import GetTopology, Restore, TakeSavepoint
@@ -40,7 +50,11 @@ KEEP_BLOBS_S = 5.0
 
 
 def with_savepoint(control: Control, name: str, token: str) -> TopologyBackup:
-    """The backup of a topology that has state and runs. Its spouts pause only until Nimbus has the savepoint."""
+    """The backup of a topology that has state and runs. As in a deploy, most of the state is copied before the pause."""
+    # The copy only shortens the pause, and a Nimbus of an earlier release refuses one without a plan.
+    with contextlib.suppress(InvalidTopology, WireError):
+        while not expect(control.call(CopyEarly(name, token)), CopiedEarly).done:
+            sleep(POLL_MAX_S)
     try:
         savepoint = take_savepoint(control, name, token, None, sleep)
         found = expect(control.call(GetBackup(name)), TopologyBackup)

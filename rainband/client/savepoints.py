@@ -18,6 +18,7 @@ from pathlib import Path
 import msgspec
 
 from rainband.client.blobs import Control, download, expect, is_uploaded, upload
+from rainband.cluster.savepoint_folder import create_private
 from rainband.errors import RainbandError, StoreError, TopologyNotFound, TopologyUnreadable, UsageError
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.requests import GetTopology, Savepoint, TakeSavepoint
@@ -100,7 +101,7 @@ def new_archive(path: Path, what: str) -> Iterator[zipfile.ZipFile]:
     """A zip that appears at `path` when the block ends well. Raises StoreError, which calls the file `what`."""
     part = path.with_name(path.name + PART)
     try:
-        with open(part, "wb") as file:
+        with create_private(part) as file:
             with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
                 yield archive
             file.flush()

@@ -9,7 +9,7 @@ import shutil
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 from rainband.buckets import file_system_at, has_buckets, make_folders
 from rainband.cluster.sqlite_store import sync_directory
@@ -17,6 +17,12 @@ from rainband.errors import RainbandError, StoreError, without_passwords
 
 TIME = "%Y-%m-%dT%H-%M-%S.%fZ"
 NAME = re.compile(r"(?P<time>.+Z)(?:\.(?P<lineage>\w+))?\.savepoint")
+
+
+def create_private(path: Path) -> BinaryIO:
+    """Create a file that only its owner can read. Savepoints and backups hold code, passwords and unmasked data."""
+    path.unlink(missing_ok=True)  # a leftover would keep its mode
+    return open(path, "xb", opener=lambda name, flags: os.open(name, flags, 0o600))
 
 
 class SavepointFolder:
@@ -31,7 +37,9 @@ class SavepointFolder:
         self.url = f"{url.rstrip('/')}/{topology}"
         self._files: Any = None
         self._root = self.url
-        if "://" in url:
+        if url.startswith("file://"):  # fsspec would create its files with the mode that the umask leaves
+            self._root = self.url.removeprefix("file://")
+        elif "://" in url:
             with self._trouble("cannot use"):
                 self._files, self._root = file_system_at("topology.savepoint.url", self.url)
 
@@ -62,8 +70,9 @@ class SavepointFolder:
         with self._trouble("cannot write to"):
             if self._files is None:
                 os.makedirs(self._root, exist_ok=True)
-                shutil.copyfile(file, part)
-                with open(part, "rb") as copy:
+                with file.open("rb") as original, create_private(Path(part)) as copy:
+                    shutil.copyfileobj(original, copy)
+                    copy.flush()
                     os.fsync(copy.fileno())
                 os.replace(part, self._path(at))
                 sync_directory(Path(self._root))

@@ -105,7 +105,7 @@ class DirectoryStorage(MemoryStorage):
 
     def earlier_state(self, plan: Plan, control: Control, adjustments: Adjustments) -> Checkpoint | None:
         home = self.directory / plan.name
-        fix = f"To start from the beginning, delete {home}"
+        fix = f"To start from the beginning, move {home} away"
         try:
             if (home / CHECKPOINT).exists():
                 return uploaded(home, control)

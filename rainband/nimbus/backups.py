@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from rainband.config.settings import Config
-from rainband.errors import TopologyNotFound
+from rainband.errors import SavepointOutdated, TopologyNotFound
 from rainband.metrics.diagnosis import sentence
 from rainband.metrics.proofs import degraded
+from rainband.nimbus.early_copies import EarlyCopies
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.lifecycle import Phase
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
@@ -25,11 +26,16 @@ def is_scheduled(entry: TopologyEntry) -> bool:
     return bool(entry.plan.config.get("topology.savepoint.url")) and entry.plan.has_state and not entry.row.on_hold
 
 
+def first_submitted_at(entry: TopologyEntry) -> float:
+    return min([entry.row.submitted_at, *[kept.version.started_at for kept in entry.row.earlier]])
+
+
 class Backups:
     """`has_schedule` is False in a cluster of one process, where nobody takes scheduled savepoints."""
 
-    def __init__(self, topologies: KnownTopologies, has_schedule: bool, now: float) -> None:
+    def __init__(self, topologies: KnownTopologies, copies: EarlyCopies, has_schedule: bool, now: float) -> None:
         self._topologies = topologies
+        self._copies = copies
         self._has_schedule = has_schedule
         self._began = now
         self._reports: dict[str, ScheduleReport] = {}  # by name, so that they last through deploys
@@ -64,18 +70,36 @@ class Backups:
         if report is not None and report.problem:
             text = sentence(f"The last scheduled savepoint has failed: {report.problem}")
             return [degraded("no_savepoint", text, "Remove the cause. It is tried again within five minutes.")]
-        submitted_at = min([entry.row.submitted_at, *[kept.version.started_at for kept in entry.row.earlier]])
-        age_s = min(wall - submitted_at, now - self._began if report is None else wall - report.saved_at)
+        age_s = min(wall - first_submitted_at(entry), now - self._began if report is None else wall - report.saved_at)
         if age_s <= 2 * Config(entry.plan.config)["topology.savepoint.interval.secs"] + GRACE_S:
             return []
         text = f"A scheduled savepoint is overdue: none was stored for {age_s / 60:,.0f} minutes."
         return [degraded("no_savepoint", text, "All workers must run, and Nimbus must reach topology.savepoint.url.")]
 
+    def age_s(self, entry: TopologyEntry, wall: float) -> float | None:
+        """The time since the last scheduled savepoint, or since the first submit. None if that is not known."""
+        report = self._reports.get(entry.name)
+        if not self._has_schedule or not is_scheduled(entry) or report is None:
+            return None
+        return max(0.0, wall - (report.saved_at or first_submitted_at(entry)))
+
+    def check_turn(self, request: Request) -> None:
+        """Raises SavepointOutdated if a scheduled savepoint would disturb the copy that a user's order is making."""
+        if not isinstance(request, CopyEarly | TakeSavepoint) or not request.token.startswith(SCHEDULED):
+            return
+        if isinstance(request, TakeSavepoint) and request.done:
+            return
+        token = self._copies.token_of(self._topologies.find(request.name).entry.topology_id)
+        if token and not token.startswith(SCHEDULED):
+            raise SavepointOutdated(f"the state of {request.name} is being copied for another order", "Try again")
+
     def in_the_way_of(self, request: Request) -> KnownTopology | None:
         """The topology whose scheduled savepoint would make Nimbus refuse a user's order."""
         if not isinstance(request, Activate | Deactivate | Rebalance | CopyEarly | TakeSavepoint):
             return None
-        if isinstance(request, TakeSavepoint) and (request.done or request.token.startswith(SCHEDULED)):
+        if isinstance(request, CopyEarly | TakeSavepoint) and request.token.startswith(SCHEDULED):
+            return None
+        if isinstance(request, TakeSavepoint) and request.done:
             return None
         known = self._topologies.find(request.name)
         return known if known.entry.phase is Phase.SAVING and known.entry.row.saving.startswith(SCHEDULED) else None

@@ -30,6 +30,7 @@ from rainband.nimbus.entries import (
     Successor,
     TopologyEntry,
     TopologyRow,
+    number_in,
     read_checkpoints,
     read_counter,
     read_entries,
@@ -137,7 +138,7 @@ class NimbusCore:
         write = partial(store.write, self.epoch)
         self._drains = Drains(drained, topologies, write)
         self.worker_questions = WorkerQuestions()
-        self._backups = Backups(topologies, require_bundle, now)
+        self._backups = Backups(topologies, self._copies, require_bundle, now)
         self.pace = ClusterPace(self.config["nimbus.checkpoints.per.sec"])
         self.confirmations: list[tuple[str, HeartbeatWanted]] = []  # for the shell to push to these supervisors
         self._watched_at = now
@@ -169,6 +170,7 @@ class NimbusCore:
     def handle(self, request: Request, now: float, wall: float) -> Response:
         """Execute one request. A refused request returns a Failure, and has changed nothing."""
         try:
+            self._backups.check_turn(request)
             if (saving := self._backups.in_the_way_of(request)) is not None:
                 self._waits.end(saving, now)
             return self._handlers[type(request)](request, now, wall)
@@ -335,6 +337,8 @@ class NimbusCore:
             return CopiedEarly(True)
         if self._registry.awaits():
             return CopiedEarly(False)
+        if not request.plan:
+            return self._copies.ask(entry, None, request, now)
         plan = admission.admit_topology(request.name, request.plan, {})
         if not request.state_of:
             saved = Checkpoint(0, 0, last.parts, 0.0, entry.plan.encode(), request.dropped, request.renamed)
@@ -509,12 +513,14 @@ class NimbusCore:
         # be read must keep running.
         known = tuple(sorted([*wanted, *[i for i in beat.known if f"topology/{i}" in self.damaged]]))
         checks = self._load_checks.hear(beat, now)
-        ended = tuple(sorted([i for i in beat.known.keys() - {*known} if i not in self._topologies.by_id]))
+        gone = sorted([i for i in beat.known.keys() - {*known} if i not in self._topologies.by_id])
+        unknown = tuple([i for i in gone if number_in(i) > self._counter])
+        ended = tuple([i for i in gone if i not in unknown])
         cluster_id, copying = self._store.cluster_id, self._copies.sources()
         paces = {i: pace_s for i, (entry, last) in newest.items() if (pace_s := self._pace_s(entry, last, now))}
         return HeartbeatReply(
             changed, known, self.epoch, cluster_id, lacking, done, state, checks, ended, copying, damaged,
-            (*restoring,), paces,
+            (*restoring,), paces, unknown,
         )  # fmt: skip
 
     def _check_known_assignments(self, beat: SupervisorHeartbeat) -> None:

@@ -68,8 +68,16 @@ class EarlyCopies:
             return False
         return sum([part.total_bytes for part in last.parts]) >= WORTH_BYTES
 
-    def ask(self, entry: TopologyEntry, new: TopologyEntry, request: CopyEarly, now: float) -> CopiedEarly:
-        """Take the next step of the copy from `entry` for `new`. Raises Refused if new code cannot load the state."""
+    def token_of(self, topology_id: str) -> str:
+        """The token of the client for which the state of this topology is being copied, or ''."""
+        copy = self._copies.get(topology_id)
+        return copy.token if copy is not None else ""
+
+    def ask(self, entry: TopologyEntry, new: TopologyEntry | None, request: CopyEarly, now: float) -> CopiedEarly:
+        """Take the next step of the copy from `entry` for `new`. Raises Refused if new code cannot load the state.
+
+        Without `new`, the copy is for a backup, and nothing is loaded.
+        """
         copy = self._copies.get(entry.topology_id)
         if copy is None or copy.token != request.token:
             ousted = set() if copy is None else {copy.token, *copy.ousted}
@@ -95,7 +103,9 @@ class EarlyCopies:
         self._topologies.to_notify |= entry.supervisors
         copy.rounds, copy.round_began, copy.requests = copy.rounds + 1, now, None
 
-    def _step(self, entry: TopologyEntry, new: TopologyEntry, request: CopyEarly, copy: EarlyCopy, now: float) -> None:
+    def _step(
+        self, entry: TopologyEntry, new: TopologyEntry | None, request: CopyEarly, copy: EarlyCopy, now: float
+    ) -> None:
         upload = self._uploads[entry.topology_id]
         savepoint = upload.savepoint(entry)
         if upload.has_damage or (savepoint is None and (upload.trouble or now > upload.progressed_at + STALLED_S)):
@@ -109,7 +119,9 @@ class EarlyCopies:
             if copy.requests is None:
                 start = replace(savepoint, dropped=request.dropped, renamed=request.renamed)
                 kept = versions.kept_state(entry, entry.name, request.state_of) if request.state_of else start
-                copy.requests = [] if kept is None else list(self._requests_for(entry, new, kept, copy.checked))
+                copy.requests = []
+                if kept is not None and new is not None:
+                    copy.requests += self._requests_for(entry, new, kept, copy.checked)
             awaited = [host for host, load in copy.requests if not self._has_loaded(host, load, copy, now)]
             if not awaited:
                 upload_s, load_s = upload.progressed_at - copy.round_began, now - upload.progressed_at

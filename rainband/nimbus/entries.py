@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -269,3 +270,9 @@ def read_counter(values: Mapping[str, bytes], entries: Mapping[str, TopologyEntr
     stored = values.get(COUNTER, b"")
     counted = int(stored) if stored.isdigit() else 0
     return max([counted, *(entry.row.number for entry in entries.values())])
+
+
+def number_in(topology_id: str) -> int:
+    """The value of the counter in an id of the form NAME-NUMBER-TIME, or 0 if it has another form."""
+    found = re.fullmatch(r".+-([0-9]{1,18})-[0-9]+", topology_id)
+    return int(found[1]) if found else 0

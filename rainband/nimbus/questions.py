@@ -118,6 +118,7 @@ class Questions:
             interval_s: float = Config(entry.plan.config)["topology.checkpoint.interval.secs"]
             checkpoints = known.checkpoints.statistics(interval_s, statistics.uptime_s, wall)
             statistics = msgspec.structs.replace(statistics, checkpoints=checkpoints)
+            statistics = msgspec.structs.replace(statistics, savepoint_age_s=self._backups.age_s(entry, wall))
             overdue_s = 0.0 if entry.row.on_hold else checkpoint_overdue_s(statistics, checkpoints)
         error, terms = self._write_error(known), terms_of(entry.plan)
         unsaved = self._backups.findings(entry, now, wall)

@@ -12,7 +12,7 @@ class CopyEarly(Record, frozen=True, tag="copy_early"):
 
     Repeat the request until the answer is `done`, and then take the savepoint. It is refused if the code cannot load
     the state. `dropped` and `renamed` are those of the savepoint. `state_of` is the earlier version whose state the
-    successor starts from instead, or 0.
+    successor starts from instead, or 0. Without a `plan`, the state is only copied, as for a backup.
     """
 
     name: str

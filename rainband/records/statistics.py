@@ -284,6 +284,7 @@ class Statistics(Record, frozen=True, tag="statistics"):
     partial: bool = False  # Nimbus has just started, and the totals lack the hosts that have not reported yet
     failure: str = ""  # why the topology has failed: one line, and the traceback if there is one
     checkpoints: CheckpointStatistics | None = None  # None without state
+    savepoint_age_s: float | None = None  # of the last scheduled savepoint; None without a schedule
     labels: dict[str, str] = {}  # for components of SQL: the user's tables and views that each one runs
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from rainband.checkpoints.storage import RemoteStateFiles
 from rainband.errors import RainbandError
 from rainband.host.directories import CONTROL, ENDED, WARM, read_plan
+from rainband.supervisor.core import SupervisorCore
 from rainband.supervisor.disk import SupervisorDisk
 
 LOGS_S = 60.0
@@ -22,11 +23,15 @@ logger = logging.getLogger("rainband.supervisor")
 class DirectoryCleanup:
     """`introduce` writes the supervisor's address next to the homes, where workers look for it. Raises OSError.
 
-    Logs of topologies that no longer exist are kept for `logs_kept_s`.
+    Logs of topologies that no longer exist are kept for `logs_kept_s`. `core` knows which homes Nimbus has released.
     """
 
-    def __init__(self, disk: SupervisorDisk, introduce: Callable[[], None], logs_kept_s: float) -> None:
+    def __init__(
+        self, disk: SupervisorDisk, introduce: Callable[[], None], logs_kept_s: float, core: SupervisorCore
+    ) -> None:
         self._disk = disk
+        self._core = core
+        self._reported: set[str] = set()  # the unclaimed homes that the log has named
         self._introduce = introduce
         self._logs_kept_s = logs_kept_s
         self._logs_at = 0.0
@@ -34,16 +39,18 @@ class DirectoryCleanup:
         self._trouble = ""
 
     def clean(self, needed: Collection[str], now: float, wall: float, copying: Collection[str] = ()) -> None:
-        """Remove all files of topologies that are not `needed`, and warm-ups for those that are no longer `copying`.
+        """Remove the released homes that are not `needed`, and the warm-ups of topologies no longer `copying`.
 
         An error is logged once, and retried later.
         """
         try:
             self._restore()
-            for topology_id in self._disk.homes():
-                if topology_id not in needed:
-                    self._delete_shared_state(topology_id)
-                    self._disk.remove_home(topology_id)
+            unused = set(self._disk.homes()) - set(needed)
+            unclaimed = self._core.unclaimed(unused)
+            self._report(unclaimed)
+            for topology_id in sorted(unused - unclaimed):
+                self._delete_shared_state(topology_id)
+                self._disk.remove_home(topology_id)
             self._remove_warm_ups(copying, now)
             if now >= self._logs_at:
                 self._logs_at = now + LOGS_S
@@ -56,6 +63,16 @@ class DirectoryCleanup:
             if trouble != self._trouble:
                 logger.error("cannot clean up %s; workers keep running", trouble)
             self._trouble = trouble
+
+    def _report(self, unclaimed: set[str]) -> None:
+        if not self._core.heard:  # Nimbus may be about to assign them again
+            return
+        for topology_id in sorted(unclaimed - self._reported):
+            logger.warning(
+                "keeping %s: it is not assigned to this supervisor, but Nimbus has not said that it is unneeded. "
+                "Delete it if that topology has ended or runs elsewhere", self._disk.home(topology_id),
+            )  # fmt: skip
+        self._reported = unclaimed
 
     def _remove_warm_ups(self, copying: Collection[str], now: float) -> None:
         self._warm_at = {

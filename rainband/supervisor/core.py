@@ -39,6 +39,7 @@ from rainband.supervisor.slot import LogLine, SlotPhase, SlotState
 LOOK_S = 1.0
 NOTICE_RETRY_S = 0.05
 NOTICE_TRY_S = 10.0
+RELEASED_MAX = 200
 
 
 class SlotView(Protocol):
@@ -250,6 +251,17 @@ class SupervisorCore:
         kept |= {one.taken_from for one in starts if one and one.taken_from}
         return running | set(self.memory.assignments) | kept
 
+    def unclaimed(self, homes: Iterable[str]) -> set[str]:
+        """The homes that are not assigned, and that Nimbus has not released. They may have the only copy of a state."""
+        return set(homes) - {*self.memory.assignments, *self.memory.released}
+
+    def _release(self, changes: AssignmentChanges, unknown: Iterable[str]) -> None:
+        """Record which homes Nimbus no longer needs. It cannot say that of a topology that it has never heard of."""
+        assigned_again = {assignment.topology_id for assignment in changes.newer}
+        released = [topology_id for topology_id in self.memory.released if topology_id not in assigned_again]
+        released += sorted(set(changes.dropped) - set(unknown))
+        self.memory.released = tuple(released[-RELEASED_MAX:])
+
     # Heartbeats to Nimbus
 
     def heartbeat_due(self, now: float, news: bool) -> bool:
@@ -296,6 +308,7 @@ class SupervisorCore:
         before = (memory.cluster_id, memory.epoch)
         memory.cluster_id, memory.epoch = reply.cluster_id, reply.epoch
         if changes.newer or changes.dropped:
+            self._release(changes, reply.unknown)
             actions += self._apply(changes, now)
         elif before != (memory.cluster_id, memory.epoch):
             actions.append(SaveMemory())

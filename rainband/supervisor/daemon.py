@@ -112,7 +112,8 @@ class Supervisor:
         self.answers: dict[str, tuple[WorkerAnswer, ...]] = {}
         self.turns: PositionTurns[tuple[int, int]] = PositionTurns()
         self.keys = keys
-        self.cleanup = DirectoryCleanup(disk, self._write_addresses, 60.0 * config["logviewer.cleanup.age.mins"])
+        logs_kept_s = 60.0 * config["logviewer.cleanup.age.mins"]
+        self.cleanup = DirectoryCleanup(disk, self._write_addresses, logs_kept_s, self.core)
         self.network: ZmqNetwork | None = None
         self.network_trouble = ""
         self.memory_left: int | None = None

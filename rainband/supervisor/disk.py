@@ -2,6 +2,7 @@
 
     <state>/supervisor.lock       locked while a supervisor runs; contains its pid
     <state>/supervisor.json       the memory below, always replaced as a whole
+    <state>/supervisor.id         its id once more, so that it keeps its state if the memory is lost
     <state>/topologies/           homes of the topologies assigned here (see host/directories.py)
     <state>/logs/<topology>/      output of the workers, worker-<port>.log
 """
@@ -23,9 +24,11 @@ from rainband.errors import Refused, StateLocked, state_not_writable
 from rainband.host import directories
 from rainband.records.placement import Assignment
 from rainband.supervisor.processes import ProcessIdentity
+from rainband.topology.streams import is_name
 
 LOCK = "supervisor.lock"
 MEMORY = "supervisor.json"
+IDENTITY = "supervisor.id"
 
 
 class WorkerRecord(msgspec.Struct, frozen=True):
@@ -41,6 +44,7 @@ class SupervisorMemory(msgspec.Struct):
     """`epoch` is the highest epoch of a leader so far. `assignments` are by topology id, `workers` by port.
 
     `starts` counts all workers that were ever started. `public_key` is the cluster's key that its workers have.
+    `released` are the ids of the latest topologies that Nimbus has taken away. Only their homes may be deleted.
     """
 
     supervisor: str
@@ -52,6 +56,7 @@ class SupervisorMemory(msgspec.Struct):
     workers: dict[int, WorkerRecord] = {}
     starts: int = 0
     public_key: str | None = None
+    released: tuple[str, ...] = ()
 
 
 class SupervisorDisk:
@@ -78,15 +83,27 @@ class SupervisorDisk:
             memory = msgspec.json.decode(path.read_bytes(), type=SupervisorMemory)
         except FileNotFoundError:
             host = re.sub("[^A-Za-z0-9_.-]", "-", socket.gethostname())[:48].strip("_.-")
-            memory = SupervisorMemory(name or f"{host or 'host'}-{secrets.token_hex(3)}", secrets.token_hex(16))
+            new_id = f"{host or 'host'}-{secrets.token_hex(3)}"
+            memory = SupervisorMemory(name or self._stored_id() or new_id, secrets.token_hex(16))
         except (OSError, msgspec.DecodeError) as error:
-            raise Refused(f"cannot read {path}: {error}", "Move it away to start with an empty memory") from None
+            fix = "Move that file away, and start the supervisor again. It keeps the state of its topologies"
+            if not name and not self._stored_id():
+                fix += ". To continue them, add -c supervisor.id=ID with its id in: rainband list -v"
+            raise Refused(f"cannot read {path}: {error}", fix) from None
         if name and memory.supervisor != name:
             raise Refused(f"{self.state} belongs to supervisor {memory.supervisor}, not {name}")
         return memory
 
+    def _stored_id(self) -> str:
+        with contextlib.suppress(OSError, UnicodeError):
+            if is_name(stored := (self.state / IDENTITY).read_text().strip()):
+                return stored
+        return ""
+
     def save(self) -> None:
         """Save the memory. Raises OSError if that fails, and leaves the old file unchanged."""
+        if self._stored_id() != self.memory.supervisor:
+            directories.write_file(self.state / IDENTITY, f"{self.memory.supervisor}\n".encode())
         directories.write_file(self.state / MEMORY, msgspec.json.encode(self.memory))
 
     def home(self, topology_id: str) -> Path:
@@ -119,7 +136,7 @@ class SupervisorDisk:
 
     def sweep(self) -> None:
         """Remove the temporary files that an earlier supervisor has left."""
-        for entry in self.state.glob(f".{MEMORY}.*"):
+        for entry in self.state.glob(".supervisor.*"):
             entry.unlink(missing_ok=True)
         for entry in self.topologies.iterdir():
             if entry.name.startswith("."):

@@ -238,6 +238,7 @@ def test_f35_workers_of_a_supervisor_that_forgot_itself(case: Case) -> None:
     at = case.fault_of_host()
     cluster.kill("supervisor-1")
     (cluster.state("supervisor-1") / "supervisor.json").unlink()
+    (cluster.state("supervisor-1") / "supervisor.id").unlink()
     cluster.extra["supervisor-1"] = {"supervisor.slots.ports": [slot_port("other", n) for n in range(cluster.slots)]}
     cluster.start("supervisor-1")
     wait(lambda: not any(alive(pid) for pid in old), 10.0, case.explain)

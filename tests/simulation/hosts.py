@@ -404,7 +404,7 @@ class Supervisor:
     def _look(self, now: float) -> None:
         for controller in self.controllers.values():
             controller.check_worker(now)
-        needed = self.core.needed(self.machine.sent)
+        needed = self.core.needed(self.machine.sent) | self.core.unclaimed(self.machine.homes)
         for topology_id in [name for name in self.machine.homes if name not in needed]:
             del self.machine.homes[topology_id]
             self.machine.files.remove_home(topology_id)

@@ -9,6 +9,7 @@ from kit.clusters import WALL, beat, heartbeat, word_count
 from rainband import State, StatefulBolt, TopologyBuilder
 from rainband.client.backups import Restorer, read_backup, write_backup
 from rainband.client.blobs import upload
+from rainband.client.deploys import rollback_target
 from rainband.cluster.blobs import MemoryBlobs
 from rainband.cluster.memory_store import MemoryStore
 from rainband.cluster.savepoint_folder import SavepointFolder
@@ -131,3 +132,43 @@ def test_a_folder_lists_only_its_savepoints(tmp_path, scheme):
     folder.delete(folder.times()[0])
     assert [folder.get(at, tmp_path / "spare").read_text() for at in folder.times()] == ["state"]
     assert folder.times() == [pytest.approx(WALL + 0.1234567, abs=1e-5)]
+
+
+def test_backups_and_savepoints_are_private(tmp_path):
+    nimbus, backup = Nimbus(), tmp_path / "backup"
+    nimbus.submit(word_count())
+    (tmp_path / "backup.part").touch(0o666)
+    write_backup(backup, ["wc"], nimbus, True)
+    for url in (f"{tmp_path}/plain", f"file://{tmp_path}/url"):
+        SavepointFolder(url, "wc").put(backup, WALL)
+    modes = [path.stat().st_mode & 0o777 for path in tmp_path.rglob("*") if path.is_file()]
+    assert modes == [0o600] * 3
+
+
+def test_the_statistics_have_the_age_of_the_last_savepoint():
+    nimbus = Nimbus()
+    nimbus.submit(counting("/backups"))
+    nimbus.now = 100.0
+    assert nimbus.call(GetStatistics("wc")).savepoint_age_s is None
+    nimbus.call(ScheduleReport("wc", 0.0, "the disk is full"))
+    assert nimbus.call(GetStatistics("wc")).savepoint_age_s == 100.0
+    nimbus.call(ScheduleReport("wc", WALL + 70))
+    assert nimbus.call(GetStatistics("wc")).savepoint_age_s == 30.0
+
+
+def test_a_topology_that_nimbus_never_issued_has_not_ended():
+    nimbus = Nimbus()
+    nimbus.submit(word_count())
+    known = {"old-1-5": (1, 1), "later-2-5": (1, 1)}
+    reply = nimbus.call(msgspec.structs.replace(heartbeat(), known=known))
+    assert (reply.ended, reply.unknown) == (("old-1-5",), ("later-2-5",))
+
+
+def test_a_rollback_to_code_that_nimbus_has_lost_says_what_to_do():
+    nimbus = Nimbus()
+    nimbus.submit(word_count())
+    nimbus.submit(word_count(), b"new code", replace=True, wait_s=0.0)
+    nimbus.blobs.delete(hashlib.sha256(b"code").hexdigest())
+    with pytest.raises(Refused, match="lost the code of version 1 of wc") as refusal:
+        rollback_target(nimbus, "wc", 1, with_state=False)
+    assert "submit --replace" in refusal.value.fix

@@ -6,12 +6,16 @@ import logging
 import os
 import shutil
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from rainband.host import directories
+from rainband.records.heartbeats import HeartbeatReply
+from rainband.records.placement import Assignment, TopologyStatus
 from rainband.supervisor.cleanup import LOGS_S, WARM_S, DirectoryCleanup, outdated
+from rainband.supervisor.core import ReportTimes, SupervisorCore
 from rainband.supervisor.disk import SupervisorDisk
 
 WALL = 10_000.0
@@ -27,7 +31,48 @@ def disk(tmp_path: Path) -> Iterator[SupervisorDisk]:
 
 
 def upkeep_of(disk: SupervisorDisk) -> DirectoryCleanup:
-    return DirectoryCleanup(disk, lambda: directories.write_control(disk.topologies, "127.0.0.1:2", "token"), KEPT_S)
+    """Nimbus has assigned all homes that are there now, and has then taken them away."""
+    core = core_of(disk, assigned=disk.homes())
+    core.answered(HeartbeatReply(), 0.0)
+    return cleanup_of(disk, core)
+
+
+def core_of(disk, assigned):
+    disk.memory.assignments = {name: Assignment(name, 1, TopologyStatus.ACTIVE, (), {}) for name in assigned}
+    return SupervisorCore(disk.memory, {}, ReportTimes(1.0, 30.0, 1.0), 0.0)
+
+
+def cleanup_of(disk, core):
+    introduce = partial(directories.write_control, disk.topologies, "127.0.0.1:2", "token")
+    return DirectoryCleanup(disk, introduce, KEPT_S, core)
+
+
+def lose_the_memory(core):
+    core.memory.assignments.clear()
+    core.answered(HeartbeatReply(), 0.0)
+
+
+def meet_an_outdated_nimbus(core):
+    core.answered(HeartbeatReply(unknown=("t-1",)), 0.0)
+
+
+def lose_the_id_to_another_supervisor(core):
+    core.heard = True
+    for now in (0.0, 31.0):
+        core.unanswered("two supervisors use the id", True, now)
+
+
+@pytest.mark.parametrize("accident", [lose_the_memory, meet_an_outdated_nimbus, lose_the_id_to_another_supervisor])
+def test_a_home_stays_unless_nimbus_has_released_it(disk, accident, caplog):
+    disk.home("t-1").mkdir()
+    accident(core := core_of(disk, assigned=["t-1"]))
+    assert core.needed() == set()
+    cleanup = cleanup_of(disk, core)
+    for now in (1.0, 2.0):
+        cleanup.clean(core.needed(), now, WALL)
+    assert disk.homes() == ["t-1"]
+    (record,) = caplog.records
+    assert record.getMessage().startswith(f"keeping {disk.home('t-1')}")
 
 
 def test_homes_that_nobody_needs_go(disk: SupervisorDisk) -> None:

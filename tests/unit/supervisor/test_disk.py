@@ -12,7 +12,7 @@ import pytest
 from rainband.errors import Refused, StateLocked
 from rainband.host import directories, loop_progress
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
-from rainband.supervisor.disk import LOCK, SupervisorDisk, WorkerRecord
+from rainband.supervisor.disk import IDENTITY, LOCK, MEMORY, SupervisorDisk, WorkerRecord
 from rainband.supervisor.processes import ProcessIdentity
 
 PLACEMENT = Placement(Executor("a", 1, 2), Slot("s", 6700), 1)
@@ -58,6 +58,16 @@ def test_state_that_cannot_be_used(tmp_path: Path) -> None:
         SupervisorDisk(tmp_path)
 
 
+def test_the_id_outlives_a_damaged_memory(tmp_path: Path) -> None:
+    disk = SupervisorDisk(tmp_path)
+    disk.save()
+    disk.close()
+    (tmp_path / MEMORY).unlink()
+    again = SupervisorDisk(tmp_path)
+    again.close()
+    assert again.memory.supervisor == disk.memory.supervisor
+
+
 def test_state_of_another_name(tmp_path: Path) -> None:
     disk = SupervisorDisk(tmp_path, "one")
     disk.save()
@@ -85,7 +95,7 @@ def test_removed_homes_leave_nothing(tmp_path: Path) -> None:
     disk.save()
     disk.sweep()
     assert list(disk.topologies.iterdir()) == []
-    assert sorted(path.name for path in tmp_path.iterdir()) == ["logs", "supervisor.json", LOCK, "topologies"]
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["logs", IDENTITY, MEMORY, LOCK, "topologies"]
     disk.close()
 
 
