@@ -18,6 +18,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from rainband.client.blobs import Control, expect, is_uploaded
+from rainband.client.kept_settings import with_kept_settings
 from rainband.client.savepoints import POLL_MAX_S, Adjustments, take_over_state
 from rainband.errors import NotUploaded, Refused, SavepointOutdated, TopologyNotFound, TopologyUnreadable, WireError
 from rainband.records.checkpoints import Checkpoint
@@ -42,6 +43,8 @@ def with_fresh_savepoint(attempt: Callable[[], R]) -> R:
 
 def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: Callable[[float], None]) -> Done:
     """Complete `request` with the state that it starts from, and send it. Raises Refused."""
+    if request.replace:
+        request = with_kept_settings(control, request)
     if request.replace or Plan.decode(request.plan).config.get("topology.requirements"):
         check_load(control, request.plan, None, lambda: pause(POLL_MAX_S))
     attempt = partial(_hand_over, control, request, adjustments, pause)
@@ -105,6 +108,9 @@ def rollback_target(control: Control, name: str, number: int | None, with_state:
         known = ", ".join([str(kept.version.number) for kept in earlier])
         raise Refused(f"{name} has no earlier version {number!r:.40}", f"These are kept: {known}")
     kept = found[-1]
+    if (bundle := Plan.decode(kept.plan).bundle) and not is_uploaded(control, bundle):
+        what = f"Nimbus has lost the code of version {kept.version.number} of {name}"
+        raise Refused(what, "Choose another version, or deploy that code from its source with: submit --replace")
     if with_state and kept.savepoint is None and Plan.decode(kept.plan).has_state:
         what = f"the state of version {kept.version.number} of {name} could not be saved when it ended"
         raise Refused(what, "Choose another version, or leave out --with-state")

@@ -163,7 +163,7 @@ class Engine:
         if isinstance(answer, Failure):
             raise error_of(answer)
         assert isinstance(answer, Done)
-        plan = Plan.decode(request.plan) if request is not None and request.rollback_to else topology.plan
+        plan = Plan.decode(request.plan) if request is not None and request.replace else topology.plan
         files = self.storage.begin(answer.topology_id, plan)
         submitted = SubmittedTopology(topology, plan, load or topology.load, recorder, files)
         self.submitted_topologies[answer.topology_id] = submitted

@@ -159,7 +159,9 @@ def check_versions(plan: Plan, supervisors: Iterable[SupervisorHeartbeat], kept:
 
     Later versions are right for one of the `kept` plans of a rollback, which nobody can build again.
     """
-    fits = _is_upgraded if plan in map(Plan.decode, kept) else versions_fit
+    # A rollback may add settings of the running version, so these are not compared.
+    is_kept = any(msgspec.structs.replace(Plan.decode(one), config=plan.config) == plan for one in kept)
+    fits = _is_upgraded if is_kept else versions_fit
     all_of_them = sorted(supervisors, key=lambda heartbeat: heartbeat.supervisor)
     if all_of_them and not any(versions_fit(plan, one) or fits(plan, one) for one in all_of_them):
         first = all_of_them[0]

@@ -1,0 +1,68 @@
+"""The settings that a deploy takes over from the running version, and those that it changes.
+
+A deploy replaces the settings of a topology. The exceptions say where its state is stored. An operator usually sets
+them once with `-c`, and a later deploy that dropped them would end the backups without anybody noticing.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from msgspec.structs import replace
+
+from rainband.client.blobs import Control, expect
+from rainband.config.masking import masked
+from rainband.config.settings import Config
+from rainband.errors import TopologyNotFound, TopologyUnreadable
+from rainband.records.requests import GetTopology, Submit
+from rainband.records.statistics import TopologySummary
+from rainband.topology.plan import Plan
+
+
+def kept_settings(running: Mapping[str, Any], new: Mapping[str, Any]) -> dict[str, Any]:
+    """The settings of the `running` version that a deploy keeps, because the `new` one does not set them."""
+    return {
+        name: value
+        for name, value in running.items()
+        if (name == "topology.state.url" or name.startswith("topology.savepoint.")) and name not in new
+    }
+
+
+def with_kept_settings(control: Control, request: Submit) -> Submit:
+    """The request to replace a topology, with the kept settings in its plan."""
+    with contextlib.suppress(TopologyNotFound, TopologyUnreadable):
+        running = Plan.decode(expect(control.call(GetTopology(request.name)), TopologySummary).plan)
+        plan = Plan.decode(request.plan)
+        if kept := kept_settings(running.config, plan.config):
+            return replace(request, plan=replace(plan, config={**plan.config, **kept}).encode())
+    return request
+
+
+@dataclass(frozen=True)
+class SettingChange:
+    """A setting whose value a deploy changes. Passwords in the values are masked."""
+
+    name: str
+    old: Any
+    new: Any
+
+
+def changed_settings(running: Mapping[str, Any], new: Mapping[str, Any]) -> list[SettingChange]:
+    """How the settings in effect change when a version that sets `new` replaces the `running` one."""
+    before = _by_name(Config(running))
+    after = _by_name(Config({**new, **kept_settings(running, new)}))
+    names = sorted(name for name in {*before, *after} if before.get(name) != after.get(name))
+    return [SettingChange(name, _shown(name, before.get(name)), _shown(name, after.get(name))) for name in names]
+
+
+def _by_name(config: Config) -> dict[str, Any]:
+    """Each of the user's own settings gets a name of its own, such as `app.threshold`."""
+    settings = {name: config[name] for name in config if name not in ("app", "topology.name")}
+    return settings | {f"app.{name}": value for name, value in config.app.items()}
+
+
+def _shown(name: str, value: Any) -> Any:
+    return None if value is None else masked({name: value})[name]
