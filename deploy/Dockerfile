@@ -20,7 +20,7 @@ COPY --from=build /opt/rainband /opt/rainband
 # A new volume gets the owner and the mode of the directory that it covers.
 RUN useradd --uid 1000 --create-home rainband \
     && install -d -o rainband -g rainband -m 700 \
-        /var/lib/rainband /etc/rainband/keys /etc/rainband/tokens /etc/rainband/secrets
+        /var/lib/rainband /backups /etc/rainband/keys /etc/rainband/tokens /etc/rainband/secrets
 ENV PATH=/opt/rainband/bin:$PATH RAINBAND_STATE_DIR=/var/lib/rainband RAINBAND_KEYS_DIR=/etc/rainband/keys \
     RAINBAND_LOG_FORMAT=json RAINBAND_LOG_TO_OUTPUT=true
 # A number, because Kubernetes cannot tell from a name that it is not root.

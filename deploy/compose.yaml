@@ -56,7 +56,7 @@ services:
     command: nimbus -c nimbus.host=nimbus
     mem_limit: ${NIMBUS_MEMORY:-1g}
     healthcheck: {<<: *healthcheck, test: [CMD, rainband, list]}
-    volumes: ["keys:/etc/rainband/keys", "nimbus:/var/lib/rainband"]
+    volumes: ["keys:/etc/rainband/keys", "nimbus:/var/lib/rainband", "backups:/backups"]
   supervisor-1:
     <<: *supervisor
     command: supervisor --stop-workers -c supervisor.host=supervisor-1
@@ -76,4 +76,4 @@ services:
     healthcheck: {<<: *healthcheck, test: "bash -c '< /dev/tcp/127.0.0.1/6680'"}
     volumes: ["keys:/etc/rainband/keys:ro", "tokens:/etc/rainband/tokens", "ui:/var/lib/rainband"]
 
-volumes: {keys: {}, tokens: {}, secrets: {}, nimbus: {}, supervisor-1: {}, supervisor-2: {}, ui: {}}
+volumes: {keys: {}, tokens: {}, secrets: {}, nimbus: {}, backups: {}, supervisor-1: {}, supervisor-2: {}, ui: {}}

@@ -146,6 +146,8 @@ class RemoteStateFiles(WrittenBeside):
                 if self._files.exists(folder):
                     self._files.rm(folder, recursive=True)
                 return
+            except FileNotFoundError:
+                pass  # another host is deleting it too, and the one that gets to the end leaves nothing
             except Exception as error:
                 if not tries_left:
                     raise StoreError(f"cannot delete the state in {folder}: {error}", "Delete it yourself") from None

@@ -55,9 +55,10 @@ def list_command(client: Client, as_json: bool, verbose: bool) -> None:
     print_text(f"\n{_describe(cluster)}")
     if verbose:
         supervisors = [
-            (s.supervisor, s.host, len(s.ports), len(s.used), liveness(s), _reserved(s)) for s in cluster.supervisors
+            (s.supervisor, s.host, len(s.ports), len(s.used), liveness(s), s.version, _reserved(s))
+            for s in cluster.supervisors
         ]
-        print_text(format_table(supervisors, ("supervisor", "host", "slots", "used", "state", "reserved")))
+        print_text(format_table(supervisors, ("supervisor", "host", "slots", "used", "state", "release", "reserved")))
         for t in topologies:
             if t.resources:
                 print_text(f"{t.name} asks for {amounts_text(t.resources)}")

@@ -161,7 +161,9 @@ class PrintedLines(io.RawIOBase):
         elif rest:
             self._begun[thread] = rest
         for line in filter(None, lines):
-            self._put(json_line(self._clock.wall(), "INFO", self.name, self._origin(), line.decode(errors="replace")))
+            # The command line prints the error that ends a daemon in this form.
+            level = "ERROR" if self.name == "stderr" and line.startswith(b"error: ") else "INFO"
+            self._put(json_line(self._clock.wall(), level, self.name, self._origin(), line.decode(errors="replace")))
         return len(given)
 
     def flush(self) -> None:
