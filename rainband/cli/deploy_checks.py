@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -16,12 +17,39 @@ if TYPE_CHECKING:
     from rainband.topology.plan import Plan
 
 
-def print_dry_run(name: str, outcomes: Sequence[Outcome], as_json: bool, labels: Mapping[str, str]) -> int:
-    """Returns the exit code."""
+def report_settings(before: Plan | None, new: Plan, report: Callable[[str], None]) -> dict[str, object]:
+    """List the settings that a deploy of `new` changes, and those that it keeps. Returns the fields for --json."""
+    from rainband.client.kept_settings import changed_settings, kept_settings
+    from rainband.config.masking import masked
+
+    def shown(value: object) -> str:
+        return "none" if value is None else one_line(json.dumps(value, ensure_ascii=False, default=str))
+
+    if before is None:
+        return {}
+    changes = changed_settings(before.config, new.config)
+    kept = masked(kept_settings(before.config, new.config))
+    for change in changes:
+        report(f"setting {change.name} changes from {shown(change.old)} to {shown(change.new)}")
+    for name, value in kept.items():
+        if value is not None:
+            report(f"setting {name} stays {shown(value)}")
+    return {"changed_settings": {one.name: {"old": one.old, "new": one.new} for one in changes}, "kept_settings": kept}
+
+
+def print_dry_run(
+    name: str,
+    outcomes: Sequence[Outcome],
+    as_json: bool,
+    labels: Mapping[str, str],
+    settings: Mapping[str, object] | None = None,
+) -> int:
+    """Returns the exit code. `settings` are the fields from `report_settings`."""
     is_refused = any(one.result == "refused" for one in outcomes)
     if as_json:
         components = [{field: getattr(one, field) for field in one.__struct_fields__} for one in outcomes]
         document = {"name": name, "dry_run": True, "refused": is_refused, "components": components}
+        document |= settings or {}
         print_json(document | ({"labels": labels} if labels else {}))
     else:
         for one in outcomes:

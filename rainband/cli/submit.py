@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from rainband.cli import options
-from rainband.cli.deploy_checks import point_to_rollback, print_dry_run, report_passed, roll_back
+from rainband.cli.deploy_checks import point_to_rollback, print_dry_run, report_passed, report_settings, roll_back
 from rainband.cli.failures import FirstErrors, describe_error
 from rainband.cli.from_storm import StormTarget, storm_options
 from rainband.cli.output import one_line, print_error, print_json, print_note, print_text
@@ -185,7 +185,8 @@ def submit_command(
     With --replace, the running topology of the same name keeps running until the new code has been loaded on the
     cluster. Then its spouts pause until nothing is pending, for at most --wait seconds. The new spouts continue from
     there if they have position and seek. The new bolts get the state of the old ones. `rainband rollback` undoes it.
-    The new version is active even if the old one was deactivated, unless you add --inactive.
+    The new version is active even if the old one was deactivated, unless you add --inactive. It keeps
+    topology.state.url and the topology.savepoint.* settings, unless you override them or set them to none.
 
     State belongs to a component and an attribute. If the new topology lacks one of them, it is refused until you drop
     or rename that state.
@@ -205,12 +206,15 @@ def submit_command(
         topology = load_target(target, arguments, topology_settings(config_file, settings, workers), name, storm)
         topology = with_requirements(topology, pinned)
     client = options.connect(seeds, config_file, settings)
+    report, note = (print_nothing, print_nothing) if as_json else (print_text, print_note)
     if dry_run:
         found = client.dry_run(
             topology, replace=replace, start_from=start_from, drop_state=drop_state, rename_state=renamed
         )
-        return print_dry_run(topology.name, found, as_json, topology.plan.labels)
-    report, note = (print_nothing, print_nothing) if as_json else (print_text, print_note)
+        is_replacing = replace and stopped_at(client, topology.name) is not None
+        running_plan = Plan.decode(client.topology(topology.name).summary().plan) if is_replacing else None
+        changes = report_settings(running_plan, topology.plan, report)
+        return print_dry_run(topology.name, found, as_json, topology.plan.labels, changes)
     if topology.project is not None:
         print_upload_size(topology.project, note)
     clock = SystemClock()
@@ -236,6 +240,7 @@ def submit_command(
     elif before is not None:
         before = tuple(sorted({renamed.get(spout, spout) for spout in before if spout not in drop_state}))
     document = {"name": running.name, **report_guarantee(topology, before, report)}
+    document |= report_settings(old_plan, topology.plan, report)
     if not as_json:
         print_warnings(topology)
     code, why = 0, ""

@@ -50,7 +50,7 @@ KEEP_BLOBS_S = 5.0
 
 
 def with_savepoint(control: Control, name: str, token: str) -> TopologyBackup:
-    """The backup of a topology that has state and runs. As in a deploy, most of the state is copied before the pause."""
+    """The backup of a topology that has state and runs. As in a deploy, it copies most state before the pause."""
     # The copy only shortens the pause, and a Nimbus of an earlier release refuses one without a plan.
     with contextlib.suppress(InvalidTopology, WireError):
         while not expect(control.call(CopyEarly(name, token)), CopiedEarly).done:

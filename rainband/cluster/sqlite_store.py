@@ -202,7 +202,7 @@ def disk_error_fix(error: Exception, directory: Path) -> str:
         room = os.statvfs(directory)
         return f"Free some space in {directory}: {room.f_bavail * room.f_frsize} bytes are free"
     if "malformed" in text or "not a database" in text:
-        return f"Stop all workers, move {directory} away, start Nimbus again, and run: rainband restore BACKUP"
+        return f"Move {directory} away and start again with an empty store. Then run: rainband restore BACKUP"
     if "readonly" in text or "read-only" in text or "unable to open" in text:
         return f"{directory} must be your directory, with mode 0700, on a writable disk"
     return ""

@@ -241,13 +241,14 @@ def check_cluster(beat: SupervisorHeartbeat, cluster_id: str, epoch: int) -> Non
         raise Refused(
             f"cluster id mismatch: {beat.supervisor[:80]} runs workers of {beat.cluster_id[:80]}, "
             f"but this Nimbus belongs to {cluster_id}",
-            "Restore the state of that Nimbus, or stop the workers before the supervisor joins",
+            "Restore the state of that Nimbus. Or, to join this one, stop the supervisor, move its supervisor.json "
+            "away and start it again. That ends its workers, and keeps their files",
         )
     heard_at, heard = beat.leader
     if heard_at == cluster_id and heard > max(epoch, EPOCH_MAX):
         raise Refused(
             f"supervisor {beat.supervisor[:80]} reports epoch {heard}, which is beyond the maximum",
-            "Stop it and its workers, and move its state directory away",
+            "Stop it, move its supervisor.json away, and start it again",
         )
 
 

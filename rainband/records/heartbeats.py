@@ -272,8 +272,8 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     `copying` are the ids of all topologies whose state is being copied ahead of a pause. `damaged` are files of the
     newest checkpoint that workers must write again, by topology id. `restoring` are the names of topologies that start
     from files of this host and have completed no checkpoint yet, so all their homes must stay. `paces` has the
-    shortest time between two checkpoints, for the topologies that may take them faster than their interval. `unknown` are
-    ids that the supervisor knows, but that this Nimbus never issued, because its store is an outdated copy.
+    shortest time between two checkpoints, for the topologies that may take them faster than their interval. `unknown`
+    are ids that the supervisor knows, but that this Nimbus never issued, because its store is an outdated copy.
     """
 
     assignments: tuple[Assignment, ...] = ()

@@ -35,6 +35,7 @@ METRICS = {
     "checkpoints_completed_total": ("counter", "Checkpoints that became complete"),
     "checkpoints_dropped_total": ("counter", "Checkpoints that never became complete"),
     "checkpoint_age_seconds": ("gauge", "Time since the last complete checkpoint, or since the submit"),
+    "savepoint_age_seconds": ("gauge", "Time since the last scheduled savepoint, or since the submit"),
     "checkpoint_interval_seconds": ("gauge", "The setting topology.checkpoint.interval.secs"),
     "checkpoint_number": ("gauge", "The number of the last checkpoint"),
     "checkpoint_duration_seconds": ("gauge", "How long the last checkpoint took"),

@@ -120,6 +120,8 @@ def of_topology(now: Statistics, wall: float) -> Iterator[Sample]:
     yield "topology_status", {**labels, "status": now.status.value}, 1
     if now.checkpoints is not None:
         yield from of_checkpoints(now.checkpoints, labels)
+    if now.savepoint_age_s is not None:
+        yield "savepoint_age_seconds", labels, now.savepoint_age_s
     for verdict in Verdict:
         yield "topology_health", {**labels, "verdict": verdict.value}, int(verdict is now.health.verdict)
     for finding in now.health.findings:

@@ -3,11 +3,14 @@
 import pytest
 
 from rainband import LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
-from rainband.errors import Refused
+from rainband.client.savepoints import take_savepoint
+from rainband.errors import Refused, SavepointOutdated
 from rainband.local.engine import Engine
 from rainband.nimbus import early_copies
+from rainband.records.backups import SCHEDULED
+from rainband.records.deploys import CopyEarly
 from rainband.records.placement import TopologyStatus
-from rainband.records.requests import Rebalance
+from rainband.records.requests import Rebalance, TakeSavepoint
 
 KEYS = 10
 
@@ -114,3 +117,29 @@ def test_rows_flow_while_a_copy_stalls_and_a_deactivation_meanwhile_lasts(cluste
     after = running.wait_until(lambda now: now.components["count"].tasks == 4 and now.workers_running == 3, 10)
     assert after.status is TopologyStatus.INACTIVE
     assert_counted_once(running)
+
+
+def test_a_scheduled_savepoint_is_uploaded_before_its_pause(cluster, running):
+    copy = CopyEarly("job", SCHEDULED + "1")
+    assert not cluster.call(copy).done
+    running.wait_until(lambda now: cluster.call(copy).done, 10)
+    assert running.summary().status is TopologyStatus.ACTIVE
+    assert cluster.do(lambda engine: engine.nimbus._savepoints.blobs())
+    assert take_savepoint(cluster, "job", copy.token, None, cluster.pause).parts
+    cluster.call(TakeSavepoint("job", copy.token, done=True))
+    assert_counted_once(running)
+
+
+@pytest.mark.parametrize("is_first", [False, True])
+def test_a_scheduled_savepoint_yields_to_the_copy_of_a_deploy(cluster, running, is_first):
+    token, deploys = SCHEDULED + "1", CopyEarly("job", "of a deploy", topology().plan.encode())
+    if is_first:
+        cluster.call(CopyEarly("job", token))
+        cluster.call(TakeSavepoint("job", token))
+    cluster.call(deploys)
+    for request in (CopyEarly("job", token), TakeSavepoint("job", token)):
+        with pytest.raises(SavepointOutdated):
+            cluster.call(request)
+    running.wait_until(lambda now: cluster.call(deploys).done, 10)
+    cluster.submit(topology(), replace=True)
+    assert take_savepoint(cluster, "job", SCHEDULED + "2", None, cluster.pause).parts
