@@ -201,6 +201,19 @@ def test_what_the_server_refuses_is_one_dead_letter(server):
     assert rows(server, table) == [("a", b"1", "a"), ("b", None, "b"), ("d", b"4", "d")]
 
 
+@pytest.mark.parametrize(("similarity", "refused"), [("", [1, 2, 3, 4]), ("EUCLIDEAN", [2, 3, 4])])
+def test_a_vector_that_its_index_cannot_take_is_one_dead_letter(server, similarity, refused):
+    table = create(server, 'id int PRIMARY KEY, "Near" vector<float, 2>, other vector<float, 2>')
+    options = f"WITH OPTIONS = {{'similarity_function': '{similarity}'}}" if similarity else ""
+    server.session.execute(f"CREATE INDEX ON {table}(\"Near\") USING 'sai' {options}")
+    vectors = [[1.0, 2.0], [0.0, -0.0], [float("nan"), 1.0], [1.0, float("-inf")], [1e18, 1.0], [1e17, 1.0], None]
+    with task(sink_of(server, table)) as sink:
+        found = write(sink, "w-1", "id Near other", [(n, each, each) for n, each in enumerate(vectors)])
+        assert write(sink, "w-2", "id other", list(enumerate(vectors))) == {}
+        assert list(write(sink, "w-3", "id Near", [(7, [1e-30, 0.0]), (8, [1e-19, 0.0])])) == []
+    assert list(found) == refused
+
+
 def test_what_the_driver_cannot_pack(server):
     table, long = create(server, "a text, b int, d decimal, PRIMARY KEY ((a, b))"), "x" * 70_000
     with task(sink_of(server, table, "a b")) as sink:

@@ -15,7 +15,7 @@ from servers.clickhouse import ClickHouse
 from kit.column_stores import DELETE, check_losses, latest, run_to_end, survive_all, task, write
 from kit.connectors import check_query, serving
 from kit.table_sinks import InClickHouse, TableSinkContract
-from rainband import UsageError
+from rainband import RainbandError, UsageError
 from rainband.sinks import ClickHouseSink
 from rainband.streams import StreamBuilder, run_stream
 from rainband.tables import ClickHouseTable, TableUnavailable
@@ -219,6 +219,48 @@ def test_a_table_that_keeps_repeats_is_reported(server, engine, view, expected):
         write(sink, "w-2", "id", [(2,)])
         assert "may be there twice" in sink.said[1]
         assert "twice" in sink.context.metrics.degraded
+
+
+@pytest.mark.parametrize(
+    ("engine", "bad"),
+    [
+        ("MergeTree PARTITION BY toYYYYMM(toDate(day)) ORDER BY id", ("soon", 1)),
+        ("MergeTree PARTITION BY id ORDER BY toDate(day)", ("soon", 1)),
+        ("MergeTree ORDER BY id TTL toDate(day) + INTERVAL 80 YEAR", ("soon", 1)),
+        ("CollapsingMergeTree(sign) ORDER BY id", ("2026-03-01", 0)),
+        ("ReplacingMergeTree(id, deleted) ORDER BY id", ("2026-03-01", 2)),
+    ],
+)
+def test_a_row_that_a_key_or_the_engine_refuses_is_one_dead_letter(server, engine, bad):
+    mark = "sign Int8" if "sign" in engine else "deleted UInt8"
+    table = create(server, f"id UInt8, day String, {mark}", engine)
+    given = [(n, *(bad if n == 5 else ("2026-03-01", 1))) for n in range(9)]
+    with task(sink_of(server, table)) as sink:
+        assert list(write(sink, "w-1", f"id day {mark.split()[0]}", given)) == [5]
+    assert rows(server, table, "id") == [(n,) for n in range(9) if n != 5]
+
+
+def test_a_failing_view_multiplies_no_rows_also_across_restarts(server):
+    table, parsed = (create(server, f"id UInt8, ip {kind}", "MergeTree ORDER BY id") for kind in ("String", "IPv4"))
+    server.client.command(f"CREATE MATERIALIZED VIEW {table}_v TO {parsed} AS SELECT id, toIPv4(ip) ip FROM {table}")
+    given = [(1, "10.0.0.1"), (2, "unknown")]
+    for _ in range(3):
+        with task(sink_of(server, table)) as sink, pytest.raises(RainbandError, match=r"stored once.*parse IPv4"):
+            write(sink, "w-1", "id ip", given)
+    assert rows(server, table) == given
+    server.client.command(f"ALTER TABLE {table}_v MODIFY QUERY SELECT id, toIPv4OrDefault(ip) ip FROM {table}")
+    with task(sink_of(server, table)) as sink:
+        write(sink, "w-1", "id ip", given)
+        write(sink, "w-2", "id ip", [(3, "10.0.0.3")], "w-1")
+    assert "may be there 2 times" in sink.said[-1]
+    assert rows(server, parsed, "id") == [(1,), (2,), (3,)]
+
+
+def test_a_truncate_needs_a_version_that_the_sink_fills(server):
+    table = create(server, f"id UInt8, {MARKS}", f"{KEYED} id")
+    with task(sink_of(server, table, "id", delete_if=DELETE, truncate_if={"op": "truncate"})) as sink:
+        with pytest.raises(UsageError, match="a version column that the sink fills"):
+            write(sink, "w-1", "id version op", [(1, 7, "set")])
 
 
 def test_a_forgotten_token_is_reported(server):

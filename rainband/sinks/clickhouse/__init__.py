@@ -13,6 +13,7 @@ from rainband import Batch, FailTuple, RainbandError, TopologyContext, Tuple
 from rainband.connections.addresses import Address, checked_names
 from rainband.connections.clickhouse import CLICKHOUSE, ClickHouseConnection, ServerError
 from rainband.formats.plain import Columns
+from rainband.sinks.clickhouse.failed_views import FailedViews, is_from_view
 from rainband.sinks.clickhouse.repeats import Turn, Window, begin
 from rainband.sinks.clickhouse.table import COPY, Table
 from rainband.sinks.keys import field_names
@@ -43,6 +44,7 @@ class ClickHouseSink(TableSink):
     allows_at_least_once = True
     _write_gap_s = 0.25  # each insert makes a part, which the server has to merge
     delivery_guarantee = "each row is written exactly once, unless the sink reports that its table cannot do that"
+    _stored: tuple[str, ...] = ()  # the tokens of those inserts of an unfinished batch that have succeeded
 
     def __init__(
         self,
@@ -76,26 +78,43 @@ class ClickHouseSink(TableSink):
             table = Table(clickhouse, self.key, self._deletions, field_lists)
             inserts = encode_batch(tups, table.inserts)
             window = Window(clickhouse, table.about, is_versioned=bool(table.version))
+            if window.flaws:  # no token would drop the repeat of partitions that were stored before a refused row
+                table.store_partitions_together()
             for flaw in set(window.flaws) - self._said:
                 self._said.add(flaw)
                 self.context.report_notice(f"After a failure, rows may be written twice to '{self.table}': {flaw}")
             on_loss = partial(self._report_lost_rows, self.context)
             if (turn := begin(batch, window, table.settings, on_loss)) is None:
                 return
+            # A view that has failed may have been dropped since.
+            views = FailedViews(window, batch) if window.has_views or turn.may_be_twice else None
+            if views is not None:
+                views.check()
             if len(inserts) > 1:  # a batch must not come again without a row that was stored
                 self._refuse_bad_rows(table, tups, batch)
             if truncates:
                 table.delete_all(turn.stamp)
             try:
                 for number, columns in enumerate(inserts):
-                    self._insert(table, columns, f"{batch}/{number}", turn, window)
+                    token = f"{batch}/{number}"
+                    if token not in self._stored or turn.may_be_lost:
+                        self._insert(table, columns, token, turn, window)
+                        self._stored += (token,)
             except ServerError as error:
-                if _reason_of(error):
+                if _reason_of(error) and not is_from_view(error):
                     self._refuse_bad_rows(table, tups, batch)
                 self._refused = ""
+                if views is not None and window.flaws and is_from_view(error):
+                    raise views.note(error, table.settings) from None
                 raise
-        if batch != self._refused:
-            self._report_doubts(f"{len(tups):,} rows for '{self.table}' or its views", table, turn, window)
+        self._stored = ()
+        rows = f"{len(tups):,} rows for '{self.table}' or its views"
+        if views is not None and views.copies:
+            problem = f"{rows} may be there {views.copies + 1} times, because they were sent again after a view failed"
+            self.context.report_error(RainbandError(problem, "Delete the extra copies"))
+            self.context.report_degraded(problem)
+        elif batch != self._refused:
+            self._report_doubts(rows, table, turn, window)
 
     def _insert(self, table: Table, columns: Columns, token: str, turn: Turn, window: Window) -> None:
         if table.version and not window.has_views:  # a repeat does no harm, so nothing need depend on its token
@@ -115,8 +134,8 @@ class ClickHouseSink(TableSink):
             self.context.report_error(RainbandError(problem, "Check whether the rows of that time are there"))
 
     def _refuse_bad_rows(self, table: Table, tups: Sequence[Tuple], batch: Batch) -> None:
-        """Finds them in a copy of the table that stores nothing, so that the other rows remain one insert."""
-        with table.copy("Null") as session:
+        """Finds them in a temporary copy of the table, so that the other rows remain one insert."""
+        with table.copy(table.trial_engine) as session:
 
             def attempt(some: Sequence[Tuple]) -> None:
                 for columns in table.inserts(some):

@@ -130,9 +130,15 @@ def begin(batch: Batch, window: Window, settings: dict[str, object], on_loss: Ca
         is_forgotten = age_s >= window.seconds or not window.parts or window.count_parts() - parts > window.parts
         return Turn(stamp, parts, is_forgotten, window.stores_token_first and notes["uptime"] < age_s)
     turn = Turn(max(notes["now"], notes["newest"] + 1), window.count_parts())
-    note = [place.name, batch.writer, batch.number, turn.stamp, turn.parts, window.table_id]
+    add_note(window, batch.writer, batch.number, turn.stamp, turn.parts, settings)
+    return turn
+
+
+def add_note(window: Window, writer: str, number: int, stamp: int, parts: int, settings: dict[str, object]) -> None:
+    clickhouse = window.clickhouse
+    batches = Place(clickhouse.place.database, BATCHES)
+    note = [clickhouse.place.name, writer, number, stamp, parts, window.table_id]
     with clickhouse.failing():
         clickhouse.client.insert(
             str(batches), [note], list(NOTE), column_type_names=[*NOTE.values()], settings=settings
         )
-    return turn

@@ -27,6 +27,8 @@ SETTINGS = {
 COPY = "rainband_copy"
 NAME = re.compile(r"`(?:[^`\\]|\\.)*`|'(?:[^'\\]|\\.)*'|[^\s,()]+")
 REPLACING = re.compile(rf"\w*ReplacingMergeTree(?:\(((?:{NAME.pattern}|, )*+)\))?")
+TEXT = r"'(?:[^'\\]|\\.)*'"
+REPLICATED = re.compile(rf"^(?:Replicated|Shared)(\w*MergeTree)\({TEXT}, {TEXT}(?:, )?")
 KEYED_TABLE = (
     "Create it with ENGINE = ReplacingMergeTree(version, deleted), with a UInt64 and a UInt8, ORDER BY the key"
 )
@@ -84,6 +86,11 @@ class Table:
         self.decisive.add(version)
         if version and version not in self.columns and described[version]["type"] == "UInt64":
             self.version = "" if described[version]["default_kind"] else version
+
+    def store_partitions_together(self) -> None:
+        """Let the server check the rows of all partitions of an insert before it stores any, which takes memory."""
+        if (name := "max_insert_delayed_streams_for_parallel_write") in self.clickhouse.client.server_settings:
+            self.settings[name] = 2**30
 
     def inserts(self, tups: Sequence[Tuple]) -> list[Columns]:
         """The values by column, apart for each set of fields. Raises ValueError if a value does not fit."""
@@ -155,6 +162,13 @@ class Table:
             self.insert(COPY, columns, 0, session_id=session)
             statement = f"INSERT INTO {place} ({names}) SELECT {names} FROM {COPY} WHERE {missing}"
             self.clickhouse.run(statement, **self.settings, **settings, session_id=session)
+
+    @property
+    def trial_engine(self) -> str:
+        """An engine for COPY that refuses the same rows, by the table's keys, signs and TTL, and tells no replica."""
+        if not self.about["engine"].endswith("MergeTree"):
+            return "Null"
+        return REPLICATED.sub(r"\1(", self.about["engine_full"])
 
     @contextmanager
     def copy(self, engine: str) -> Iterator[str]:

@@ -86,6 +86,7 @@ def test_a_replicated_table_forgets_tokens_by_time_and_by_number(age_s, parts, m
 def test_the_columns_of_a_replicated_engine_follow_its_path():
     table = Table(replicated(), ["id"], Deletions({"op": "delete"}, {}), [])
     assert (table.version, table.deleted) == ("v 1", "gone")
+    assert table.trial_engine == "ReplacingMergeTree(`v 1`, gone) ORDER BY id"
 
 
 @pytest.mark.parametrize("kind", [CassandraSink, ClickHouseSink])
