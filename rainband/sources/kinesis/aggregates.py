@@ -4,26 +4,42 @@ from __future__ import annotations
 
 from collections import defaultdict
 from hashlib import md5
-from typing import Any
+from typing import Any, NamedTuple
 
 MARK = b"\xf3\x89\x9a\xc2"
 DIGEST_BYTES = 16
-KEYS, RECORDS = 1, 3  # fields of the message
-KEY_INDEX, DATA = 1, 3  # fields of each of its records
+KEYS, HASH_KEYS, RECORDS = 1, 2, 3  # fields of the message
+KEY_INDEX, HASH_KEY_INDEX, DATA = 1, 2, 3  # fields of each of its records
 NUMBER, BYTES = 0, 2  # wire types
 
 
-def unpacked(data: bytes) -> list[tuple[bytes, str]] | None:
-    """The records in `data`, each with its partition key, or None if it is not a valid aggregate."""
+class Packed(NamedTuple):
+    """A record of an aggregate. Its shard is the one whose range has `hash_key`."""
+
+    data: bytes
+    key: str
+    hash_key: int
+
+
+def unpacked(data: bytes) -> list[Packed] | None:
+    """The records in `data`, or None if it is not a valid aggregate."""
     message, digest = data[len(MARK) : -DIGEST_BYTES], data[-DIGEST_BYTES:]
     if not data.startswith(MARK) or md5(message, usedforsecurity=False).digest() != digest:
         return None
     try:
         fields = _fields(message)
-        records = map(_fields, fields[RECORDS])
-        return [(b"" + one[DATA][-1], fields[KEYS][one[KEY_INDEX][-1]].decode()) for one in records] or None
+        return [_record(_fields(record), fields) for record in fields[RECORDS]] or None
     except (ValueError, IndexError, TypeError, AttributeError):
         return None
+
+
+def _record(record: dict[int, list[Any]], tables: dict[int, list[Any]]) -> Packed:
+    key = tables[KEYS][record[KEY_INDEX][-1]]
+    if record[HASH_KEY_INDEX]:
+        hash_key = int(tables[HASH_KEYS][record[HASH_KEY_INDEX][-1]].decode())
+    else:
+        hash_key = int.from_bytes(md5(key, usedforsecurity=False).digest())
+    return Packed(b"" + record[DATA][-1], key.decode(), hash_key)
 
 
 def _fields(message: bytes) -> dict[int, list[Any]]:

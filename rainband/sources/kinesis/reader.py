@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rainband.connections.kinesis import THROTTLED, KinesisError
 from rainband.formats import Json
 from rainband.sources.contract import Block, Reader
-from rainband.sources.kinesis.aggregates import MARK, unpacked
+from rainband.sources.kinesis.aggregates import MARK, Packed, unpacked
 
 if TYPE_CHECKING:
     from rainband.sources.kinesis.spout import KinesisSource
@@ -138,7 +138,14 @@ class ShardReader(Reader):
             if not (data.startswith(MARK) and (parts := unpacked(data))):
                 page.append(Record(data, found.get("PartitionKey"), sequence, arrival, self.shard))
                 continue
-            packed = [Record(*one, sequence, arrival, self.shard, n % len(parts)) for n, one in enumerate(parts, 1)]
+            if self._drops(parts):
+                if not page:
+                    self._move(Position(sequence, 0, arrival.timestamp()))
+                continue
+            packed = [
+                Record(one.data, one.key, sequence, arrival, self.shard, number % len(parts))
+                for number, one in enumerate(parts, 1)
+            ]
             page += packed[self.at.taken if sequence == self.at.sequence else 0 :]
         if page:
             self.rate = len(page) / max(1.0, (page[-1].arrival - page[0].arrival).total_seconds())
@@ -148,6 +155,22 @@ class ShardReader(Reader):
         self.is_last_page = self.iterator is None or (self.source.ends and has_passed_start)
         if not (self.behind_s or self.source.ends):
             self.fetch_at += self.source.poll_s - BEHIND_POLL_S
+
+    def _drops(self, aggregate: list[Packed]) -> bool:
+        """The Producer Library sends an aggregate's records again if one of them has landed in the wrong shard."""
+        source = self.source
+        hash_keys = source.hash_keys.get(self.partition)
+        if source.keep_misplaced or hash_keys is None or all(one.hash_key in hash_keys for one in aggregate):
+            return False
+        source.context.task.counter("misplaced_records_dropped").inc(len(aggregate))
+        if not source.has_dropped:
+            source.has_dropped = True
+            source.context.task.report_notice(
+                f"{self.shard} of {source.stream.name} has an aggregate with keys of another shard. Such aggregates "
+                "are dropped, because the Kinesis Producer Library sends their records again. If your producer does "
+                "not, set keep_misplaced to true"
+            )
+        return True
 
     def _check_retention(self, now: float) -> None:
         if self.source.stream.now() > self.at.read_to + self.source.retention_s and now >= self.remind_at:

@@ -29,6 +29,9 @@ class KinesisSpout(MessageSpout[Model]):
     which has the lines `aws_access_key_id=...` and `aws_secret_access_key=...`. Records are JSON unless `format` says
     otherwise. `metadata` adds the fields "partition_key", "shard", "sequence_number" or "timestamp". `start` says where
     the stream is begun: "earliest", "latest", or at a datetime. A shard without a backlog is asked every `poll_s`.
+
+    An aggregate with a key of another shard is dropped, because the Kinesis Producer Library sends its records again.
+    For a producer that does not, set `keep_misplaced`.
     """
 
     def __init__(
@@ -45,6 +48,7 @@ class KinesisSpout(MessageSpout[Model]):
         event_time: str | EventTime | None = None,
         start: str | datetime = "earliest",
         poll_s: Seconds = 1.0,
+        keep_misplaced: bool = False,
     ) -> None:
         poll_s = in_seconds(poll_s)
         who = "KinesisSpout"
@@ -55,7 +59,9 @@ class KinesisSpout(MessageSpout[Model]):
             raise UsageError(f"{who}: start is {start!r:.80}", fix)
         if type(poll_s) not in (int, float) or not BEHIND_POLL_S <= poll_s <= 60:
             raise UsageError(f"{who}: poll_s is {poll_s!r:.80}", f"Write seconds from {BEHIND_POLL_S} to 60")
-        source = KinesisSource(KinesisStream(who, stream, region, endpoint, secret), start, poll_s)
+        if type(keep_misplaced) is not bool:
+            raise UsageError(f"{who}: keep_misplaced is {keep_misplaced!r:.80}", "Write true or false, without quotes")
+        source = KinesisSource(KinesisStream(who, stream, region, endpoint, secret), start, poll_s, keep_misplaced)
         super().__init__(source, outputs, of, format or Json(), metadata, event_time)
 
 
@@ -73,11 +79,13 @@ class KinesisSource(MessageSource):
     }
     blocking = True
     follow_s = 10.0
+    keep_misplaced = False  # stored pickles may lack it
 
-    def __init__(self, stream: KinesisStream, begin: str | datetime, poll_s: float) -> None:
+    def __init__(self, stream: KinesisStream, begin: str | datetime, poll_s: float, keep_misplaced: bool) -> None:
         self.stream = stream
         self.begin = begin
         self.poll_s = poll_s
+        self.keep_misplaced = keep_misplaced
 
     def reads_from(self) -> dict[str, str]:
         stream = self.stream
@@ -90,6 +98,8 @@ class KinesisSource(MessageSource):
         super().start(context)
         self.stream.prepare(context.task)
         self.shards: dict[str, list[str]] = {}
+        self.hash_keys: dict[str, range] = {}  # of each listed partition
+        self.has_dropped = False
         self.unfinished: set[str] = set()
         self.prefix, self.retention_s, self.listed_at = "", 0, -inf
         self.since = self.begin.timestamp() if isinstance(self.begin, datetime) else 0.0
@@ -143,6 +153,10 @@ class KinesisSource(MessageSource):
             ]
             for page in pages
             for shard in page["Shards"]
+        }
+        ranges = {prefix + shard["ShardId"]: shard["HashKeyRange"] for page in pages for shard in page["Shards"]}
+        self.hash_keys = {
+            name: range(int(keys["StartingHashKey"]), int(keys["EndingHashKey"]) + 1) for name, keys in ranges.items()
         }
         self.prefix, self.retention_s = prefix, summary["RetentionPeriodHours"] * 3600
         self.listed_at = self.context.now()

@@ -54,15 +54,34 @@ def test_each_key_keeps_its_order_through_splits_and_merges(kinesis):
         assert not running.errors()
 
 
-def aggregate(rows):
+def aggregate(rows, keys=("even", "odd"), hash_key=None):
     def field(number, data):
         assert len(data) < 128
         return bytes([number << 3 | 2, len(data)]) + data
 
-    messages = [json.dumps({"id": number, "text": text}).encode() for number, text in rows]
-    records = [field(3, bytes([8, index % 2]) + field(3, message)) for index, message in enumerate(messages)]
-    message = field(1, b"even") + field(1, b"odd") + b"".join(records)
+    message = b"".join([field(1, key.encode()) for key in keys])
+    if hash_key is not None:
+        message += field(2, str(hash_key).encode())
+    for index, (number, text) in enumerate(rows):
+        indexes = [8, index % len(keys)] if hash_key is None else [8, index % len(keys), 16, 0]
+        message += field(3, bytes(indexes) + field(3, json.dumps({"id": number, "text": text}).encode()))
     return b"\xf3\x89\x9a\xc2" + message + md5(message, usedforsecurity=False).digest()
+
+
+@pytest.mark.parametrize(("keep_misplaced", "numbers"), [(False, [2, 3, 6, 7]), (True, list(range(10)))])
+def test_an_aggregate_with_a_key_of_another_shard_is_dropped(kinesis, keep_misplaced, numbers):
+    name = kinesis.create()
+    kinesis.split(name)
+    low, high = "a", "b"  # by the half in which their MD5 lies
+    for start, keys, hash_key in [(0, [low, high], None), (2, [low], None), (4, [low], 2**128 - 1), (6, [high], 0)]:
+        kinesis.stream(name).put_record(low, "", aggregate(notes(start, start + 2), keys, hash_key))
+    kinesis.stream(name).put_record(low, "", aggregate(notes(8, 10), [high]))
+    with LocalCluster(secrets=SECRETS) as cluster:
+        running = cluster.submit(keeping(spout_of(kinesis, name, keep_misplaced=keep_misplaced)))
+        until(lambda: len(kept(running)) >= len(numbers), running.errors)
+        assert sorted([number for number, _ in kept(running)]) == numbers
+        if not keep_misplaced:
+            assert "set keep_misplaced" in str(until(running.errors))
 
 
 def test_the_source_conforms_also_inside_aggregated_records(kinesis):
