@@ -36,7 +36,7 @@ def _bson() -> Any:
 def python_value(value: Any, exact: bool = False) -> Any:
     """An ObjectId becomes its text, and a value of another type that Python lacks becomes Extended JSON.
 
-    With `exact`, both become a BsonValue.
+    With `exact`, both become a BsonValue, and a long stays pymongo's subclass of int.
     """
     kind = type(value)
     if kind in SAME:
@@ -51,7 +51,7 @@ def python_value(value: Any, exact: bool = False) -> Any:
     if kind is bson.ObjectId and not exact:
         return str(value)
     if kind is bson.Int64:
-        return int(value)
+        return value if exact else int(value)
     if kind is bson.Decimal128:
         return value.to_decimal()
     if kind is bson.Binary and value.subtype == bson.UUID_SUBTYPE and len(value) == 16:
@@ -81,6 +81,8 @@ def bson_value(value: Any, cuts_times: bool = False, depth: int = 1) -> Any:
         codec = bson.CodecOptions(datetime_conversion=bson.DatetimeConversion.DATETIME_AUTO)
         return bson.decode(value.document, codec)["v"]
     if kind not in SAME:
+        if kind is _bson().Int64:
+            return value
         kind = type(value := plain(value))
     if kind in SAME and (kind is not int or -INT_MAX - 1 <= value <= INT_MAX):
         return value
@@ -106,6 +108,15 @@ def bson_value(value: Any, cuts_times: bool = False, depth: int = 1) -> Any:
 def object_id(value: Any) -> Any:
     """The ObjectId that a text spells, or else the value itself."""
     return _bson().ObjectId(value) if type(value) is str and OBJECT_ID.fullmatch(value) else value
+
+
+def with_longs(value: Any) -> Any:
+    """A result of `bson_value`, with all its integers as longs. pymongo stores a small int with 32 bits."""
+    if type(value) is list:
+        return list(map(with_longs, value))
+    if type(value) is dict:
+        return {name: with_longs(item) for name, item in value.items()}
+    return _bson().Int64(value) if type(value) is int else value
 
 
 def _decimal(number: int | Decimal) -> Any:

@@ -89,6 +89,8 @@ def plain(value: Any) -> Any:
         return _of_pandas(value)
     if library == "polars":
         return _of_polars(value)
+    if library == "bson" and isinstance(value, int):
+        return int(value)
     if library == "pyarrow":
         return value.to_pybytes() if kind.__name__ == "Buffer" else value.to_pylist()
     is_url = library.startswith("pydantic") and kind.__name__.endswith("Url")

@@ -179,6 +179,7 @@ ADAPTERS: dict[str, Adapter] = {
     "pendulum.DateTime": Adapter(
         lambda at: [datetime.combine(at, datetime.timetz(at))], lambda pendulum, at: pendulum.instance(at, tz=None)
     ),
+    "bson.Int64": _from_text("Int64", int),
     "pydantic.SecretStr": _from_text("SecretStr", lambda secret: secret.get_secret_value()),
     **{name: _from_text(name.partition(".")[2]) for name in TEXT_TYPES},
 }

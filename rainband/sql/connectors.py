@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Collection, Mapping, Sequence
 from decimal import Decimal
 from math import ceil
@@ -100,6 +101,7 @@ def sink_of(table: Table, columns: Columns, *, is_endless: bool = False) -> Sink
             raise UsageError(f"'{table.connector}' has no option {name} for writing", "Leave it out")
     given = {connector.named: table.name, **table.options}
     options = {connector.for_sink.get(name, name): value for name, value in given.items()}
+    options.setdefault("longs", [name for name, own in columns.items() if _has_only_longs(own)])
     sink: Sink = _made(kind, table, {**options, "key": table.key, "of": _written_model(columns)})
     if isinstance(sink, TableSink):
         sink._is_result = is_endless
@@ -111,6 +113,11 @@ def sink_config(table: Table | None) -> dict[str, Any]:
     if table is None or "delivery" not in table.options:
         return {}
     return {"topology.sink.delivery": table.options["delivery"]}
+
+
+def _has_only_longs(kind: str) -> bool:
+    """Whether the integers in a type, also in its lists and structs, are all BIGINT."""
+    return set(re.findall(r"\b[A-Z]*INT(?:EGER)?(?=$|[,)\[])", kind)) == {"BIGINT"}
 
 
 def place_of(table: Table) -> dict[str, Any]:

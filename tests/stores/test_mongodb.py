@@ -27,6 +27,7 @@ from kit.table_sinks import InMongoDb, TableSinkContract
 from rainband import Batch, FailTuple, LocalCluster, TopologyBuilder, TopologyContext, UsageError, run_bolt
 from rainband.editor.previews import Previewer
 from rainband.editor.records import PreviewOrder
+from rainband.messaging.values import decode_rows, encode_rows
 from rainband.sinks import MongoSink
 from rainband.sources import MongoChanges
 from rainband.sql import Query
@@ -40,6 +41,7 @@ MIXED_IDS = [
     bson.MinKey(), None, -1.5, 2, bson.Int64(2**40), bson.Decimal128("1E+30"), "", "$a", "b", {"a": 1}, {"a": "$b"},
     b"bytes", bson.Binary.from_uuid(UUID(int=1)), ID, False, True, MOMENT, bson.Timestamp(1, 1), bson.MaxKey(),
 ]  # fmt: skip
+LONG = {"$type": "long"}
 MIRROR = {"key": ["_id"], "delete_if": {"op": "delete"}, "truncate_if": {"op": "truncate"}}
 
 
@@ -229,6 +231,7 @@ def test_values_of_all_types(db, url):
     with LocalCluster() as cluster:
         running = cluster.submit(piped("copy", MongoChanges("rows", url=url, metadata=["_id"]), sink))
         assert until(db.copy.find_one, running.dead_letters) == db.rows.find_one()
+    assert bson.encode(db.copy.find_one()) == bson.encode(db.rows.find_one())  # which tells a long from an int
 
 
 def test_drops_and_renames(db, url):
@@ -408,7 +411,7 @@ def test_a_large_batch_with_refusals_a_death_and_racing_copies(db, url):
     with writing(dying := MongoSink("rows", url=url)) as write:
         write("n u", [(-1, 0)])
         writer = dying._writer
-        writer._advance(Batch("writer-2"), 0, writer._steps(tuples("n u", rows), 0, []), len(rows))
+        writer._advance(Batch("writer-2"), 0, writer._steps(tups := tuples("n u", rows), 0, []), tups)
         writer.session.start_transaction()  # it stays open, as after kill -9
         writer.batches.update_one({"_id": "writer"}, {"$inc": {"transactions": 1}}, session=writer.session)
 
@@ -428,6 +431,42 @@ def test_a_large_batch_with_refusals_a_death_and_racing_copies(db, url):
     refused = list(range(1999, 7000, 1000))
     assert results == [refused] * 3
     assert sorted(stored(db.rows, "n")) == [(n,) for n in range(-1, 7000) if n not in refused]
+
+
+def test_longs_keep_their_type(db, url):
+    with writing(MongoSink("rows", url=url, longs=["stated"])) as write:
+        write("kept stated plain", decode_rows(encode_rows([([bson.Int64(1)], {"a": [2, True]}, 3)])))
+    assert db.rows.count_documents({"kept": LONG, "stated.a": LONG, "plain": {"$type": "int"}}) == 1
+    script = f"""
+        CREATE TABLE copy (big BIGINT, bigs BIGINT[], small INT) WITH (connector = 'mongodb', url = '{url}');
+        INSERT INTO copy SELECT 1, [2], 3"""
+    check_query(script, lambda: db.copy.count_documents({"big": LONG, "bigs": LONG, "small": {"$type": "int"}}))
+
+
+@pytest.mark.parametrize("key", ["_id", "n"])
+def test_documents_exchange_the_values_of_a_unique_index(db, url, key):
+    db.rows.create_index("email", unique=True)
+    with writing(MongoSink("rows", url=url, key=[key], delete_if={"op": "delete"})) as write:
+
+        def change(*rows):
+            return write(f"{key} email op", [(number, email, "set" if email else "delete") for number, email in rows])
+
+        change(*enumerate("abcdef"))
+        ids = stored(db.rows, "_id")
+        assert change((5, "z"), (0, "b"), (1, "a"), (0, "b"), (2, "d"), (3, "e"), (4, "c")) == {}
+        assert sorted(stored(db.rows, key, "email")) == list(enumerate("badecz"))
+        assert sorted(stored(db.rows, "_id")) == sorted(ids)
+        # 1 keeps its value, and 3 has no row in the batch.
+        refused = change((0, "a"), (1, "a"), (2, "e"), (4, "z"), (5, None))
+        assert [(at, "duplicate key" in why) for at, why in refused.items()] == [(0, True), (2, True)]
+    assert sorted(stored(db.rows, key, "email")) == list(enumerate("badez"))
+
+
+def test_a_unique_index_without_post_images_gets_a_notice(db, url):
+    db.rows.create_index("email", unique=True)
+    with LocalCluster() as cluster:
+        running = cluster.submit(keeping(values(url)))
+        assert "a unique index but no post-images" in str(until(running.errors))
 
 
 def test_rows_that_were_all_refused_are_written_by_the_corrected_sink(db, url):

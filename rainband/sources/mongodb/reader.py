@@ -13,7 +13,7 @@ Only the server compares `_id`s, because their order depends on their types and 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import astuple, dataclass
 from itertools import compress
 from math import inf
@@ -111,12 +111,23 @@ class ChangeReader(Reader):
                 self.known[name] = Known(name, uuid, "" if self.source.snapshot else None)
             ends = [mongo.database[name].find_one({}, ["_id"], sort=[("_id", order)]) for order in (1, -1)]
             self._note_ids(name, [each["_id"] for each in ends if each])
+            self._warn_of_unique_indexes(name, found.get(name, {}).get("options", {}))
             if self.known[name].last is not None:
                 self.uncopied += mongo.database[name].estimated_document_count()
         # The stream must contain the event of its token, even if a deploy has removed that collection.
         watched = [*names, self.event[1]] if self.event[1] else names
         self.stream = ChangeStream(mongo, self.session, watched, ROW_EVENTS + ENDINGS, self.token or now + 1)
         self.token = self.token or self.stream.token
+
+    def _warn_of_unique_indexes(self, name: str, options: dict[str, Any]) -> None:
+        if self.source.ends or options.get("changeStreamPreAndPostImages", {}).get("enabled"):
+            return
+        with suppress(OperationFailure):  # a user may lack the right to list them
+            if any(index.get("unique") for index in self.mongo.database[name].list_indexes()):
+                self.source.say_once(
+                    f"{name} has a unique index but no post-images. If documents exchange such values, a copy with "
+                    f"the same index may refuse their updates as dead letters. {IMAGES}"
+                )
 
     def _check_server(self, found: dict[str, Any], now: int) -> None:
         """MongoDB would resume in silence on another server, or on one that was restored."""

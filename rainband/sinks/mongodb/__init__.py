@@ -12,15 +12,18 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec import UNSET
 
 from rainband import Batch, FailTuple, TopologyContext, Tuple, UsageError
 from rainband.connections.mongodb import MongoAddress, MongoConnection, collection_names, key_fields
-from rainband.formats.bson_values import SAME, bson_value, object_id
+from rainband.formats.bson_values import SAME, bson_value, object_id, with_longs
 from rainband.sinks.keys import field_names
 from rainband.sinks.table_sink import TableSink
+
+if TYPE_CHECKING:
+    from rainband.sinks.mongodb.swaps import LastRows, Swap
 
 BATCHES = "rainband_batches"
 ROWS_MAX, BYTES_MAX = 2000, 4 << 20  # of one transaction
@@ -32,7 +35,9 @@ REFUSALS = {2, 14, 15, 52, 53, 54, 56, 57, 66, 121, 171, 10334, 11000, 16755, 16
 
 
 class Step(NamedTuple):
-    """What a row does. `command` is one in LISTS, with its BSON as `body`, "truncate", or "refuse" with the reason."""
+    """What a row does. `command` is one in LISTS, with its BSON as `body`, "truncate", "refuse" with the reason, or
+    "swap" with further steps.
+    """
 
     command: str
     body: Any
@@ -53,10 +58,12 @@ class MongoSink(TableSink):
 
     With `document_field`, the document is the dict in that field, and the key. In the fields `object_ids`, the text of
     an ObjectId is stored as one. A time that is finer than a millisecond is refused, unless you allow `cut_times`.
+    Integers in the fields `longs` are stored with 64 bits even if they are small.
     """
 
     _store = "MongoDB"
     delete_if: Mapping[str, object]
+    longs: tuple[str, ...] = ()  # stored pickles may lack it
     allows_at_least_once = True
     _commits_cheaply = True
 
@@ -73,6 +80,7 @@ class MongoSink(TableSink):
         document_field: str = "",
         object_ids: Sequence[str] = (),
         cut_times: bool = False,
+        longs: Sequence[str] = (),
     ) -> None:
         who = "MongoSink"
         if not isinstance(collection, str):
@@ -85,6 +93,7 @@ class MongoSink(TableSink):
         self.document_field = document_field
         self.object_ids = field_names(object_ids)
         self.cut_times = cut_times
+        self.longs = field_names(longs)
         needed = [document_field] if document_field else self.object_ids
         self.required_input_fields = (*self.required_input_fields, *needed)
         self._writer: DocumentWriter | None = None
@@ -162,6 +171,9 @@ class MongoSink(TableSink):
         for name in self.object_ids:
             if name in document:
                 document[name] = object_id(document[name])
+        for name in self.longs:
+            if name in document:
+                document[name] = with_longs(document[name])
         return document
 
     def _query(self, document: dict[str, Any]) -> dict[str, Any]:
@@ -183,7 +195,10 @@ class MongoSink(TableSink):
 
 
 class Refusal(Exception):
-    """Aborts a transaction. Its arguments are the number of the refused step in it, and the reason."""
+    """Aborts a transaction at the step `at`. `taken` has the values that a unique index already holds, if any."""
+
+    def __init__(self, at: int, reason: str, taken: dict[str, Any] | None) -> None:
+        self.at, self.reason, self.taken = at, reason, taken
 
 
 class DocumentWriter:
@@ -196,6 +211,7 @@ class DocumentWriter:
         self.session = mongo.client.start_session()
         self.writers: set[str] = set()
         self.rows_max = ROWS_MAX
+        self.last_rows: LastRows | None = None  # of the current batch, once one of its rows has collided
         self.noted: dict[str, object] = {}  # by writer, the collection's UUID as it is stored in BATCHES
 
     def write(self, tups: Sequence[Tuple], batch: Batch) -> dict[Tuple, str]:
@@ -205,9 +221,10 @@ class DocumentWriter:
         done, steps = self.progress(batch), list[Step]()
         while done is not None and done < len(tups):
             steps += self._steps(tups, done + len(steps), steps)
-            reached = self._advance(batch, done, steps, len(tups))
+            reached = self._advance(batch, done, steps, tups)
             steps = steps[reached - done :] if reached is not None and reached >= done else []
             done = reached
+        self.last_rows = None
         refused = self._in_transaction(self._conclude, batch, len(tups)) if tups else {}
         return self.write(tups, batch) if refused is None else {tups[at]: why for at, why in refused.items()}
 
@@ -282,20 +299,36 @@ class DocumentWriter:
                 steps.append(refusal_of(str(error)))
         return steps
 
-    def _advance(self, batch: Batch, done: int, steps: list[Step], total: int) -> int | None:
+    def _advance(self, batch: Batch, done: int, steps: list[Step], tups: Sequence[Tuple]) -> int | None:
         """Commit some of the steps, which begin at the row `done`. Returns the progress of the batch."""
         # A large document goes alone, because a command may not be much larger than that.
         count = min(self.rows_max, len(steps) - (len(steps) > 1 and steps[-1].size > BYTES_MAX))
+        swap = None
         while True:
             try:
-                reached: int | None = self._in_transaction(self._attempt, batch, done, steps[:count], total)
+                reached: int | None = self._in_transaction(self._attempt, batch, done, steps[:count], len(tups))
             except Refusal as refusal:
-                at, why = refusal.args
-                steps = [*steps[:at], refusal_of(why)]  # not for later, when the document may be accepted
+                at = refusal.at
                 count = self.rows_max = at + 1
+                if refusal.taken and self.sink.key:
+                    if at:  # who holds the values is known only once the rows before this one are committed
+                        count = at
+                        continue
+                    swap = swap or self._new_swap(tups, done)
+                    if swap.add_holder(refusal.taken):
+                        steps = [Step("swap", [Step(*each) for each in swap.statements()])]
+                        continue
+                steps = [*steps[:at], refusal_of(refusal.reason)]  # not for later, when the document may be accepted
                 continue
             self.rows_max = min(2 * self.rows_max, ROWS_MAX)
             return reached
+
+    def _new_swap(self, tups: Sequence[Tuple], at: int) -> Swap:
+        from rainband.sinks.mongodb.swaps import LastRows, Swap  # which imports pymongo
+
+        self.last_rows = self.last_rows or LastRows(self.sink, tups)
+        collection = self.mongo.database.get_collection(self.sink.collection, self.mongo.codec)
+        return Swap(collection, self.last_rows, at)
 
     def _attempt(self, batch: Batch, done: int, steps: list[Step], total: int, session: Any) -> int | None:
         if (stored := self.progress(batch)) != done:  # another copy of this task was faster
@@ -341,12 +374,18 @@ class DocumentWriter:
             bodies = [step.body for step in run]
             if command == "truncate" and self._delete_some():
                 return at
+            if command == "swap":
+                try:
+                    self._run(bodies[0])
+                except Refusal as refusal:
+                    raise Refusal(at, refusal.reason, refusal.taken) from None
             if command in LISTS:
                 reply = self.mongo.run({command: name, LISTS[command]: bodies}, self.session)
                 for error in reply.get("writeErrors", ()):
                     if error["code"] not in REFUSALS:
                         raise self.mongo.failure(error["errmsg"])
-                    raise Refusal(at + error["index"], f"{error['errmsg']} {error.get('errInfo', '')}".strip())
+                    reason = f"{error['errmsg']} {error.get('errInfo', '')}".strip()
+                    raise Refusal(at + error["index"], reason, error.get("keyValue"))
             at += len(bodies)
         return at
 
