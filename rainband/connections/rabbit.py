@@ -44,6 +44,11 @@ class RabbitConnection:
             self.close()
             raise
 
+    @property
+    def socket(self) -> Any:
+        """Its socket, or None if this version of pika keeps that elsewhere."""
+        return getattr(getattr(self.connection, "_transport", None), "_sock", None)
+
     def poll(self, timeout_s: float = 0.0) -> None:
         """Send and receive what can be, or wait so long for it."""
         timer = self.loop.call_later(timeout_s, lambda: None)

@@ -9,6 +9,7 @@ from typing import Any
 from rainband.connections.addresses import TIMEOUT_S, Server
 
 TLS_OPTIONS = {"ca": "ssl_ca_certs", "cert": "ssl_certfile", "key": "ssl_keyfile"}
+BLOCK_MS = 5000  # then it asks again, because the stream may have been replaced by one with lower ids
 SHAPING_REPLIES = re.compile(r"(?<=[?&])(protocol|decode_responses)=[^&]*")  # in a URL, they would win over arguments
 
 
@@ -51,3 +52,32 @@ class RedisConnection:
 
     def close(self) -> None:
         self.client.close()
+
+
+class StreamBell:
+    """A connection of its own with a blocking XREAD, so that its socket becomes readable when a stream grows."""
+
+    def __init__(self, redis: RedisConnection) -> None:
+        self.errors = redis.errors
+        self.connection = redis.client.connection_pool.make_connection()
+        self.is_asking = False
+        self.has_failed = False
+
+    def socket_for(self, stream: str, last: str) -> Any:
+        """The socket to wait for, until there is an entry after `last`. None if the server allows no such wait."""
+        if self.has_failed:
+            return None
+        try:
+            if self.is_asking and self.connection.can_read(0):
+                self.connection.read_response()
+                self.is_asking = False
+            if not self.is_asking:
+                self.connection.send_command("XREAD", "COUNT", 1, "BLOCK", BLOCK_MS, "STREAMS", stream, last)
+                self.is_asking = True
+        except self.errors:  # if the server is down, the next read says so
+            self.has_failed = True
+            self.close()
+        return getattr(self.connection, "_sock", None)
+
+    def close(self) -> None:
+        self.connection.disconnect()

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Any, ClassVar
 
-from rainband import EventTime, TopologyContext, UsageError
+from rainband import EventTime, TopologyContext, UsageError, Wakeup
 from rainband.formats import Format, Json, Lines, Raw
 from rainband.formats.fields import Decoded
 from rainband.formats.schemas import check_for_messages
@@ -15,6 +15,7 @@ from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.spout import Model, SourceSpout
 
 Metadata = Mapping[str, Callable[[Any], object]]
+FEW_RECORDS = 256
 
 
 class MessageSource(Source):
@@ -71,6 +72,25 @@ class MessageSpout(SourceSpout[Model]):
         return super().source_context(task, [*without, *self.__metadata])
 
 
+class Trickle:
+    """Spares a reader the read that follows a few records, if it has taken all that there were.
+
+    That read would find one or two more, and so would each further one, so the spout would never rest and gather. The
+    reader's wake-up must be a descriptor, which stays readable for what arrives meanwhile.
+    """
+
+    def __init__(self) -> None:
+        self.sleeps = False  # set by `wakeup`, which is never called under a virtual clock
+        self.has_caught_up = False
+
+    def note_read(self, records: int, is_emptied: bool) -> None:
+        self.has_caught_up = self.sleeps and is_emptied and 0 < records < FEW_RECORDS
+
+    def skips_read(self) -> bool:
+        skips, self.has_caught_up = self.has_caught_up, False
+        return skips
+
+
 class QueueReader(Reader):
     """For a server that pushes up to `in_flight` messages, and sends again what was not acknowledged.
 
@@ -84,6 +104,7 @@ class QueueReader(Reader):
         self.in_flight = in_flight
         self.arrived: deque[tuple[bytes | None, Any, Any]] = deque()  # the content, the receipt, and the message
         self.receipts: list[Any] = []
+        self.trickle = Trickle()
 
     def receive(self, limit: int) -> None:
         """Add to `arrived`, without waiting."""
@@ -100,11 +121,14 @@ class QueueReader(Reader):
         return 2 * len(self.receipts) >= self.in_flight
 
     def read(self, limit: int) -> Block | tuple[()]:
+        if self.trickle.skips_read() and not self.arrived:
+            return ()
         self.receive(limit)
         taken = [self.arrived.popleft() for _ in range(min(limit, len(self.arrived)))]
         self.receipts += [receipt for _, receipt, _ in taken]
         self.position += len(taken)
         self.awaits_commit = self.is_pressed()
+        self.trickle.note_read(len(taken), is_emptied=len(taken) < limit and not self.awaits_commit)
         if not taken:
             return ()
         records, _, messages = zip(*taken, strict=True)
@@ -117,6 +141,14 @@ class QueueReader(Reader):
         if (count := len(self.receipts) - (self.position - position)) > 0:
             safe, self.receipts = self.receipts[:count], self.receipts[count:]
             self.acknowledge(safe)
+
+
+def when_readable(connection: Any) -> Wakeup | None:
+    """The wake-up of a reader that waits for a socket. TLS may have bytes that the descriptor does not show."""
+    if connection is None or connection.fileno() < 0:
+        return None
+    is_decrypted = hasattr(connection, "pending") and connection.pending() > 0
+    return Wakeup(at=0.0) if is_decrypted else Wakeup(readable=connection.fileno())
 
 
 def with_metadata(who: str, outputs: Any, metadata: Sequence[str], known: Collection[str]) -> Any:

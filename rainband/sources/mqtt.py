@@ -9,14 +9,14 @@ from datetime import timedelta
 from operator import attrgetter
 from typing import Any, ClassVar
 
-from rainband import EventTime, UsageError
+from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import MQTT, Address, checked_count, checked_names
 from rainband.connections.mqtt import IN_FLIGHT_MAX, MqttConnection, protocol_of
 from rainband.durations import in_seconds
 from rainband.formats import Format, Json, Lines, Protobuf, Raw
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Reader, SourceContext
-from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader
+from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader, when_readable
 from rainband.sources.mqtt_filters import Filters, identifier_of, is_shared
 from rainband.sources.spout import Model
 
@@ -123,6 +123,10 @@ class MqttReader(QueueReader):
             before = len(self.arrived)
             self.mqtt.client.loop_read()
         self.mqtt.keep_alive()
+
+    def wakeup(self) -> Wakeup | None:
+        self.trickle.sleeps, client = True, self.mqtt.client
+        return None if client.want_write() else when_readable(client.socket())
 
     def acknowledge(self, receipts: list[Any]) -> None:
         for number, qos in receipts:

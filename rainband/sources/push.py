@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import secrets
 import threading
-from collections.abc import Collection, Generator, Sequence
+from collections.abc import Callable, Collection, Generator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
 from weakref import WeakValueDictionary
 
-from rainband import EventTime, TopologyContext, UsageError
+from rainband import EventTime, TopologyContext, UsageError, Wakeup
 from rainband.formats import Decoder, Fields
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.iterables import AsTheyAre
@@ -59,6 +59,7 @@ class PushSource(SourceSpout[Model]):
     def end(self) -> None:
         """Say that no more rows will come. The job then drains, and its last windows close."""
         self.buffer.has_ended = True
+        self.buffer.wake_job(at_once=True)
 
     def close(self) -> None:
         """For the program, the same as `end`. The runtime calls this on a task's own copy when the task ends."""
@@ -94,6 +95,7 @@ class Buffer:
         self.changed = threading.Condition()
         self.job = ""
         self.job_thread: int | None = None
+        self.wake: Callable[[bool], None] | None = None
         BUFFERS[self.name] = self
 
     def __reduce__(self) -> tuple[object, ...]:
@@ -103,6 +105,10 @@ class Buffer:
     def end(self) -> int:
         return self.safe + len(self.rows)
 
+    def wake_job(self, at_once: bool) -> None:
+        if (wake := self.wake) is not None:
+            wake(at_once)
+
     def put(self, row: Any) -> Room:
         with self.changed:
             if self.has_ended:
@@ -110,6 +116,7 @@ class Buffer:
             self.rows.append(row)
             self.unawaited += 1
             room = Room(self, self.end)
+            self.wake_job(at_once=2 * (self.end - self.read) >= self.size)
             # A loop must not be blocked, unless its code does not await, as in the cell of a notebook.
             if asyncio._get_running_loop() is None or self.unawaited > self.size + 1:
                 while room.is_lacking():
@@ -168,6 +175,7 @@ class Pushed(Source):
             # A position from an earlier run of the program says nothing about these rows.
             buffer.read = max(buffer.safe, position[1] if position and position[0] == buffer.name else 0)
             buffer.job, buffer.job_thread = job, threading.get_ident()
+            buffer.wake = self.context.wake
         return PushReader(buffer, self.context.decoder)
 
 
@@ -188,6 +196,9 @@ class PushReader(Reader):
                 buffer.changed.notify_all()
         return Block(rows, self.decoder.decode, lambda index: f"row {first + index}")
 
+    def wakeup(self) -> Wakeup:
+        return Wakeup()
+
     def lag(self) -> int:
         return self.buffer.end - self.buffer.read
 
@@ -199,4 +210,4 @@ class PushReader(Reader):
                 buffer.safe = position[1]
 
     def close(self) -> None:
-        self.buffer.job, self.buffer.job_thread = "", None
+        self.buffer.job, self.buffer.job_thread, self.buffer.wake = "", None, None

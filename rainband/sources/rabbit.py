@@ -6,12 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, ClassVar, NamedTuple
 
-from rainband import EventTime, UsageError
+from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import RABBITMQ, Address, checked_count
 from rainband.connections.rabbit import RabbitConnection
 from rainband.formats import Format, Json
 from rainband.sources.contract import Reader, SourceContext
-from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader
+from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader, when_readable
 from rainband.sources.spout import Model
 
 PREFETCH_MAX = 65_535
@@ -123,6 +123,10 @@ class RabbitReader(QueueReader):
     def receive(self, limit: int) -> None:
         if len(self.arrived) < limit:
             self.rabbit.poll()
+
+    def wakeup(self) -> Wakeup | None:
+        self.trickle.sleeps = True
+        return when_readable(self.rabbit.socket)
 
     def acknowledge(self, receipts: list[Any]) -> None:
         self.channel.basic_ack(receipts[-1], multiple=True)

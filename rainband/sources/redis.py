@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, ClassVar
 
-from rainband import EventTime, UsageError
+from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import REDIS, Address, checked_names
-from rainband.connections.redis import RedisConnection
+from rainband.connections.redis import RedisConnection, StreamBell
 from rainband.formats import Format
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, SourceContext
-from rainband.sources.messages import MessageSource, MessageSpout, Metadata, text_or_bytes
+from rainband.sources.messages import MessageSource, MessageSpout, Metadata, Trickle, text_or_bytes, when_readable
 from rainband.sources.redis_identity import Extent, Kinship, Marks, id_in, kinship, mark_of, order, pairs
 from rainband.sources.spout import Model
 
@@ -132,6 +132,8 @@ class StreamReader(Reader):
         self.source = source
         self.stream = stream
         self.redis = RedisConnection(source.address.server(source.context.task))
+        self.trickle = Trickle()
+        self.bell = StreamBell(self.redis)
         self.info = ("XINFO", "STREAM", stream)
         try:
             if self.redis.run(("TYPE", stream)) != [b"stream"]:
@@ -145,6 +147,8 @@ class StreamReader(Reader):
             raise
 
     def read(self, limit: int) -> Block | tuple[()]:
+        if self.trickle.skips_read():
+            return ()
         stream, limit = self.stream, min(limit, COUNT_MAX)
         last, known = self.position[0], Marks(*self.position[2:])
         # All in one transaction, because the stream can be replaced at any moment, and redis-py reconnects unasked.
@@ -174,17 +178,23 @@ class StreamReader(Reader):
             stop = order(self.source.stops[stream])
             self.ended = len(entries) < limit or order(end) >= stop
             entries = [entry for entry in entries if order(entry[0].decode()) <= stop] if self.ended else entries
+        self.trickle.note_read(len(entries), is_emptied=len(entries) < limit)
         if not entries:
             return ()
         ids, records = zip(*entries, strict=True)
         messages = list(zip([stream] * len(ids), ids, strict=True))
         return self.source.block(messages, records, lambda entry: f"{stream} entry {entry[1].decode()}")
 
+    def wakeup(self) -> Wakeup | None:
+        self.trickle.sleeps = True
+        return when_readable(self.bell.socket_for(self.stream, self.position[0]))
+
     def lag(self) -> int | None:
         added, count = Extent.of(*self.redis.run(self.info)).added, self.position[1]
         return None if added is None or count is None else max(0, added - count)
 
     def close(self) -> None:
+        self.bell.close()
         self.redis.close()
 
     def _first_position(self) -> tuple[str, int | None]:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
-from rainband import EventTime, UsageError
+from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import checked_names, place_of
 from rainband.durations import Seconds, in_seconds
 from rainband.formats.fields import Decoded
@@ -255,6 +255,9 @@ class GrowingReader(QueryReader):
         self.late = self.late or LateCommits(before)
         self.late.note(map(self._value, rows), self.source.context.now())
         return self.block(rows, lambda index: f"the row with {growing[0]} {self._value(rows[index])[0]}")
+
+    def wakeup(self) -> Wakeup | None:
+        return Wakeup(at=self.due_at) if self.due_at > self.source.context.now() else None
 
     def lag(self) -> int:
         return len(self.page)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import inspect
+import select
 import threading
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from copy import deepcopy
 from typing import Any
@@ -18,6 +19,7 @@ from rainband.messaging.values import decode_rows, encode_rows
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import ReliableSpout, StatefulBolt, can_seek
 from rainband.topology.context import TopologyContext
+from rainband.topology.feed import Wakeup
 from rainband.topology.graph import Topology
 from rainband.topology.state import ListState
 from rainband.topology.tuples import Tuple
@@ -25,6 +27,9 @@ from rainband.topology.tuples import Tuple
 POLL_S = 0.02
 RESTARTS = 4
 QUIET_S = 0.5  # for which an endless source must not repeat itself
+SETTLE_S = 0.2  # for which a source may still wake its spout because it has just been opened
+WAKE_S = 5.0
+ENDLESS = "the readers never run out of records"
 
 
 class Collect(StatefulBolt):
@@ -41,12 +46,16 @@ def check_source(
     bad: int = 0,
     secrets: Mapping[str, str] | None = None,
     timeout_s: Seconds = 60.0,
+    add_row: Callable[[], Sequence[object]] | None = None,
 ) -> None:
     """Raises AssertionError unless `spout` gives each of the `rows` once, which you have put into its source.
 
     `bad` is the number of other records there that must become dead letters. A `SourceSpout` is read in small batches,
     and started anew from its stored positions after each. Then any spout runs with two tasks in a topology with state,
     which is replaced by one with three. A source that cannot go back runs only once, so a queue is read only once.
+
+    If its readers define `wakeup`, pass `add_row`. It must put one more row into the source, and return that row. It is
+    called last, while the readers wait, and one of them must then wake the spout.
     """
     timeout_s = in_seconds(timeout_s)
     expected, total = [tuple(row) for row in rows], len(rows) + bad
@@ -65,6 +74,8 @@ def check_source(
             began_s = running.wait_until(lambda now: now.workers_running > 0, timeout_s).uptime_s
             running.wait_until(lambda now: now.drained or now.uptime_s > began_s + QUIET_S, timeout_s)
         _compare("in a topology", list(running.state("collect").get("rows", [])), expected)
+    if add_row is not None:
+        _Wakeups(spout, secrets, timeout_s).check(add_row)
 
 
 def _topology(spout: ReliableSpout, tasks: int) -> Topology:
@@ -106,6 +117,7 @@ class _Restarts:
         spout = deepcopy(self.spout)
         source = spout.make_source()
         source.context = spout.source_context(self.context)
+        self._prepare(source.context)
         source.start(source.context)
         with ExitStack() as stack:
             stack.callback(source.close)
@@ -118,6 +130,9 @@ class _Restarts:
                 assert not inspect.iscoroutinefunction(reader.read), f"{type(reader).__name__}.read must not be async"
                 stack.callback(reader.close)
             yield source, readers
+
+    def _prepare(self, context: Any) -> None:
+        """Adapt the context of a source that is about to start."""
 
     def _batch(self, source: Any, readers: dict[str, Any], limit: int) -> list[Any]:
         while not all(reader.ended for reader in readers.values()) and self._wait():
@@ -134,3 +149,52 @@ class _Restarts:
     def _wait(self) -> bool:
         threading.Event().wait(POLL_S)
         return SystemClock().now() < self.deadline
+
+
+class _Wakeups(_Restarts):
+    """Reads a source only when it says so. The engine also reads twice a second, which would hide a lost wake-up."""
+
+    def _prepare(self, context: Any) -> None:
+        self.now = context.now
+        self.woken = threading.Event()
+        context.wake = lambda at_once=False: self.woken.set()
+
+    def check(self, add_row: Callable[[], Sequence[object]]) -> None:
+        with self._started() as (source, readers):
+            wakeups: list[Wakeup] = []
+            settled_at = self.now() + SETTLE_S
+            while not wakeups or self.now() < settled_at:
+                assert self._wait(), ENDLESS
+                if self._read_all(source, readers):
+                    settled_at = self.now() + SETTLE_S
+                wakeups = self._wakeups(readers)
+            row, until = tuple(add_row()), self.now() + WAKE_S
+            while self.now() < until:
+                if self._has_woken(wakeups):
+                    if row in self._read_all(source, readers):
+                        return
+                    wakeups = self._wakeups(readers)
+            problem = "did not wake the spout" if row in self._read_all(source, readers) else "was not read"
+            raise AssertionError(f"the added row {row!r:.80} {problem}")
+
+    def _read_all(self, source: Any, readers: dict[str, Any]) -> list[Any]:
+        self.woken.clear()
+        rows: list[Any] = []
+        for reader in readers.values():
+            while not reader.ended and (records := reader.read(1000)):
+                assert SystemClock().now() < self.deadline, ENDLESS
+                rows += records.decode() if hasattr(records, "decode") else source.context.decoder.decode(records)
+        return rows
+
+    def _wakeups(self, readers: dict[str, Any]) -> list[Any]:
+        """A reader that is polled is due at once."""
+        polled = Wakeup(at=0.0)
+        return [reader.wakeup() or polled for reader in readers.values() if not reader.ended] or [polled]
+
+    def _has_woken(self, wakeups: list[Any]) -> bool:
+        poll = select.poll()
+        for wakeup in wakeups:
+            if wakeup.readable is not None:
+                poll.register(wakeup.readable, select.POLLIN)
+        is_readable = bool(poll.poll(1000 * POLL_S))
+        return is_readable or self.woken.is_set() or any(wakeup.at <= self.now() for wakeup in wakeups)

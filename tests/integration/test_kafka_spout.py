@@ -66,7 +66,13 @@ def test_it_conforms_with_a_pattern_of_topics(broker):
     for topic in Topic(broker, 2, "many-"), Topic(broker, 2, "many-"):
         topic.send(range(10), partition=0)
         topic.send([10, b"{", None], partition=1)
-    check_source(KafkaSpout("^many-", servers=broker.servers, outputs=["n"]), [[n] for n in range(11)] * 2, bad=2)
+
+    def add_row():
+        topic.send([11], partition=1)
+        return [11]
+
+    spout = KafkaSpout("^many-", servers=broker.servers, outputs=["n"])
+    check_source(spout, [[n] for n in range(11)] * 2, bad=2, add_row=add_row)
 
 
 @pytest.mark.parametrize("event_time", [None, "at"])

@@ -128,3 +128,13 @@ def read_bounded(spout, meanwhile=lambda: None):
         meanwhile()
         until(lambda: running.statistics().drained, running.errors)
         return kept(running)
+
+
+def one_more(send, *more_values):
+    """An `add_row` for `check_source`, from a function that sends rows."""
+
+    def add_row():
+        send([row := (1000, "one more")])
+        return (*row, *more_values)
+
+    return add_row

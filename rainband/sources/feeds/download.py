@@ -21,17 +21,23 @@ class Download:
     """Asks and reads on a thread, because the client cannot go on after a read has timed out.
 
     It follows redirects. Of the headers, the user's `own` stay at the origin, and `public` go everywhere. `check` gets
-    the answer before its content, and its URL if that is of another origin.
+    the answer before its content, and its URL if that is of another origin. `wake` is called after each piece.
     """
 
     def __init__(
-        self, server: Server, public: Mapping[str, str], own: Mapping[str, str], check: Callable[[Any, str], None]
+        self,
+        server: Server,
+        public: Mapping[str, str],
+        own: Mapping[str, str],
+        check: Callable[[Any, str], None],
+        wake: Callable[[bool], None],
     ) -> None:
         import httpx
 
         logging.getLogger("httpx").setLevel(logging.WARNING)  # it would log each URL, which may be a secret
         self.server = server
         self.check = check
+        self.wake = wake
         self.headers = {name: value.encode() for name, value in {**public, **own}.items()}
         self.private = {"authorization", *own} - PUBLIC_HEADERS
         self.client = httpx.Client(
@@ -48,10 +54,10 @@ class Download:
         self.thread = threading.Thread(target=self._run, name="rainband-sse", daemon=True)
         self.thread.start()
 
-    def take(self) -> bytes | None:
+    def take(self, wait_s: float) -> bytes | None:
         """The next piece of the content, b"" at the end, or None if there is none yet."""
         try:
-            piece = self.pieces.get(timeout=WAIT_S)
+            piece = self.pieces.get(timeout=wait_s)
         except queue.Empty:
             return None
         if isinstance(piece, Exception):
@@ -61,7 +67,7 @@ class Download:
             return piece
         self.has_answer = True
         self.check(piece, self.elsewhere)
-        return self.take()
+        return self.take(wait_s)
 
     def close(self) -> None:
         self.is_closed = True
@@ -119,5 +125,6 @@ class Download:
         while not self.is_closed:
             with suppress(queue.Full):
                 self.pieces.put(piece, timeout=WAIT_S)
+                self.wake(self.pieces.full())
                 return True
         return False

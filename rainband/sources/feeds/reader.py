@@ -9,7 +9,7 @@ from contextlib import ExitStack, suppress
 from math import inf
 from typing import Any
 
-from rainband import EventTime, UsageError
+from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import checked_count
 from rainband.formats import Fields, Format, Json, Lines, Raw
 from rainband.formats.fields import Decoded
@@ -23,6 +23,7 @@ MESSAGE_BYTES = 8 << 20
 PIECE_BYTES = 1 << 16
 PIECES_MAX = 1024  # in one read, because a virtual clock stands still
 WAIT_S = 0.05
+FLOOD, FLOOD_WAIT_S = 16, 0.001  # after so many messages at once, more are about to come
 STALL_S = 30.0
 PROVEN_S = 2.0  # a connection that lasts so long ends an outage, even if the feed is quiet
 CANNOT_READ_AGAIN = (
@@ -49,6 +50,7 @@ class FeedSource(MessageSource):
     failure: Exception | None = None
     not_before = -inf
     pause_s = 0.0
+    sleeps = False  # the spout has asked for a wake-up, which it never does under a virtual clock
 
     def __init__(self, who: str, timeout_s: float | None, max_bytes: int) -> None:
         self.timeout_s = None if timeout_s is None else checked_seconds(who, "timeout_s", timeout_s)
@@ -111,9 +113,20 @@ class FeedReader(Reader):
         self.looked_at = self.connected_at = inf
         self.connected_after: Any = None  # the position when the connection began
         self.count = 0
+        self.last_count = 0  # of the last read
+
+    @property
+    def wait_s(self) -> float:
+        """How long `receive` may wait. A spout that can be woken waits in its sleep instead."""
+        if not self.source.sleeps:
+            return WAIT_S
+        return FLOOD_WAIT_S if self.last_count >= FLOOD else 0.0
+
+    def when_sent(self) -> Wakeup | None:
+        """What wakes the spout when the server sends something. None without a connection."""
 
     def receive(self) -> bool:
-        """Add to `arrived`, waiting at most WAIT_S. Returns whether the server has sent anything."""
+        """Add to `arrived`, waiting at most `wait_s`. Returns whether the server has sent anything."""
         raise NotImplementedError
 
     def check_silence(self) -> None:
@@ -152,14 +165,27 @@ class FeedReader(Reader):
         taken = [self.arrived.popleft() for _ in range(min(limit, len(self.arrived)))]
         if taken:
             self.position = self.position_after(taken[-1][1])
-        self.has_unread = bool(self.arrived)
+        self.has_unread, self.last_count = bool(self.arrived), len(taken)
         return self._block([each for each in taken if each[0] is not None])
+
+    def wakeup(self) -> Wakeup | None:
+        source, now = self.source, self.source.context.now()
+        source.sleeps = True
+        if self.arrived or self.error is not None:
+            return None
+        wakeup = self.when_sent()
+        if wakeup is None:
+            return Wakeup(at=source.not_before) if now < source.not_before else None
+        if source.timeout_s is not None:
+            return wakeup._replace(at=min(wakeup.at, now + source.timeout_s - self.silent_s))
+        return wakeup
 
     def close(self) -> None:
         self.resources.close()
 
     def note_connection(self) -> None:
         self.connected_at, self.connected_after = self.source.context.now(), self.position
+        self.looked_at = inf  # the time that connecting has taken is no silence
 
     def back_off(self, has_worked: bool = False) -> None:
         """A connection has ended. The pause grows with each that was short and has not moved the position.

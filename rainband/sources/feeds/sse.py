@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from operator import attrgetter
 from typing import Any, ClassVar
 
-from rainband import EventTime
+from rainband import EventTime, Wakeup
 from rainband.connections.addresses import HTTP, TIMEOUT_S, checked_names
 from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format
@@ -94,7 +94,7 @@ class SseReader(FeedReader):
             if source.context.now() >= source.not_before:
                 self._connect()
             return False
-        data = self.body.take()
+        data = self.body.take(self.wait_s)
         if self.ended:
             return False
         if data == b"":
@@ -115,6 +115,9 @@ class SseReader(FeedReader):
                 source.lacks_id = not event.id
             source.retry_s = source.retry_s if self.parser.retry_s is None else self.parser.retry_s
         return bool(data)
+
+    def when_sent(self) -> Wakeup | None:
+        return None if self.body is None else Wakeup()
 
     def check_silence(self) -> None:
         if self.is_in_message() and self.silent_s >= STALL_S:
@@ -164,7 +167,7 @@ class SseReader(FeedReader):
         wanted = {"accept": MEDIA_TYPE, "accept-encoding": "identity", "cache-control": "no-cache"}
         wanted |= {"last-event-id": last_id.strip()} if last_id.strip() else {}
         self.parser, self.comments = EventParser(last_id, self.source.max_bytes), 0
-        self.body = Download(server, wanted, own, self._check)
+        self.body = Download(server, wanted, own, self._check, self.source.context.wake)
         self.resources.callback(self.body.close)
         self.note_connection()
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import repeat
 from typing import Any
 
-from rainband import EventTime, UsageError
+from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import TIMEOUT_S, checked_count
 from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format
@@ -18,7 +18,6 @@ from rainband.sources.feeds.reader import (
     MESSAGE_BYTES,
     PIECE_BYTES,
     STALL_S,
-    WAIT_S,
     CutOff,
     FeedReader,
     FeedSource,
@@ -26,6 +25,7 @@ from rainband.sources.feeds.reader import (
     Stalled,
     keep_alive,
 )
+from rainband.sources.messages import when_readable
 from rainband.sources.spout import Model
 
 
@@ -80,11 +80,13 @@ class SocketReader(FeedReader):
     def receive(self) -> bool:
         if self.connection is None:
             self.connection = self.resources.enter_context(socket.create_connection(self.source.address, TIMEOUT_S))
-            self.connection.settimeout(WAIT_S)
             keep_alive(self.connection)
             self.note_connection()
+        self.connection.settimeout(self.wait_s)
         try:
             data = self.connection.recv(PIECE_BYTES)
+        except BlockingIOError:
+            return False
         except TimeoutError as error:
             if error.errno:  # the system has given up on the other host
                 raise
@@ -93,6 +95,9 @@ class SocketReader(FeedReader):
             raise ConnectionError("it has closed the connection")
         self.arrived.extend(zip(self.lines.feed(data), repeat(None)))
         return True
+
+    def when_sent(self) -> Wakeup | None:
+        return when_readable(self.connection)
 
     def check_silence(self) -> None:
         if self.is_in_message() and self.silent_s >= STALL_S:

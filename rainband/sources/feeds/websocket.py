@@ -12,7 +12,7 @@ from urllib.parse import urljoin
 
 import msgspec
 
-from rainband import EventTime, UsageError
+from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import TIMEOUT_S, WEBSOCKET, Server, checked_names
 from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format, Json
@@ -22,7 +22,6 @@ from rainband.sources.feeds.reader import (
     MESSAGE_BYTES,
     PROVEN_S,
     STALL_S,
-    WAIT_S,
     FeedReader,
     FeedSpout,
     Stalled,
@@ -146,16 +145,17 @@ class WebSocketReader(FeedReader):
     connection: Any = None
     pong: Event | None = None
     ping_at_s = STALL_S / 2
+    frames = 0  # that have arrived since the last `receive`
 
     def receive(self) -> bool:
         from websockets.exceptions import ConnectionClosed
 
-        count = size = 0
+        count = size = self.frames = 0
         try:
             self.connection = self.connection or self._connect()
             while count < TAKEN_MAX and size < TAKEN_BYTES_MAX:
                 # Text is not decoded here, so that a message that is not UTF-8 is a dead letter, and ends nothing.
-                data = self.connection.recv(0 if count else WAIT_S, decode=False)
+                data = self.connection.recv(0 if count else self.wait_s, decode=False)
                 self.arrived.extend([(record, None) for record in self.source.records_in(bytes(data))])
                 count, size = count + 1, size + len(data)
         except TimeoutError:
@@ -170,6 +170,14 @@ class WebSocketReader(FeedReader):
             if self.source.context.now() - self.connected_at >= PROVEN_S:  # also if all its messages are skipped
                 self.source.failure = None
         return count > 0
+
+    def when_sent(self) -> Wakeup | None:
+        return None if self.connection is None else Wakeup()
+
+    def _hear_frame(self) -> None:
+        """On the library's thread, which stops reading while FRAMES_AHEAD frames wait."""
+        self.frames += 1
+        self.source.context.wake(at_once=self.frames >= FRAMES_AHEAD)
 
     def check_silence(self) -> None:
         if self.silent_s >= self.ping_at_s:
@@ -215,12 +223,22 @@ class WebSocketReader(FeedReader):
         from websockets.exceptions import InvalidMessage, InvalidStatus, InvalidURI
         from websockets.sync.client import ClientConnection, connect
 
+        hear_frame = self._hear_frame
+
         class Connection(ClientConnection):  # type: ignore[misc]
             def handshake(self, *arguments: Any, **named: Any) -> None:
                 try:
                     super().handshake(*arguments, **named)
                 except InvalidStatus as error:
                     raise Rejected(error.response) from None
+
+            def process_event(self, event: Any) -> None:
+                super().process_event(event)
+                hear_frame()
+
+            def close_socket(self) -> None:
+                super().close_socket()
+                hear_frame()
 
         how: dict[str, Any] = {"ssl": server.tls_context()} if url.startswith("wss:") else {}
         how |= {"origin": headers.pop("origin", None), "max_size": self.source.max_bytes, "max_queue": FRAMES_AHEAD}

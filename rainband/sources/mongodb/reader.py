@@ -22,12 +22,14 @@ from typing import Any
 import bson
 from pymongo.errors import OperationFailure
 
-from rainband import UsageError
+from rainband import UsageError, Wakeup
 from rainband.sources.contract import Block, Reader
 from rainband.sources.mongodb.spout import Change, MongoSource
-from rainband.sources.mongodb.stream import ENDINGS, ROW_EVENTS, ChangeStream, number_of, time_in, timestamp_of
+from rainband.sources.mongodb.stream import ENDINGS, ROW_EVENTS, WAIT_MS, ChangeStream, number_of, time_in, timestamp_of
 
 ROUND_S = 10.0
+QUIET_AFTER_S = 2.0
+QUIET_WAIT_MS = 400  # a read returns with the first event. Only a pause or the end has to wait this long
 DOCUMENTS_MAX = 5000
 WIRE_VERSION_MIN = 17  # MongoDB 6.0
 HISTORY_LOST, TOKEN_NOT_FOUND = 286, 280
@@ -63,6 +65,8 @@ class ChangeReader(Reader):
         self.copy_time, self.copy_until = 0, inf
         self.id_types: dict[str, set[str]] = {name: set() for name in source.collections}
         self.uncopied = 0
+        self.changed_at = context.now()
+        self.sleeps = False  # the spout has asked for a wake-up, which it never does under a virtual clock
         self.exact = bool(source.exact_values)
         self.mongo = source.address.connect(context.task)
         with ExitStack() as stack, self._asking():
@@ -78,10 +82,21 @@ class ChangeReader(Reader):
                 self.copy_time, self.copy_until = self._server_time(), inf
                 self.stream.complete_until = 0  # a token may lie just ahead of the oplog, so ask again
             changes = self._copy(limit) if self._is_at_copy_time() else self._receive(limit)
+        if changes:
+            self.changed_at = self.context.now()
         self._note_position()
         self.has_unread = bool(self._unfinished() or self.stream.events)
         self.ended = self.source.ends and not self._unfinished()
         return self.source.block_of(changes) if changes else ()
+
+    def wakeup(self) -> Wakeup | None:
+        """The read itself waits for the server, on the spout's thread."""
+        self.sleeps = True
+        return None if self._unfinished() else Wakeup(at=0.0)
+
+    def _wait_ms(self) -> int:
+        is_quiet = self.context.now() >= self.changed_at + QUIET_AFTER_S and not self._unfinished()
+        return QUIET_WAIT_MS if is_quiet and self.sleeps else WAIT_MS
 
     def lag(self) -> int:
         """Of the changes, it knows only those that have arrived."""
@@ -214,7 +229,7 @@ class ChangeReader(Reader):
 
     def _receive(self, limit: int) -> list[Change]:
         stream, events, ending = self.stream, list[Any](), None
-        stream.receive()
+        stream.receive(self._wait_ms())
         while stream.events and len(events) < limit and not ending and not (self.copy_time and self._is_at_copy_time()):
             events.append(event := stream.events.popleft())
             ending = event if event["operationType"] in ENDINGS else None

@@ -57,8 +57,8 @@ class ChangeStream:
         self.cursor, self.token = 0, ""
         self._open(start)
 
-    def receive(self) -> None:
-        """Get more `events`, if none are left. It waits for a moment. `token` is then the one behind them."""
+    def receive(self, wait_ms: int = WAIT_MS) -> None:
+        """Get more `events`, if none are left. It waits for the first. `token` is then the one behind them."""
         if self.events:
             return
         if not self.cursor:  # the database was dropped
@@ -67,7 +67,7 @@ class ChangeStream:
             "getMore": self.cursor,
             "collection": "$cmd.aggregate",
             "batchSize": EVENTS_MAX,
-            "maxTimeMS": WAIT_MS,
+            "maxTimeMS": wait_ms,
         }
         reply = self.mongo.run(command, self.session)["cursor"]
         self.cursor, self.token, events = reply["id"], reply["postBatchResumeToken"]["_data"], reply["nextBatch"]

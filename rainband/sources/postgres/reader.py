@@ -24,9 +24,10 @@ from typing import TYPE_CHECKING, Any
 import psycopg
 from msgspec import UNSET
 
-from rainband import UsageError
+from rainband import UsageError, Wakeup
 from rainband.sources.contract import Block, Reader
 from rainband.sources.copies import is_copied
+from rainband.sources.messages import Trickle
 from rainband.sources.postgres.catalog import Catalog, Table, connect
 from rainband.sources.postgres.history import Log, Mark, Marks
 from rainband.sources.postgres.pgoutput import INSERT, TRUNCATE, UPDATE, Change, Parser, Relation, lsn_text
@@ -62,6 +63,7 @@ class ChangeReader(Reader):
         self.entries: dict[int, int | None] = {}
         self.committed = self.unsure_until = 0
         self.has_fetched = False
+        self.trickle = Trickle()
         self.unstored = deque([0] * UNSTORED_LOOKS)
         self.snapshot: Snapshot | None = None
         self.reported_json: set[tuple[str, str]] = set()
@@ -78,6 +80,8 @@ class ChangeReader(Reader):
             self.connections = self.connections.pop_all()
 
     def read(self, limit: int) -> Block | tuple[()]:
+        if self.trickle.skips_read():
+            return ()
         with self._asking():
             snapshot = self.snapshot
             if snapshot is not None and self.place[0] >= snapshot.lsn:
@@ -86,7 +90,16 @@ class ChangeReader(Reader):
                 changes = self._receive(limit)
         self._note_position()
         self.has_unread = self.snapshot is not None or self.parser.transaction is not None
+        self.trickle.note_read(len(changes), self._has_read_all())
         return self.source.block_of(changes) if changes else ()
+
+    def wakeup(self) -> Wakeup | None:
+        self.trickle.sleeps = True
+        with self._asking():
+            return Wakeup(readable=self.replication.libpq.socket) if self._has_read_all() else None
+
+    def _has_read_all(self) -> bool:
+        return self.snapshot is None and not self.parser.changes and self.replication.is_emptied
 
     @property
     def is_at_commit(self) -> bool:

@@ -33,6 +33,7 @@ class Replication:
         self.connection = connection
         self.libpq = connection.pgconn
         self.safe = 0
+        self.is_emptied = False  # the last `receive` has left no message in the buffers of libpq
 
     def log(self) -> Log:
         system, number, end, _ = self.connection.execute("IDENTIFY_SYSTEM").fetchone()
@@ -69,12 +70,16 @@ class Replication:
     def receive(self, parser: Parser, limit: int) -> None:
         """Parse what has arrived, until there are `limit` changes."""
         take, feed, changes, total = self.libpq.get_copy_data, parser.feed, parser.changes, 0
+        self.is_emptied = False
         while len(changes) < limit and total < BYTES_AT_ONCE:
             size, data = take(1)
             if size == 0:
                 self.libpq.consume_input()
+                if self.libpq.ssl_in_use:  # one call may leave a part of a TLS record, which the socket does not show
+                    self.libpq.consume_input()
                 size, data = take(1)
                 if size == 0:
+                    self.is_emptied = True
                     return
             if size < 0:
                 raise _error_of(self.libpq.get_result())

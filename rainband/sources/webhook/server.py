@@ -182,6 +182,7 @@ class WebhookServer:
             raise HTTPException(503, "the webhook is closing", LATER)
         self.waiting.add(post)
         self.untaken.append(post)
+        self.source.context.wake(at_once=True)  # its sender waits for the answer
         try:
             await post.wait(TAKEN_S)
             if post.is_safe:

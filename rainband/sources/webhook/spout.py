@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from operator import attrgetter
 from typing import Any, ClassVar
 
-from rainband import EventTime, UsageError
+from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import checked_count, tls_files
 from rainband.formats import Csv, Format, Json
 from rainband.formats.fields import Decoded
@@ -111,6 +111,9 @@ class WebhookReader(QueueReader):
         while len(self.arrived) < limit and (post := self.server.take()):
             self.arrived += [(record, None, post) for record in post.records[:-1]]
             self.arrived.append((post.records[-1], post, post))
+
+    def wakeup(self) -> Wakeup:
+        return Wakeup()
 
     def is_pressed(self) -> bool:
         oldest = next(filter(None, self.receipts), None)

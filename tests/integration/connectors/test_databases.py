@@ -14,7 +14,7 @@ from servers.postgres import LogicalPostgres
 
 from kit import waiting
 from kit.chaos import Arena, wait
-from kit.connectors import check_failing, check_query, piped, read_bounded, reading, serving, survive, until
+from kit.connectors import check_failing, check_query, one_more, piped, read_bounded, reading, serving, survive, until
 from kit.notes import Note, notes
 from kit.sinks import writing
 from rainband import LocalCluster, TopologyBuilder, UsageError
@@ -83,7 +83,9 @@ def test_conformance_over_tls_with_few_rights(db):
     db.run('CREATE PUBLICATION "Our notes" FOR TABLE notes')
     secrets = {"db": db.url.replace("rainband", "reader:s3cret%40%2F") + f"?sslmode=verify-full&sslrootcert={db.cert}"}
     changes = PostgresChanges("public.notes", secret="db", of=Note, publication="Our notes")
-    check_source(changes, [(*row, "snapshot") for row in notes(0, 30)], bad=1, secrets=secrets)
+    copied = [(*row, "snapshot") for row in notes(0, 30)]
+    check_source(changes, copied, bad=1, secrets=secrets, add_row=one_more(db.add, "insert"))
+    db.run("DELETE FROM notes WHERE id > 30")
     query = "SELECT id::int8, text, date '2026-01-01' + id / 10 AS day FROM notes WHERE 'a :b' LIKE '%:b' ORDER BY id;"
     for growing in ((), "day"):
         check_source(SqlSpout(query, secret="db", of=Note, growing=growing), notes(0, 30), bad=1, secrets=secrets)

@@ -7,7 +7,7 @@ from paho.mqtt.properties import PacketTypes, Properties
 from servers import free_port
 from servers.brokers import MESSAGE_BYTES_MAX, Mosquitto
 
-from kit.connectors import check_failing, check_query, piped, reading, serving, survive, until
+from kit.connectors import check_failing, check_query, one_more, piped, reading, serving, survive, until
 from kit.notes import Note, notes
 from kit.sinks import FAULTS_S, writing
 from rainband.formats import Json, Raw
@@ -46,9 +46,11 @@ class Topic:
 
 
 def test_conformance_over_tls(server):
-    Topic(server, "first").send([*notes(0, 30), ("x", "bad")])
+    first = Topic(server, "first")
+    first.send([*notes(0, 30), ("x", "bad")])
     how, secrets = {"secret": "mqtt", "tls": {"ca": server.cert}}, {"mqtt": server.tls_url}
-    check_source(MqttSpout("first", client_id="first", of=Note, **how), notes(0, 30), bad=1, secrets=secrets)
+    spout = MqttSpout("first", client_id="first", of=Note, **how)
+    check_source(spout, notes(0, 30), bad=1, secrets=secrets, add_row=one_more(first.send))
     topic, large = Topic(server, "second"), "x" * MESSAGE_BYTES_MAX
     check_sink(
         MqttSink("second", **how), topic.rows, exactly_once=False, refused=large, secrets=secrets, faults_s=FAULTS_S

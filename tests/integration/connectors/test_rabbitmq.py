@@ -9,7 +9,7 @@ import pytest
 from servers import free_port
 from servers.brokers import MESSAGE_BYTES_MAX, RabbitMq
 
-from kit.connectors import check_failing, check_query, piped, reading, serving, survive, until
+from kit.connectors import check_failing, check_query, one_more, piped, reading, serving, survive, until
 from kit.notes import Note, notes
 from kit.reading import keeping, kept
 from kit.sinks import FAULTS_S, prepared, tuples, writing
@@ -58,7 +58,7 @@ def test_conformance_over_tls(server):
     queue = Queue(server, "in")
     queue.send([*notes(0, 30), ("x", "bad")])
     how, secrets = {"secret": "rabbit", "tls": {"ca": server.cert}}, {"rabbit": server.tls_url + "//"}
-    check_source(RabbitSpout("in", of=Note, **how), notes(0, 30), bad=1, secrets=secrets)
+    check_source(RabbitSpout("in", of=Note, **how), notes(0, 30), bad=1, secrets=secrets, add_row=one_more(queue.send))
     queue, large = Queue(server, "out"), "x" * MESSAGE_BYTES_MAX
     check_sink(
         RabbitSink("out", **how), queue.rows, exactly_once=False, refused=large, secrets=secrets, faults_s=FAULTS_S

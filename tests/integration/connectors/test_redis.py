@@ -8,7 +8,7 @@ from msgspec import UNSET
 from servers import free_port
 from servers.brokers import Redis
 
-from kit.connectors import check_failing, check_query, piped, read_bounded, reading, serving, survive
+from kit.connectors import check_failing, check_query, one_more, piped, read_bounded, reading, serving, survive
 from kit.notes import Note, notes
 from kit.sinks import FAULTS_S, prepared, tuples, writing
 from rainband import Batch, FailTuple, run_bolt
@@ -51,7 +51,8 @@ def test_conformance_over_tls(server, client):
     add(client, notes(20, 30), "more")
     how = {"secret": "redis", "tls": {"ca": server.cert}}
     secrets = {"redis": server.tls_url + "?decode_responses=1&protocol=3\n"}
-    check_source(RedisStreamSpout(["in", "more"], of=Note, **how), notes(0, 30), bad=1, secrets=secrets)
+    spout, add_row = RedisStreamSpout(["in", "more"], of=Note, **how), one_more(lambda rows: add(client, rows))
+    check_source(spout, notes(0, 30), bad=1, secrets=secrets, add_row=add_row)
     check_sink(RedisSink("out", **how), lambda: entries(client), refused="\ud83d", secrets=secrets, faults_s=FAULTS_S)
     hashes = RedisSink("note", key=["id"], url=server.url)
     check_sink(
