@@ -35,6 +35,7 @@ class Options:
     `stateful`: the topologies keep state, and are judged by other laws. `times`: so much longer than the seed says.
     `crowded`: workers treat a few tuples as they treat thousands, so frames wait for later passes, and spouts for room.
     `on_disk`: only a few rows of that state fit into memory. `paced`: they leave the checkpoint interval to rainband.
+    `sleeps`: workers without tuples stop their routine timers, as they do in real time.
     """
 
     seed: int
@@ -71,6 +72,7 @@ class Options:
     stateful: bool = False
     on_disk: bool = False
     paced: bool = False
+    sleeps: bool = False
     times: int = 1
     crowded: bool = False
     faults: tuple[str, ...] = ()
@@ -159,6 +161,7 @@ def draw(seed: int, roots: int | None = None, edition: int = EDITION) -> Options
         skew=rng.random() < 0.7,
         nimbuses=nimbuses,
         session_s=rng.choice((4.0, 6.0, 9.0)),
+        sleeps=edition >= 8 and seed % 3 == 0,
         crowded=edition >= 7 and Random(f"crowded {seed}").random() < 0.3,
         **({"faults": kinds} if edition < 2 else draw_more(Random(f"options 2 {seed}"), kinds, edition)),
     )

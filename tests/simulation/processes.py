@@ -212,6 +212,7 @@ class WorkerProcess:
                 positions=self.host.positions_of(self.topology_id),
                 instruments=self.observer,
                 virtual=True,
+                simulates_wakeups=self.world.options.sleeps,
                 alone=False,
                 pid=self.pid,
                 start=self.start,
