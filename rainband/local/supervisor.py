@@ -137,6 +137,8 @@ class LocalSupervisor:
                 case core.SendToWorker(port=port, message=message):
                     if (shell := self.local_slots[port].shell) is not None:
                         shell.obey(message, now)
+                        if shell.worker.may_sleep:  # the message may have brought work, such as a sink's batch
+                            shell.worker.network.wake()
                 case _:
                     pass  # the others are about files and logs, which a cluster in memory does not have
 

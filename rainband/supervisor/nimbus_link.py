@@ -18,7 +18,8 @@ from rainband.records.checkpoints import PassPart
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted, SupervisorHeartbeat
 from rainband.records.states import PassStates
 
-LISTEN_S = 0.02
+LISTEN_S = 5.0  # a push or the bell ends the wait
+RETRY_S = 0.02
 GOODBYE_S = 1.0
 SHARE = 6.0
 
@@ -123,7 +124,7 @@ class NimbusLink:
             for progress in self._client.events(LISTEN_S, self._bell):
                 self._tell(NimbusPush(progress))
         except RainbandError:
-            threading.Event().wait(LISTEN_S)
+            threading.Event().wait(RETRY_S)
 
     def _call(self, heartbeat: SupervisorHeartbeat) -> NimbusEvent:
         try:

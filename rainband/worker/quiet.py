@@ -2,7 +2,7 @@
 
 Those timers look at everything that changes with time while tuples flow: timeouts, pending limits, loads, retries.
 None of it changes in a worker that has had no tuple for a while and holds none. Such a worker makes a pass only when it
-is woken, when something known is due, and once a second.
+is woken, when something known is due, and twice a second.
 """
 
 from __future__ import annotations
@@ -13,26 +13,22 @@ if TYPE_CHECKING:
     from rainband.worker.worker import Worker
 
 QUIET_AFTER_S = 0.6  # longer than positions wait to be saved, and than watermarks wait for sources that are waking
-QUIET_S = 1.0
+QUIET_S = 0.5  # a supervisor takes a worker for blocked after a second without a pass
 
 
 def quiet_until(worker: Worker, now: float) -> float:
     """Until when the routine timers have nothing to do, unless work arrives. 0 if they are needed."""
     if now < worker.loop.worked_at + QUIET_AFTER_S or _has_unfinished_work(worker):
         return 0.0
-    until = now + QUIET_S
     watermarks, checkpoints = worker.keeper.watermarks, worker.keeper.checkpoints
     if watermarks is not None and watermarks.changes_within(now, QUIET_S):
         return 0.0
-    if checkpoints is not None:
-        if checkpoints.is_snapshotting or checkpoints.is_writing:
-            return 0.0
-        if checkpoints.next_at > now:
-            until = min(until, checkpoints.next_at)
+    if checkpoints is not None and (checkpoints.is_snapshotting or checkpoints.is_writing):
+        return 0.0
     feeds = [spout.feed for spout in worker.wiring.local_spouts.values() if spout.feed is not None]
     if any(feed.told or feed.is_draining for feed in feeds):
         return 0.0
-    return min([until, *[feed.tend_at for feed in feeds if feed.tend_at > now]])
+    return min([now + QUIET_S, *[feed.tend_at for feed in feeds if feed.tend_at > now]])
 
 
 def _has_unfinished_work(worker: Worker) -> bool:

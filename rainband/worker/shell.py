@@ -68,7 +68,8 @@ class WorkerShell:
     def obey(self, message: object, now: float) -> Answer | None:
         """Carry out a message of the supervisor. Returns the answer, if it is a question that the worker can answer."""
         self.is_answered |= isinstance(message, Assign | Stop)
-        self.worker.loop.note_work(now)
+        if not isinstance(message, CheckpointDone):  # which is repeated with each heartbeat
+            self.worker.loop.note_work(now)
         if isinstance(message, Assign):
             self._take_assignment(message.assignment, now)
         elif isinstance(message, PeerDied):

@@ -5,10 +5,17 @@ from __future__ import annotations
 import select
 from collections.abc import Callable, Mapping
 
+from rainband.topology.delivery import is_at_least_once
+from rainband.topology.plan import Plan
 from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.source_sleep import GATHER_S, SourceSleep
 
 LOOK_S = 0.001  # how often a worker that is too busy to wait looks at the descriptors
+
+
+def results_wait(plan: Plan) -> bool:
+    """Whether all sinks write only after a checkpoint."""
+    return not any(is_at_least_once(plan, name) for name in plan.components)
 
 
 class SleepingSources:
@@ -30,7 +37,8 @@ class SleepingSources:
             # With `topology.spout.wait.ms` at 0, the user wants no pause at all.
             if self.may_sleep and spout.feed is not None and spout.runner.wait_s > 0.0:
                 if spout.runner.sleep is None:
-                    spout.runner.sleep = SourceSleep(self.wake_loop, max(GATHER_S, spout.runner.wait_s))
+                    gather_s = max(GATHER_S, spout.runner.wait_s)
+                    spout.runner.sleep = SourceSleep(self.wake_loop, gather_s, results_wait(spout.context.plan))
                 self.sleeps.append(spout.runner.sleep)
 
     def descriptors(self) -> list[int]:

@@ -135,7 +135,8 @@ class WorkerWatermarks:
         if self.restored_trees or self.held:
             return True
         for spout in self.wiring.local_spouts.values():
-            if now <= spout.runner.idle_since + spout.instance.idle_s + SILENCE_SLACK_S <= now + 2 * seconds:
+            silent_at = spout.runner.idle_since + spout.instance.idle_s
+            if now - SILENCE_SLACK_S <= silent_at <= now + seconds:
                 return True
         for bolt in self.wiring.stateful.values():
             known = self.exchange.bolts[bolt.emitter.component]

@@ -94,7 +94,7 @@ class SpoutFeed:
 
     def sleep(self, wakeups: Callable[[], list[Wakeup] | None]) -> None:
         if (sleep := self.task.sleep) is not None:
-            sleep.plan(self.now(), partial(self._with_own_wakeups, wakeups))
+            sleep.plan(self.now(), partial(self._with_own_wakeups, wakeups), self.checkpoint_pace)
 
     def _with_own_wakeups(self, wakeups: Callable[[], list[Wakeup] | None]) -> list[Wakeup] | None:
         found = wakeups()

@@ -4,7 +4,8 @@
     a steady flow          it gathers: it reads every `gather_s`, and nothing wakes it in between
     a source that cannot wake it is polled, less often the longer it has been silent
 
-So the number of passes is bounded at any rate, and a single row never waits.
+So the number of passes is bounded at any rate, and a single row never waits. Where all results wait for checkpoints at
+a fast pace, it gathers for longer, and reads just before each checkpoint. That delays no result.
 
 No wake-up is lost: `is_woken` is cleared only before a read, and only while no read is running off the loop. So a
 read always begins after the last `wake`.
@@ -19,10 +20,12 @@ from typing import Final
 from rainband.topology.feed import Wakeup
 
 GATHER_S: Final = 0.005
+PACED_GATHER_S: Final = 0.035
+LEAD_S: Final = 0.006  # for the bolts to execute the rows of the last read before a checkpoint
 STEADY: Final = 1.5  # rows that follow each other within so many times `gather_s` are a steady flow
 MANY_ROWS: Final = 1024  # so many are worth a pass. To gather more would only slow down a backlog
 POLL_MAX_S: Final = 0.1
-POLL_SHARE: Final = 0.25  # of the time since the last row
+POLL_SHARE: Final = 0.5  # of the time since the last row
 
 
 class SourceSleep:
@@ -31,12 +34,14 @@ class SourceSleep:
     `plan` and `count` are called on the spout's thread, `wake` on any, and the others on the worker's loop.
     """
 
-    def __init__(self, wake_loop: Callable[[], None], gather_s: float) -> None:
+    def __init__(self, wake_loop: Callable[[], None], gather_s: float, follows_pace: bool) -> None:
         self.wake_loop = wake_loop
         self.gather_s = gather_s
+        self.follows_pace = follows_pace
         self.descriptors: list[int] = []
         self.is_woken = False
         self.is_urgent = False  # a sender waits for the spout, so gathering would bring no more rows
+        self.can_wake = False  # a source that is polled does not gather, because it could not say that it is full
         self.is_gathering = False
         self.gather_until = 0.0
         self.rows = 0  # since the last empty read
@@ -56,17 +61,26 @@ class SourceSleep:
         self.rows += rows
         self.planned = None
 
-    def plan(self, now: float, ask: Callable[[], list[Wakeup] | None]) -> None:
-        """A read has found nothing. `ask` makes the source ready to wake the spout, unless it gathers anyway."""
+    def plan(self, now: float, ask: Callable[[], list[Wakeup] | None], pace: tuple[float, float] | None) -> None:
+        """A read has found nothing. `ask` makes the source ready to wake the spout, unless it gathers anyway.
+
+        `pace` is the `checkpoint_pace` of its feed.
+        """
         rows, self.rows = self.rows, 0
         is_urgent, self.is_urgent = self.is_urgent, False
         if rows > 0:
-            is_steady = self.gather_until > 0.0 or now - self.rows_at < STEADY * self.gather_s
+            gather_s, read_by = self.gather_s, inf
+            if pace is not None and self.follows_pace:
+                began_at, pace_s = pace
+                gather_s = max(gather_s, PACED_GATHER_S)
+                read_by = now + pace_s - (now + LEAD_S - began_at) % pace_s
+            is_steady = self.gather_until > 0.0 or now - self.rows_at < STEADY * gather_s
             self.rows_at = now
-            self.gather_until = now + self.gather_s if is_steady and rows < MANY_ROWS else 0.0
-        if is_urgent or now >= self.gather_until:
+            self.gather_until = min(now + gather_s, read_by) if is_steady and rows < MANY_ROWS else 0.0
+        if is_urgent or not self.can_wake or now >= self.gather_until:
             self.gather_until = 0.0
         self.planned = [Wakeup(at=self.gather_until)] if self.gather_until > 0.0 else ask()
+        self.can_wake = self.planned is not None
 
     def begin(self, now: float, silent_s: float, wait_s: float) -> float:
         """Begin to sleep, as it was planned. Returns until when at most. `wait_s` is the least time between polls."""
