@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
 
 if TYPE_CHECKING:
     from rainband.topology.context import TopologyContext
@@ -52,6 +52,8 @@ class Feed(Protocol):
     checkpoint_pace: tuple[float, float] | None
     """While checkpoints may come faster than their interval: when the last one began, and how many seconds after that
     the next one begins if results are waiting."""
+    has_own_batches: bool
+    """Set it if the source collects rows by itself. Then the spout is called whenever it asks, and does not gather."""
     notes: dict[str, Any]
     """Stored with the position, without being part of it."""
     stored_notes: dict[str, Any]
@@ -64,6 +66,9 @@ class Feed(Protocol):
 
     def wall(self) -> float:
         """Seconds since 1970, which are virtual in tests."""
+
+    def results_written(self) -> Literal["at once", "paced", "each interval"]:
+        """How soon at best a sink writes this spout's results: at least once, at a fast pace, or at the interval."""
 
     def room(self) -> int:
         """How many records the next batch should have at most."""

@@ -14,13 +14,14 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from rainband import Config, RainbandError, TopologyContext
+from rainband import Config, RainbandError, TopologyContext, Wakeup
 from rainband.formats import Decoder, Fields, Json
 from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
-from rainband.sources.contract import opened
-from rainband.sql.connectors import gives_changes, is_debezium, model_of, own_option
+from rainband.sources.contract import opened, wakeup_of
+from rainband.sql.connectors import gives_changes, is_debezium, model_of, own_option, poll_ms
 from rainband.sql.database import Function
 from rainband.sql.plan import END, LARGEST_VALUE, SECOND, TIME, WATERMARK, Table
+from rainband.sql.running.batching import BatchTimer, no_later_than, stop_collecting
 from rainband.sql.running.decoding import TableDecoder, size_of
 from rainband.sql.running.streams import BATCH
 from rainband.sql.running.tables import Arrow, with_column
@@ -56,13 +57,15 @@ class TableReader(Reader):
         self.has_good_row = False
         self.blocks: list[Block] = []  # which were read, but lie behind the position
         self.rows = self.size = 0
-        self.due_at = inf
+        self.due_at = self.held_since = inf
+        self.sent_at = -inf
         self.tidy: Arrow | None = None  # the rows of `blocks`, if they were decoded along with another partition
         self.position = None if inner.position is None else (inner.position, newest)
 
     def read(self, limit: int) -> Sequence[Any] | Block:
         """The bad records, and then one record for all good ones."""
         # A source that has decoded nothing yet may give up only a few records.
+        self.source.note_results()
         most, before, size_before = own_option(self.table, "batch_rows"), self.rows, self.size
         is_ready = self._collect(most if self.has_good_row else min(most, limit))
         self.outage_reason = self.inner.outage_reason
@@ -72,6 +75,9 @@ class TableReader(Reader):
             return Block([None], list, str) if is_busy else ()  # a skipped record keeps the spout from resting
         self.source.count(before, size_before)  # what earlier calls have read is now decoded
         self.source.was_full = self.rows >= most or self.size >= BATCH_BYTES
+        if self.blocks:
+            self.source.end_batch()
+            self.sent_at, self.held_since = self.source.context.now(), inf
         block = self._decoded() if self.blocks else ()
         self.blocks, self.rows, self.size, self.due_at, self.tidy = [], 0, 0, inf, None
         self.position = None if self.inner.position is None else (self.inner.position, self.newest)
@@ -81,17 +87,40 @@ class TableReader(Reader):
 
     def _collect(self, most: int) -> bool:
         """Read what is there. Returns whether the batch is full or due."""
-        now, batch_s = self.source.context.now, own_option(self.table, "batch_s")
+        now = self.source.context.now
         while self.rows < most and self.size < BATCH_BYTES and not self.inner.ended and now() < self.due_at:
             if not (records := self.inner.read(most - self.rows)):
+                self._set_due_at(has_read_all=True)
                 return self.inner.awaits_commit or self.inner.ended
             self.blocks.append(self.source.block_of(records))
             self.rows += len(records)
             self.size += (size := size_of(self.blocks[-1]))
             self.source.count(len(records), size)
-            # All partitions are due at the same moment, so that one call of DuckDB serves them.
-            self.due_at = min(self.due_at, (now() // batch_s + 1) * batch_s)
+            self._set_due_at(has_read_all=False)
         return True
+
+    def _set_due_at(self, has_read_all: bool) -> None:
+        """All partitions are due at the same moment, so that one call of DuckDB serves them."""
+        if not self.blocks:
+            return
+        context, timer = self.source.context, self.source.timer
+        timer_at, self.held_since = timer.due_at(), min(self.held_since, context.now())
+        has_missed_last = self.sent_at < timer.ended_at and self.held_since <= timer.ended_at
+        if timer_at is None:
+            batch_s = own_option(self.table, "batch_s")
+            self.due_at = min(self.due_at, (context.now() // batch_s + 1) * batch_s)
+        elif (context.now() >= timer_at or has_missed_last) and (has_read_all or self.source.blocking):
+            # The next call decodes the rows, after the other partitions have read theirs.
+            self.due_at = context.now()
+
+    def wakeup(self) -> Wakeup | None:
+        now, timer_at = self.source.context.now(), self.source.timer.due_at()
+        due_at, poll_at = self.due_at, now + poll_ms(self.table) / 1000
+        if timer_at is not None and (self.blocks or timer_at > now):
+            due_at = min(due_at, timer_at)
+        # Kafka's client fetches meanwhile, so there is no need to wake up for each row.
+        is_buffered = self.table.connector == "kafka" and due_at != inf
+        return no_later_than(None if is_buffered else wakeup_of(self.inner), due_at, poll_at)
 
     def is_small_and_due(self) -> bool:
         return self.tidy is None and self.rows < FEW_ROWS and self.source.context.now() >= self.due_at
@@ -161,6 +190,10 @@ class TableSource(Source):
     def start(self, context: SourceContext) -> None:
         super().start(context)
         context.task.count_rows()
+        assert context.feed is not None
+        self.timer = BatchTimer(context.feed, [self.table], self.ends)
+        if self.timer.is_prompt:
+            stop_collecting(self.table, self.inner)
         self.decoder = TableDecoder(self.table, self.spout.outputs, self.functions)
         decoder = self.spout.source_context(context.task).decoder
         self.inner.context = replace(context, task=_for_single_records(context.task), decoder=decoder)
@@ -184,6 +217,15 @@ class TableSource(Source):
     def count(self, rows: int, size: int) -> None:
         self.rows += rows
         self.size += size
+
+    def end_batch(self) -> None:
+        if self.timer.is_prompt:
+            self.timer.end_batch()
+            self.timer.feed.drain()
+
+    def note_results(self) -> None:
+        if self.timer.is_prompt and self.timer.feed.is_drained:
+            self.timer.note_results()
 
     def read_backlog(self, read_batch: Callable[[], None]) -> None:
         """Read on while there is more. The next step takes the batches of a few calls as one, and most of what it costs

@@ -15,14 +15,16 @@ from collections.abc import Iterable, Mapping, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any, cast
 
-from rainband import Batch, Bolt, FailTuple, Feed, Sink, TopologyContext, Tuple, UsageError
+from rainband import Batch, Bolt, FailTuple, Feed, Sink, TopologyContext, Tuple, UsageError, Wakeup
 from rainband.groupings.bucket_keys import bucket_key
 from rainband.sinks import SqlSink
 from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
+from rainband.sources.contract import wakeup_of
 from rainband.sources.postgres.spout import SharedSlot
 from rainband.sql.connectors import own_option
 from rainband.sql.database import Function
 from rainband.sql.plan import KEPT_BITS, Table
+from rainband.sql.running.batching import BatchTimer, no_later_than
 from rainband.sql.running.reading import BATCH_BYTES, TableSource
 from rainband.sql.running.streams import BATCH
 from rainband.sql.wording import error_in_sql
@@ -33,6 +35,7 @@ if TYPE_CHECKING:
 START, COMMIT = "default", "commit"  # the streams of the signals. START is for results that need no input
 READ_ROWS = 5000
 READ_S = 0.25
+POLL_S = 0.1
 HOLD = "topology.event.hold.secs"
 
 
@@ -71,7 +74,9 @@ class TransactionReader(Reader):
         if self.signals:
             return self._signal(self.signals.popleft())
         self.is_paused = False
+        self.source.timer.note_results()
         if self._can_commit():
+            self.source.timer.end_batch()
             self.signals.append(COMMIT)
             self.owes_commit, self.due_at = False, inf
             self._pause()
@@ -101,7 +106,19 @@ class TransactionReader(Reader):
         return bool(self.signals) or (self.is_paused and not self.feed.is_drained)
 
     def _can_commit(self) -> bool:
-        return self.owes_commit and self.inner.is_at_commit and (self.feed.now() >= self.due_at or self.inner.ended)
+        return (
+            self.owes_commit and self.inner.is_at_commit and (self.feed.now() >= self._commit_at() or self.inner.ended)
+        )
+
+    def _commit_at(self) -> float:
+        timer_at = self.source.timer.due_at()
+        return self.due_at if timer_at is None else min(self.due_at, timer_at)
+
+    def wakeup(self) -> Wakeup | None:
+        if self.is_paused or self.signals or self._is_full():
+            return None
+        commit_at = self._commit_at() if self.owes_commit and self.inner.is_at_commit else inf
+        return no_later_than(wakeup_of(self.inner), commit_at, self.feed.now() + POLL_S)
 
     def _pause(self) -> None:
         self.is_paused = True
@@ -158,6 +175,9 @@ class TransactionSource(Source):
         for table in self.tables.values():
             table.start(context)
         self.slot.start(context)
+        assert context.feed is not None
+        tables = [source.table for source in self.tables.values()]
+        self.timer = BatchTimer(context.feed, tables, self.ends)
 
     def open(self, partition: str, position: Any) -> Reader:
         return TransactionReader(self, position)
@@ -240,6 +260,9 @@ class TransactionSink(Sink):
             sink.prepare(context)
         if context.is_first_start:
             self._writer().forget_staged()
+
+    def has_cheap_commits(self) -> bool:
+        return all(sink.has_cheap_commits() for sink in self.sinks.values())
 
     def _sink_of(self, source: str) -> Sink:
         return self.sinks.get(source, self)

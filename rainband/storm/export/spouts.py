@@ -6,7 +6,7 @@ import heapq
 import itertools
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 
 from rainband import ReliableSpout, SourceBatch
 from rainband.clock import SystemClock
@@ -120,11 +120,15 @@ class RowFeed:
         self.host, self.context, self.deploy = host, host.context, host.context.topology
         self.safe = self.last = 0
         self.is_drained = False  # only topologies with state ask, which are not exported
+        self.has_own_batches = False
         self.checkpoint_pace: tuple[float, float] | None = None
         self.notes: dict[str, Any] = {}
         self.stored_notes: dict[str, Any] = {}
         self.heard: Mapping[int, Mapping[str, Any]] = {}
         self.tend_source, host.tend = tend, self.tend
+
+    def results_written(self) -> Literal["at once", "paced", "each interval"]:
+        return "each interval"
 
     def tend(self) -> None:
         self.safe = next(iter(self.host.rows), self.last)

@@ -10,11 +10,13 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from math import inf
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from rainband.errors import describe_error
 from rainband.topology.context import TopologyContext
+from rainband.topology.delivery import is_at_least_once
 from rainband.topology.feed import SourceBatch, Wakeup
+from rainband.topology.pace import allows_fast_pace
 from rainband.topology.streams import DEFAULT
 from rainband.watermarks.progress import BEGINNING
 from rainband.worker.flow.emitters import EMITS_MAX
@@ -49,6 +51,7 @@ class SpoutFeed:
         self.wants_checkpoint = False
         self.checkpoint_pace: tuple[float, float] | None = None
         self.is_drained = True
+        self.has_own_batches = False
         self.is_draining = False
         self.awaits_restored = spout.emitter.by_turn  # the tuples from the checkpoint, in any worker
         self.unacked: deque[tuple[int, PositionSegment]] = deque()  # batches, if rows are replayed one by one
@@ -78,6 +81,12 @@ class SpoutFeed:
         assert wall is not None
         return wall()
 
+    def results_written(self) -> Literal["at once", "paced", "each interval"]:
+        plan = self.context.plan
+        if any(is_at_least_once(plan, name) for name in plan.downstream(self.context.component)):
+            return "at once"
+        return "paced" if allows_fast_pace(plan) else "each interval"
+
     def room(self) -> int:
         emitter = self.spout.emitter
         if emitter.by_turn or not emitter.acking:
@@ -94,6 +103,8 @@ class SpoutFeed:
 
     def sleep(self, wakeups: Callable[[], list[Wakeup] | None]) -> None:
         if (sleep := self.task.sleep) is not None:
+            if self.has_own_batches:
+                sleep.is_urgent = True
             sleep.plan(self.now(), partial(self._with_own_wakeups, wakeups), self.checkpoint_pace)
 
     def _with_own_wakeups(self, wakeups: Callable[[], list[Wakeup] | None]) -> list[Wakeup] | None:
