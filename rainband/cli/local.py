@@ -6,6 +6,7 @@ import contextlib
 import gc
 import math
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -81,6 +82,7 @@ def local_command(
     for_s: float | None = None,
     storm: StormTarget | None = None,
     bounded: bool = False,
+    built: Topology | None = None,
 ) -> int:
     """Run the topology NAME (default: topology) of FILE here, until every spout has finished and nothing is pending.
 
@@ -88,6 +90,8 @@ def local_command(
     there were errors and the rows are not tracked. It is 6 if the topology was not drained in time.
 
     ARGS are passed to a function, such as `def topology(path)`. They are not in sys.argv.
+
+    If FILE has no such name, it is the builder whose run() it calls.
 
     FILE may also be a topology of a streamparse project, or a Flux file (.yaml).
 
@@ -106,8 +110,12 @@ def local_command(
         timeout_s = for_s
     with contextlib.ExitStack() as stack:
         stack.enter_context(silence_user_code(as_json))
-        pinned = install_requirements(target, requirements, wheels, submitting=False)
-        topology = load_target(target, arguments, topology_settings(config_file, settings, workers), None, storm)
+        given = topology_settings(config_file, settings, workers)
+        if built is None:
+            pinned = install_requirements(target, requirements, wheels, submitting=False)
+            topology = load_target(target, arguments, given, None, storm)
+        else:  # by `builder.run()`
+            pinned, topology = [], built.with_config(given) if given else built
         topology = with_requirements(topology.bounded() if bounded else topology, pinned)
         if bounded:
             print_note(describe_sinks(topology))
@@ -116,7 +124,8 @@ def local_command(
         log_to_stderr(verbose=False)  # after loading the file, which may configure logging itself
         began = clock.now()
         exit_deadline = ExitDeadline(as_json)
-        stack.enter_context(stopped_by_signals(lambda: exit_deadline.due(0.0, 130, "the interrupt")))
+        if threading.current_thread() is threading.main_thread():  # only that one can handle signals
+            stack.enter_context(stopped_by_signals(lambda: exit_deadline.due(0.0, 130, "the interrupt")))
         stack.enter_context(exit_deadline)
         stack.callback(gc.set_threshold, *gc.get_threshold())
         gc.set_threshold(*GC_THRESHOLDS)  # as in a worker. A LocalCluster leaves its caller's process alone

@@ -19,7 +19,11 @@ from rainband.packaging import imports
 from rainband.packaging.located import Located, is_installed, locate
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.graph import Topology
+from rainband.topology.loading import RunCalled, Runs, collecting_runs
 
+DEFAULT_NAME = "topology"
+GUARD = "if __name__ == '__main__':"
+MAIN_GUARDS = ("__name__ == '__main__'", "'__main__' == __name__")
 RENAME = "Rename the file"
 NUMBERS: dict[object, type] = {int: int, float: float, "int": int, "float": float}
 
@@ -30,6 +34,8 @@ _modules: set[str] = set()
 
 def load_topology(file: str | Path, name: str = "topology", arguments: Sequence[str] = ()) -> Topology:
     """Import `file` and return the topology called `name` in it: a Topology, or a function that returns one.
+
+    If the file has nothing called `topology`, it is that of the builder whose `run()` the file calls.
 
     `file` is a path, or the name of a module such as `myapp.web`. The function gets each argument as one parameter: a
     text, or a number if the parameter is annotated as int or float. If its only parameter is called args or argv, or is
@@ -43,14 +49,22 @@ def load_topology(file: str | Path, name: str = "topology", arguments: Sequence[
     """
     located = locate(file)
     shown = located.shown
-    module = _imported_alone(located)
-    value = _looked_up(module, name, located)
-    if not isinstance(value, Topology) and callable(value) and not isinstance(value, type):
-        value = _called(value, name, list(arguments), located)
-        name += "()"
-    elif arguments:
-        fix = "Remove the arguments after --"
-        raise UsageError(f"'{name}' in {shown} is not a function, so it takes no arguments", fix)
+    with collecting_runs() as runs:
+        module = _imported_alone(located, runs)
+        if name == DEFAULT_NAME and not hasattr(module, name) and not runs.topologies:
+            _run_main_part(module, located, runs)
+        if name == DEFAULT_NAME and not hasattr(module, name) and runs.topologies:
+            value: Any = _only_one(runs, module, located)
+        else:
+            value = _looked_up(module, name, located)
+        if not isinstance(value, Topology) and callable(value) and not isinstance(value, type):
+            value = _called_until_run(value, name, list(arguments), located)
+            name += "()"
+        elif arguments:
+            fix = "Remove the arguments after --"
+            raise UsageError(f"'{name}' in {shown} is not a function, so it takes no arguments", fix)
+    if isinstance(value, TopologyBuilder):
+        value = runs.topologies.get(value, value)
     if isinstance(value, TopologyBuilder):
         raise UsageError(f"'{name}' in {shown} is a TopologyBuilder, not a topology", "Call its create_topology()")
     if not isinstance(value, Topology):
@@ -60,18 +74,68 @@ def load_topology(file: str | Path, name: str = "topology", arguments: Sequence[
     return value
 
 
-def _imported_alone(located: Located) -> ModuleType:
+def _only_one(runs: Runs, module: ModuleType, located: Located) -> Topology:
+    """The topology whose `run()` the file has called. Raises UsageError if there are several."""
+    first, *others = runs.topologies
+    if others:
+        names = [name for name, value in vars(module).items() if value is first]
+        fix = f"Choose one, as in {located.shown}:{names[0]}" if names else "Call run() of only one"
+        raise UsageError(f"{located.shown} calls run() of {len(runs.topologies)} builders", fix)
+    return runs.topologies[first]
+
+
+def _run_main_part(module: ModuleType, located: Located, runs: Runs) -> None:
+    """If a file calls `run()` only under `if __name__ == "__main__"`, execute that part up to the call.
+
+    Workers do not execute it. So it gets a copy of the module's names, and what it defines is pickled by value.
+    """
+    source = located.path.read_bytes()
+    tree = ast.parse(source)
+    calls = [node for node in ast.walk(tree) if isinstance(node, ast.Call) and not node.args]
+    calls_run = any(isinstance(call.func, ast.Attribute) and call.func.attr == "run" for call in calls)
+    has_builder = b"Builder" in source or any(isinstance(one, TopologyBuilder) for one in vars(module).values())
+    if not (calls_run and has_builder):
+        return
+    guards = [node for node in tree.body if isinstance(node, ast.If) and ast.unparse(node.test) in MAIN_GUARDS]
+    code = compile(ast.Module([line for guard in guards for line in guard.body], []), str(located.path), "exec")
+    runs.stops = True
+    try:
+        with _own_arguments(located), contextlib.suppress(RunCalled):
+            exec(code, dict(vars(module)))  # noqa: S102
+    except BaseException as error:
+        raise _explained(error, f"{located.shown} failed before its run()", located, UserCodeFailed) from error
+
+
+def _called_until_run(function: Callable[..., Any], name: str, arguments: list[str], located: Located) -> Any:
+    """What the function returns, or the topology whose `run()` it calls."""
+    with collecting_runs() as runs, contextlib.suppress(RunCalled):
+        runs.stops = True
+        return _called(function, name, arguments, located)
+    return next(iter(runs.topologies.values()))
+
+
+@contextlib.contextmanager
+def _own_arguments(located: Located) -> Iterator[None]:
     """Without the words of rainband's own command line, which the module would take for its arguments."""
     argv, sys.argv = sys.argv, [str(located.path)]
     try:
-        return _imported(located)
+        yield
+    finally:
+        sys.argv = argv
+
+
+def _imported_alone(located: Located, runs: Runs) -> ModuleType:
+    try:
+        with _own_arguments(located):
+            return _imported(located)
     except UsageError as error:
+        if runs.topologies and "cannot be imported" in error.message:
+            fix = "The lines after run() are executed whenever the file is loaded. Move them and run() under " + GUARD
+            raise UsageError(error.message, fix) from error
         if "IndexError" in error.message and b"argv" in located.path.read_bytes():
             fix = "Arguments are not in sys.argv: take them with def topology(...)"
             raise UsageError(error.message, fix) from error
         raise
-    finally:
-        sys.argv = argv
 
 
 def _imported(located: Located) -> ModuleType:
@@ -165,6 +229,8 @@ def _looked_up(module: ModuleType, name: str, located: Located) -> Any:
         hint = f"Define {name} outside of if __name__ == '__main__'"
     elif not hint:
         hint = f"Write {located.shown}:{topologies[0]}" if topologies else f"Define {name} = builder.create_topology()"
+        if not topologies and name == DEFAULT_NAME:
+            hint += ", or call builder.run()"
     raise UsageError(f"{located.shown} has no '{name}'", hint)
 
 
@@ -232,7 +298,7 @@ def _takes_list(signature: inspect.Signature) -> bool:
 
 def _explained(error: BaseException, what: str, located: Located, kind: type[RainbandError]) -> BaseException:
     """Turn an error of user code into one of `kind` that names the file and line where it was raised."""
-    if isinstance(error, (RainbandError, KeyboardInterrupt)):
+    if isinstance(error, (RainbandError, KeyboardInterrupt, RunCalled)):
         return error
     place = _place(error, located)
     text = " ".join(str(error).split())

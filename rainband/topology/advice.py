@@ -3,9 +3,28 @@
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Collection, Mapping
+from difflib import get_close_matches
 
 from rainband.topology.tuples import Tuple
+
+TEXT_AND_NUMBER = re.compile(
+    r"'str' and '(int|float|Decimal)'|'(int|float|Decimal)' and 'str'|concatenate str \(not \"(int|float)\"\)"
+    r"|multiply sequence by non-int|bad operand type for .*'str'|type str doesn't define __round__"
+)
+NOT_SUBSCRIPTABLE = re.compile(r"'([A-Z]\w*)' object is not subscriptable")
+CHANGE_A_COPY = 'A tuple cannot be changed. Make a dict with {**tup, "name": value}'
+DICT_METHODS = ("update", "pop", "setdefault", "clear")
+# What Storm, streamparse and pystorm call these callbacks.
+STORM_CALLBACKS = {
+    "initialize": "prepare(self, context)",
+    "process": "execute(self, tup)",
+    "process_batch": "execute_batch(self, tups)",
+    "process_tick": "tick(self)",
+    "nextTuple": "next_tuple(self)",
+}
+STORM_OUTPUTS = ("declareOutputFields", "declare_output_fields")
 
 
 def of_error(error: BaseException, in_copy: bool) -> str:
@@ -14,10 +33,83 @@ def of_error(error: BaseException, in_copy: bool) -> str:
     `in_copy` says that the process runs in a copy of the code's directory, as workers on a cluster do.
     """
     if isinstance(error, AttributeError) and isinstance(error.obj, Tuple):
-        return f'Read a field of a tuple with tup["{error.name}"]'
+        return of_missing_attribute(error.obj, error.name or "")
+    if isinstance(error, AttributeError) and isinstance(error.obj, dict) and error.name in error.obj:
+        return f'Read a key of a dict with row["{error.name}"]'
+    if isinstance(error, TypeError):
+        return of_type_error(error)
     if in_copy and isinstance(error, FileNotFoundError) and is_relative(error.filename):
         return "Workers run in a copy of the code's directory, without ignored files: give an absolute path"
     return ""
+
+
+def of_missing_attribute(tup: Tuple, name: str) -> str:
+    """A hint for `tup.name`."""
+    if name in tup.fields:
+        return f'Read a field of a tuple with tup["{name}"]'
+    if name in DICT_METHODS:
+        return CHANGE_A_COPY
+    if name in ("copy", "to_dict", "_asdict", "dict", "model_dump"):
+        return "Make a dict of a tuple with dict(tup)"
+    closest = get_close_matches(name, tup.fields, 1) or tup.fields
+    return f'Read a field of a tuple with tup["{closest[0]}"]. Its fields are {list(tup.fields)}' if closest else ""
+
+
+def of_type_error(error: TypeError) -> str:
+    """Such an error does not have the object that it is about, so its text has to show the mistake."""
+    text = str(error)
+    if TEXT_AND_NUMBER.search(text):
+        return "If the text is a number, convert it with float(...), or give the spout a model with of=Model"
+    if re.search(r"Tuple' object (does not|doesn't) support item|\|: '[\w.]*Tuple'|\|: 'dict' and '[\w.]*Tuple'", text):
+        return CHANGE_A_COPY
+    if re.search(r"type (Timed)?Tuple is not JSON serializable", text):
+        return "Make a dict of a tuple with dict(tup)"
+    if text == "'tuple' object is not callable" and calls_values(error):
+        return "Write tup.values, without ()"
+    if (found := NOT_SUBSCRIPTABLE.fullmatch(text)) and found[1] != "NoneType":
+        return f'Read a field of {found[1]} with row.name, not with row["name"]'
+    return ""
+
+
+def calls_values(error: BaseException) -> bool:
+    """Whether the function that has raised the error uses an attribute `values`."""
+    trace = error.__traceback__
+    while trace is not None and trace.tb_next is not None:
+        trace = trace.tb_next
+    return trace is not None and "values" in trace.tb_frame.f_code.co_names
+
+
+def of_storm_names(component: object, is_spout: bool) -> list[str]:
+    """A hint for each method that only Storm would call. One that the class calls itself is left alone."""
+    classes = [kind for kind in type(component).__mro__ if not kind.__module__.startswith("rainband.")]
+    methods = {name: one for kind in classes for name, one in vars(kind).items() if inspect.isfunction(one)}
+    used = {name for method in methods.values() for name in names_in(inspect.unwrap(method))}
+    callbacks = STORM_CALLBACKS | ({"initialize": "open(self, context)"} if is_spout else {})
+    hints = []
+    for name in [name for name in methods if name not in used]:
+        if name in callbacks and callbacks[name].partition("(")[0] not in methods:
+            hints.append(f"rainband does not call {name}(): rename it to {callbacks[name]}")
+        elif name in STORM_OUTPUTS:
+            hints.append(f'rainband does not call {name}(): name the fields in the class, as in outputs = ("word",)')
+    return hints
+
+
+def names_in(function: object) -> set[str]:
+    """The attributes and globals that a function uses, also in its lambdas and comprehensions."""
+    code = getattr(function, "__code__", function)
+    if not inspect.iscode(code):
+        return set()
+    return {*code.co_names, *[name for inner in code.co_consts for name in names_in(inner)]}
+
+
+def of_missing_method(owner: object, name: str) -> AttributeError:
+    """The error for a method that a builder lacks, such as Storm's `setBolt`."""
+    known = [known for known in dir(type(owner)) if not known.startswith("_")]
+    close = get_close_matches(re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name).lower(), known, 1, 0.8)
+    hint = f". Did you mean {close[0]}?" if close and not name.startswith("_") else ""
+    if name in ("source", "stream") and "set_spout" in known:
+        hint = ". For streams, use a StreamBuilder, from rainband.streams"
+    return AttributeError(f"'{type(owner).__name__}' object has no attribute {name!r}{hint}")
 
 
 def of_value(value: object) -> str:

@@ -7,7 +7,8 @@ import sys
 from collections.abc import Mapping, Sequence
 from copy import copy
 from dataclasses import replace
-from typing import Any, Self
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, NoReturn, Self
 
 from rainband.config.options import COMPONENT, TOPOLOGY
 from rainband.config.resources import (
@@ -17,12 +18,12 @@ from rainband.config.resources import (
     is_amount,
 )
 from rainband.config.settings import Config, validated
-from rainband.durations import timedeltas_in_seconds
+from rainband.durations import Seconds, in_seconds, timedeltas_in_seconds
 from rainband.errors import InvalidConfig, InvalidTopology
 from rainband.groupings import specs
 from rainband.groupings.specs import CustomGrouping, Grouping
 from rainband.records.outline import Outline
-from rainband.topology import inspection, snapshot, streams
+from rainband.topology import advice, inspection, loading, snapshot, streams
 from rainband.topology.components import (
     Bolt,
     Component,
@@ -85,6 +86,11 @@ class BoltDeclarer:
     def custom_grouping(self, component: str, grouping: CustomGrouping, *, stream: str = "default") -> Self:
         """Use your own rule. Each emitting task has its own copy of `grouping`."""
         return self._subscribe(component, stream, specs.CUSTOM, (), grouping)
+
+    if not TYPE_CHECKING:  # or they would accept any attribute
+
+        def __getattr__(self, name: str) -> NoReturn:
+            raise advice.of_missing_method(self, name)
 
     def _subscribe(self, component: str, stream: str, kind: str, fields: Any = (), custom: Any = None) -> Self:
         problem, taken = "", None
@@ -208,6 +214,36 @@ class TopologyBuilder:
             log.warning("%s: %s", topology.name, warning)
         return topology
 
+    def run(
+        self,
+        *,
+        state: str | os.PathLike[str] | None = None,
+        for_s: Seconds | None = None,
+        timeout_s: Seconds | None = None,
+    ) -> None:
+        """Run the topology in this process, as `rainband local` does, until its input has ended or you press Ctrl-C.
+
+        The arguments are that command's `--state`, `--for` and `--timeout`. If the command would fail, for example
+        because rows became dead letters, this prints why, and raises SystemExit with the same exit code.
+
+        While its file is only being imported, it returns at once. `rainband submit` and `rainband local` then take this
+        builder's topology, with their own options.
+        """
+        if (runs := loading.current_runs.get()) is not None:
+            runs.add(self, self.create_topology())
+        elif loading.is_being_imported():
+            log.info("%s: run() starts nothing, because its file is being imported", self._name)
+        else:
+            # By name, because the command line is built on this package, and takes long to import.
+            run_here = import_module("rainband.cli.run").run_here
+            folder = None if state is None else os.fspath(state)
+            run_here(self.create_topology, state=folder, for_s=in_seconds(for_s), timeout_s=in_seconds(timeout_s))
+
+    if not TYPE_CHECKING:  # or they would accept any attribute
+
+        def __getattr__(self, name: str) -> NoReturn:
+            raise advice.of_missing_method(self, name)
+
     def _add(
         self,
         component_id: str,
@@ -234,9 +270,13 @@ class TopologyBuilder:
                 wrong = inspection.problems_of_event_time(component.event_time, fields)
             taken, problem = snapshot.take_snapshot(component)
             problems += wrong + ([problem] if problem else [])
+        hints = advice.of_storm_names(component, kind == "spout") if isinstance(component, wanted) else []
         if problems or taken is None:
             site = _site()
+            problems += hints
             raise InvalidTopology([f"{kind} {component_id!r:.80}: {problem} ({site})" for problem in problems])
+        for hint in hints:
+            self.warn(f"{kind} {component_id!r:.80}: {hint}")
         is_async = inspection.is_async(component)
         self._components.append(
             DeclaredComponent(
