@@ -11,9 +11,11 @@ from __future__ import annotations
 import pickle
 from abc import ABC, abstractmethod
 from contextlib import suppress
+from functools import cached_property
 from typing import Any
 
 from rainband import Combiner, InvalidTopology, State, StatefulBolt, Tuple, ValueRefused, declarations_of
+from rainband.formats.text_numbers import TextNumbers
 from rainband.sums import mean, plus
 
 __all__ = ["Aggregate", "Count", "Max", "Mean", "Min", "Sum"]
@@ -39,7 +41,7 @@ class Aggregate(StatefulBolt, ABC):
         """Return the total of no rows. If merging it with itself changes it, as for 100, no rows are combined."""
 
     @abstractmethod
-    def add(self, total: Any, tup: Tuple) -> Any:
+    def add(self, total: Any, tup: Tuple, /) -> Any:
         """Return the total with one more row. It may change `total`. If it raises, the row becomes a dead letter."""
 
     @abstractmethod
@@ -50,7 +52,7 @@ class Aggregate(StatefulBolt, ABC):
         """Return the value to emit. By default it is the total itself."""
         return total
 
-    def execute(self, tup: Tuple) -> None:
+    def execute(self, tup: Tuple, /) -> None:
         """Add a row that its sender has not combined. If you override this, no rows are combined."""
         total = self.value
         self.value = total = self.add(self.start() if total is None else total, tup)
@@ -188,8 +190,16 @@ class _Extreme(_OfField):
     def add(self, total: Any, tup: Tuple) -> Any:
         """The total or the row's value."""
         value = self._value_of(tup)
+        if type(value) is str and self._text_numbers is not None:
+            self._text_numbers.check(value)
         # A first value that cannot be compared must fail now. Otherwise all later ones would.
         return self.merge(value if total is None else total, value)
+
+    @cached_property
+    def _text_numbers(self) -> TextNumbers | None:
+        """None in the copy that a sender has, which cannot report. A sender does not combine text."""
+        context = getattr(self, "_task_context", None)
+        return None if context is None else TextNumbers(context, type(self).__name__, self.field)
 
 
 class Min(_Extreme):

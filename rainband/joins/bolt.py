@@ -24,11 +24,11 @@ class JoinBolt(StatefulBolt, operator=JoinOperator):
     _lefts = ListState[tuple[Tuple, bool]]()
     _rights = ListState[tuple[Tuple, bool]]()
 
-    def match(self, left: Tuple, right: Tuple) -> None:
+    def match(self, left: Tuple, right: Tuple, /) -> None:
         """Called once for each pair."""
         raise NotImplementedError(f"{type(self).__name__} must define match(self, left, right)")
 
     if TYPE_CHECKING:
 
-        def unmatched(self, tup: Tuple) -> None:
+        def unmatched(self, tup: Tuple, /) -> None:
             """Called once for each tuple of either side without a match, when none can arrive any more."""

@@ -28,7 +28,7 @@ class TableJoin(StatefulBolt):
 
     row = State[Tuple | None](None)
 
-    def match(self, tup: Tuple, row: Tuple | None) -> None:
+    def match(self, tup: Tuple, row: Tuple | None, /) -> None:
         """Called for each tuple of the other inputs, with the row of its key or None."""
         raise NotImplementedError(f"{type(self).__name__} must define match(self, tup, row)")
 
@@ -43,7 +43,7 @@ class TableJoin(StatefulBolt):
     def _is_deletion(self, row: Tuple) -> bool:
         return bool(self.delete_if) and all(row[name] == value for name, value in self.delete_if.items())
 
-    def execute(self, tup: Tuple) -> None:
+    def execute(self, tup: Tuple, /) -> None:
         is_element = self._is_element(tup)
         if not self._key_types.have_met:
             self._key_types.note(is_element, bare(self.key))

@@ -72,6 +72,9 @@ class FileSink(Sink):
         if roll_s or roll_bytes:
             self.publish_staged_s = roll_s or math.inf
 
+    def writes_to(self) -> Sequence[str]:
+        return self.folder.rstrip("/").rpartition("/")[2], "files", self.folder.rstrip("/")
+
     def prepare(self, context: TopologyContext) -> None:
         self.__task = f"{context.topology}/{context.component}", context.task_index, len(context.tasks())
         warn_if_deleted_with_topology(str(self.folder), context)

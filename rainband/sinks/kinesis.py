@@ -50,6 +50,9 @@ class KinesisSink(Sink):
         self.key = field_names(key)
         self.format = checked_format("KinesisSink", format, MESSAGE_FORMATS)
 
+    def writes_to(self) -> Sequence[str]:
+        return self.stream.name, "Kinesis", self.stream.region, self.stream.endpoint
+
     def prepare(self, context: TopologyContext) -> None:
         self.stream.prepare(context)
         self.encoder = MessageEncoder(self.format, self.stream.name.rpartition("/")[2], self.key)

@@ -73,6 +73,9 @@ class MessageSink(Sink):
         self.outcome = Outcome("")
         self.sender: Sender | None = None
 
+    def writes_to(self) -> Sequence[str]:
+        return self.route or self.address.who, self.address.who, self.address.url, self.address.secret
+
     def connect(self, server: Server) -> Sender:
         raise NotImplementedError
 

@@ -52,6 +52,9 @@ class RabbitSink(MessageSink):
         super().__init__(Address("RabbitSink", RABBITMQ, url, secret, tls), format, routing_key or queue)
         self.exchange = exchange
 
+    def writes_to(self) -> Sequence[str]:
+        return *super().writes_to(), self.exchange
+
     def connect(self, server: Server) -> Sender:
         return Publisher(self, server)
 

@@ -108,6 +108,9 @@ class RedisSink(TableSink):
         self.expiry_s = None if ttl_s is None else checked_count("RedisSink", "ttl_s", in_seconds(ttl_s))
         self.redis: RedisConnection | None = None
 
+    def writes_to(self) -> Sequence[str]:
+        return self.name, "Redis", self.address.url, self.address.secret
+
     def prepare(self, context: TopologyContext) -> None:
         self.address.check(context)
         self.context = context

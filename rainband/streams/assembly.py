@@ -5,22 +5,26 @@ from __future__ import annotations
 import copy
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import PurePath
 from typing import Any, is_typeddict
 
 from rainband import Bolt, InvalidTopology, Sink, Tuple
+from rainband.formats import Fields
 from rainband.streams.bolts import AsyncSteps, BatchSteps, PlainSteps, Steps
 from rainband.streams.combining import PARTIAL_FIELDS, partials_of
+from rainband.streams.converting import validated
 from rainband.streams.elements import PAIR, VALUE, fields_of, packed, plain
-from rainband.streams.functions import field_read_by, is_async, name_of, signature_of
+from rainband.streams.functions import fields_read_by, is_async, name_of, signature_of
 from rainband.streams.program import Inlet, Node, Outlet, Program
 from rainband.streams.remembering import AsyncKept, Kept
 from rainband.streams.sides import SideSteps
 from rainband.streams.stages import Stage, has_state, readers_of, stages_of
 from rainband.streams.stateful import CombiningSteps, Join, Merging, PaneWindow
-from rainband.streams.steps import Address, Head, Read, Step, Write, unused
+from rainband.streams.steps import Address, Head, Read, Step, Write, reads_above, unused
 from rainband.tables.answers import KeptAnswers
 from rainband.topology.limits import CallLimits, Cost, Rate
+from rainband.topology.whole_rows import WHOLE_ROW
 from rainband.windows import Days, Months, Tumbling, Weeks
 
 DEFAULT = "default"
@@ -64,6 +68,9 @@ class Assembly:
         self.fields |= {stage.name: {} for stage in self.stages}
         self.outlets: dict[Step, list[Outlet]] = {step: [] for step in steps}
         self.combined: list[Step] = []
+        # In several tasks, the elements of a key would overtake each other on their way to `map_with_state`.
+        ordered = [step for step in steps if step.method == "map_with_state"]
+        self.in_order = {stage for step in ordered for stage in self.stages_before(step)}
 
     def refuse_equal_names(self, components: Collection[str]) -> None:
         taken = set(components)
@@ -83,7 +90,7 @@ class Assembly:
                 self.publish(stage.owner, ())
         for step in self.steps:
             if isinstance(step, Write):
-                inputs = [self.publish(source, step.fields) for source in step.inputs]
+                inputs = [self.publish(source, self.columns_for(step, source), step.notice) for source in step.inputs]
                 if step.keep_answers is not None:
                     raise InvalidTopology(f"to({step.name!r}) was given a bolt and keep_answers ({step.site})")
                 made = Assembled(step.name, step.bolt, step.parallelism or 1, inputs, step.key, step.site)
@@ -116,16 +123,28 @@ class Assembly:
         """The fields of a step's elements, or () if they are unknown."""
         return step.shape.fields if step.shape.like is None else self.fields_at(step.shape.like, step.site)
 
-    def publish(self, step: Step, fields: tuple[str, ...]) -> Address:
+    def columns_for(self, write: Write, step: Step) -> tuple[str, ...]:
+        """The fields in which a sink gets the elements of a step, or () for those of the step."""
+        if write.fields or not write.takes_columns:
+            return write.fields
+        are_alike = step.shape.like is None or len({read.address for read in reads_above([step])}) == 1
+        if self.fields_of(step) and are_alike and not is_typeddict(step.shape.of):  # whose keys may be optional
+            return ()
+        sink: Any = write.bolt
+        return (*dict.fromkeys([*write.key, *sink.key, *sink.required_input_fields]), WHOLE_ROW)
+
+    def publish(self, step: Step, fields: tuple[str, ...], notice: str = "") -> Address:
         """A stream on which ordinary bolts can read the elements of a step."""
         if isinstance(step, Read):
             return step.address
         fields = fields or self.fields_of(step)
         convert = plain if step.shape.is_packed else None
+        notice = "" if fields else notice
         for outlet in self.outlets[step]:
             if outlet.fields == fields:
+                outlet.notice = outlet.notice or notice
                 return self.stage_of[step].name, outlet.stream
-        return self.add_outlet(step, Outlet(DEFAULT, fields, convert), fields or VALUE)
+        return self.add_outlet(step, Outlet(DEFAULT, fields, convert, notice=notice), fields or VALUE)
 
     def add_outlet(self, step: Step, outlet: Outlet, fields: tuple[str, ...]) -> Address:
         name = self.stage_of[step].name
@@ -136,17 +155,18 @@ class Assembly:
 
     def inlets(self, step: Step) -> Iterator[tuple[Address, Inlet]]:
         """Connect the first step of a bolt to its inputs."""
-        is_keyed = isinstance(step, Head) and has_state(step) and bool(step.key)
-        has_sides = is_keyed and len(step.inputs) == 2
+        key = step.key if isinstance(step, Head) and has_state(step) else ()
+        has_sides = bool(key) and len(step.inputs) == 2
         is_packed = any(source.shape.is_packed for source in step.inputs)
         for index, source in enumerate(step.inputs):
             if isinstance(source, Read):
                 inlet = inlet_of(source, self.fields_at(source.address, source.site))
-                inlet.is_packed = source.holds_packed
+                inlet.is_packed, inlet.converter = source.holds_packed, source.converter
                 yield source.address, inlet
             else:
                 outlet = Outlet(("left", "right")[index] if has_sides else DEFAULT, (), packed if is_packed else None)
-                yield self.add_outlet(source, outlet, PAIR if is_keyed else VALUE), Inlet(is_packed=is_packed)
+                outlet.splits_key = len(key) > 1
+                yield self.add_outlet(source, outlet, (*key, *VALUE)), Inlet(is_packed=is_packed)
 
     # Combining
 
@@ -202,8 +222,22 @@ class Assembly:
             inputs.append((inputs[0][0], partials_of(inputs[0][1])))
         title = " → ".join([title_of(step) for step in stage.steps if step.method not in ("yes", "no")])
         key = first.key if isinstance(first, Head) and has_state(first) else ()
-        keyed_by = tuple([(field_read_by(step.function), self.fields_of(step)) for step in first.inputs if key])
-        return Assembled(stage.name, bolt, stage.parallelism, inputs, key, first.site, title, config, keyed_by)
+        key_steps = [first.key_by] if isinstance(first, Head) and first.key_by else first.inputs
+        keyed_by = tuple([self.element_key(step) for step in key_steps if key])
+        parallelism = 1 if stage.parallelism is None and stage in self.in_order else stage.parallelism
+        return Assembled(stage.name, bolt, parallelism, inputs, key, first.site, title, config, keyed_by)
+
+    def element_key(self, key_by: Step) -> tuple[str, tuple[str, ...]]:
+        """The fields of an `ElementKey`, by which a deploy notices that a key has changed."""
+        return ", ".join(fields_read_by(key_by.function)), self.fields_of(key_by)
+
+    def stages_before(self, step: Step) -> Iterator[Stage]:
+        """The bolts without state through which the elements of a step come."""
+        for source in step.inputs:
+            stage = self.stage_of.get(source)
+            if stage is not None and not has_state(stage.first):
+                yield stage
+                yield from self.stages_before(stage.first)
 
     def bolt_of(self, stage: Stage) -> tuple[Steps, dict[str, object]]:
         """A bolt of the right kind, and its settings."""
@@ -249,8 +283,8 @@ def keeps_last_update(reader: Step) -> bool:
 def title_of(step: Step) -> str:
     """What people see of a step. It may say more than the bolt's name, by which stored rows and letters are found."""
     name = name_of(step.function)
-    if field := field_read_by(step.function):
-        name = field
+    if fields := fields_read_by(step.function):
+        name = ", ".join(fields)
     elif getattr(step.function, "__name__", "") == "<lambda>":
         name = "lambda in " + PurePath(step.site).name.replace(":", ", line ")
     return f"{step.method}({name})" if name else step.method
@@ -270,6 +304,10 @@ def inlet_of(step: Read, fields: tuple[str, ...]) -> Inlet:
         return Inlet(dict, tuple([name for name in wanted if name in fields]))
     if set(wanted) <= set(fields) and step.is_validated and hasattr(of, "model_construct"):
         return Inlet(of.model_construct, wanted)
+    if step.has_unchecked_model and hasattr(of, "model_validate"):
+        keys = {one.name: one.key for one in Fields(of=of).read if one.name in fields or one.default is None}
+        if keys and keys.keys() <= set(fields):
+            return Inlet(partial(validated, of, keys), tuple(keys))
     parameters = signature_of(of).parameters
     named = [one for one in parameters.values() if one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)]
     missing = [one.name for one in named if one.default is one.empty and one.name not in fields]

@@ -36,6 +36,7 @@ class Steps(Bolt):
         self.close_steps()
 
     def open_steps(self, context: TopologyContext) -> None:
+        self.steps_context = context
         self.chain = self.make_chain()
         self.earlier_results = EarlierResults(context)
         if self.kept_answers is not None:

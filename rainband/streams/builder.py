@@ -4,30 +4,36 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, overload
 
 from rainband import (
     Config,
     EventTime,
     InvalidTopology,
     LatestBolt,
+    Sink,
     Spout,
     StatefulBolt,
     Topology,
     TopologyBuilder,
     Tuple,
+    UsageError,
 )
 from rainband.durations import Seconds, in_seconds
 from rainband.formats import Fields
+from rainband.sinks import PrintSink
 from rainband.sources import IterableSpout, PushSource, SourceSpout
 from rainband.streams.assembly import Assembly
+from rainband.streams.converting import ModelConverter
 from rainband.streams.elements import fields_of
+from rainband.streams.hints import SOURCES, no_such_step, snake_case
 from rainband.streams.iterables import ElementSpout, shape_of
 from rainband.streams.lookups import Lookups
 from rainband.streams.operators import TRUNCATIONS
 from rainband.streams.stateful import Lookup
-from rainband.streams.steps import Read, Shape, Step, reads_above, unused
+from rainband.streams.steps import Address, Read, Shape, Step, Write, reads_above, unused
 from rainband.streams.stream import Stream
+from rainband.streams.writing import automatic_name, is_same_destination
 
 T = TypeVar("T")
 BUFFER = "topology.executor.receive.buffer.size"
@@ -82,6 +88,8 @@ class StreamBuilder(TopologyBuilder):
     @overload
     def source(self, source: Spout, /, *, of: type[T], name: str = "", parallelism: int = 1) -> Stream[T]: ...
     @overload
+    def source(self, source: SourceSpout[T], /, *, name: str = "", parallelism: int = 1) -> Stream[T]: ...
+    @overload
     def source(self, source: Spout, /, *, name: str = "", parallelism: int = 1) -> Stream[Any]: ...
     @overload
     def source(
@@ -99,7 +107,8 @@ class StreamBuilder(TopologyBuilder):
     ) -> Stream[Any]:
         """Add a spout, a collection, or a function that returns an iterator, and return its stream.
 
-        A spout that was given `of=` gives instances of that class. `event_time` is a field or a function of an element.
+        With `of`, given here or to the spout, the elements are instances of that class, and their values are converted
+        to the types of its fields. `event_time` is a field or a function of an element.
         """
         if name:
             return self._source(source, of, name, parallelism, event_time)
@@ -118,11 +127,35 @@ class StreamBuilder(TopologyBuilder):
         else:
             self.set_spout(name, ElementSpout(source, event_time), parallelism)
             shape = shape_of(source) if of is None else Shape(of, fields_of(of))
-            return self.add_step(Read(name, (), shape, address=(name, "default"), is_whole=True))
-        self.set_spout(name, spout, parallelism)
+            return self._whole_items(name, shape, self._converter(name, of))
         if isinstance(spout, PushSource) and spout.is_whole:
-            return self.add_step(Read(name, (), Shape(of, fields_of(of)), address=(name, "default"), is_whole=True))
-        return self.stream(name, of=of or self._model_of(name))
+            self.set_spout(name, spout, parallelism)
+            return self._whole_items(name, Shape(of, fields_of(of)), self._converter(name, of))
+        own_model = spout.source_model() if isinstance(spout, SourceSpout) else None
+        converter = None if of is own_model else self._converter(name, of)
+        converts_itself = converter is not None and isinstance(spout, SourceSpout) and own_model is None
+        self.set_spout(name, spout.converting_to(of) if converts_itself else spout, parallelism)
+        stream = self.stream(name, of=of or own_model)
+        read: Any = stream.steps[0]
+        read.has_unchecked_model = converts_itself
+        # A user's subclass or source may decode its records by itself.
+        is_built_in = type(spout) is not SourceSpout and type(spout).__module__.startswith("rainband.")
+        if converter is not None and converter.fields and not (converts_itself and is_built_in):
+            read.converter = converter
+        return stream
+
+    def _whole_items(self, name: str, shape: Shape, converter: ModelConverter | None) -> Stream[Any]:
+        return self.add_step(Read(name, (), shape, address=(name, "default"), is_whole=True, converter=converter))
+
+    def _converter(self, name: str, of: Any) -> ModelConverter | None:
+        """None unless `of` is a model whose types are known."""
+        if not fields_of(of):
+            return None
+        try:
+            return ModelConverter(of)
+        except UsageError as error:
+            self.warn(f"source '{name}' does not convert its values: {error}")
+            return None
 
     def sql(
         self,
@@ -176,6 +209,29 @@ class StreamBuilder(TopologyBuilder):
     def unused_name(self, name: str) -> str:
         """The name, with a number if a component or a step has it."""
         return unused(name, {*[declared.id for declared in self._components], *[step.name for step in self._steps]})
+
+    def name_of_sink(self, sink: Sink, fields: tuple[str, ...]) -> str:
+        """The automatic name for `write`. Raises InvalidTopology if a deploy could mix it up with another sink."""
+        name = automatic_name(sink)
+        for other in [step for step in self._steps if isinstance(step, Write) and step.name == name]:
+            columns = other.fields or Stream(self, *other.inputs).shape.fields
+            # Only the order of the calls tells them apart, so their waiting rows must be interchangeable.
+            if not isinstance(sink, PrintSink) and not (is_same_destination(sink, other.bolt) and columns == fields):
+                problem = f"write() would name this sink '{name}', like the one at {other.site}"
+                raise InvalidTopology(problem, "Give one of them another name with name=")
+        return self.unused_name(name)
+
+    def fields_at(self, address: Address) -> tuple[str, ...]:
+        """The fields of a stream of a spout or a bolt, or () if there is no such stream so far."""
+        streams = next((one.streams for one in self._components if one.id == address[0]), {})
+        return streams[address[1]].fields if address[1] in streams else ()
+
+    if not TYPE_CHECKING:  # or they would accept any attribute
+
+        def __getattr__(self, name: str) -> NoReturn:
+            if snake_case(name) in SOURCES:
+                raise no_such_step(self, name, "Write, for example, builder.source(spout)")
+            return super().__getattr__(name)
 
     def create_topology(self) -> Topology:
         """Build the topology. Raises InvalidTopology."""

@@ -67,6 +67,10 @@ def field_of(name: str, element: Any) -> Any:
     return element[name] if has_items(element.__class__) else getattr(element, name)
 
 
+def values_of(names: Sequence[str], element: Any) -> tuple[Any, ...]:
+    return tuple([field_of(name, element) for name in names])
+
+
 def keeps_values(of: Any) -> bool:
     """Whether an element made by calling `of` just has the values that it was given, and no user's code sees them."""
     if of is Tuple or of is dict:
@@ -111,6 +115,13 @@ class Packed(NamedTuple):
 
     is_top: bool
     parts: tuple[Any, ...]
+
+    def __shown__(self) -> Any:
+        """What errors and dead letters show in its place."""
+        return plain(unpacked(self))
+
+    def __repr__(self) -> str:
+        return repr(self.__shown__())
 
 
 class Deleted(NamedTuple):

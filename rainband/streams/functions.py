@@ -10,17 +10,20 @@ from types import SimpleNamespace, UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 from rainband import InvalidTopology
-from rainband.streams.elements import field_of
+from rainband.streams.elements import field_of, values_of
 
 
 def function_of(given: object, method: str) -> Callable[..., Any]:
     """The function, or one that reads the field of that name. Raises InvalidTopology for anything else."""
     if isinstance(given, str):
         return partial(field_of, given)
+    if isinstance(given, list | tuple) and method == "key_by":
+        if not given or not all(isinstance(name, str) for name in given) or len(set(given)) < len(given):
+            fix = "Pass one function, or the names of different fields"
+            raise InvalidTopology(f"{method}() was given {given!r:.80}", fix)
+        return partial(values_of, tuple(given)) if len(given) > 1 else partial(field_of, given[0])
     if not callable(given):
-        fix = "Pass it without ()"
-        if isinstance(given, list | tuple):
-            fix = "For several fields, write a function such as lambda row: (row.shop, row.item)"
+        fix = "Pass the name of one field, or a function" if isinstance(given, list | tuple) else "Pass it without ()"
         raise InvalidTopology(f"{method}() was given {given!r:.80}, which is not a function", fix)
     return given
 
@@ -28,6 +31,21 @@ def function_of(given: object, method: str) -> Callable[..., Any]:
 def field_read_by(function: object) -> str:
     """The name from which `function_of` has made this function, or ""."""
     return function.args[0] if isinstance(function, partial) and function.func is field_of else ""
+
+
+def fields_read_by(function: object) -> tuple[str, ...]:
+    """The names from which `function_of` has made this function, if any."""
+    if isinstance(function, partial) and function.func is values_of:
+        return tuple(function.args[0])
+    return (field,) if (field := field_read_by(function)) else ()
+
+
+def names_mentioned_by(function: Any) -> tuple[str, ...]:
+    """The attributes and texts in the code of a function. The fields that it reads are probably among them."""
+    code = getattr(body_of(function), "__code__", None)
+    if code is None or fields_read_by(function):
+        return ()
+    return (*code.co_names, *[text for text in code.co_consts if isinstance(text, str) and text.isidentifier()])
 
 
 def without_partial(function: Any) -> Any:
@@ -46,7 +64,7 @@ def name_of(function: Any) -> str:
     """Its name, as far as a component may have it. A lambda has none."""
     function = without_partial(function)
     name = getattr(function, "__name__", type(function).__name__)
-    is_anonymous = function is None or function is field_of or name == "<lambda>"
+    is_anonymous = function is None or function is field_of or function is values_of or name == "<lambda>"
     return "" if is_anonymous else re.sub(r"[^A-Za-z0-9_]", "", name).lstrip("_")
 
 
@@ -93,11 +111,15 @@ def argument_type(function: Any) -> Any:
     return None if first is None else resolved(first.annotation, function)
 
 
-def result_class(function: Any, has_many: bool = False) -> type | None:
-    """The class of what it returns, or with `has_many` that of the items of it, if the annotation says so."""
+def result_class(function: Any, has_many: bool = False, *, has_state: bool = False) -> type | None:
+    """The class of what it returns, if the annotation says so. With `has_many` it is that of the items, and with
+    `has_state` that of the second half of a pair (state, result).
+    """
     found = function if isinstance(function, type) else resolved(signature_of(function).return_annotation, function)
     if has_many:
         found = next(iter(get_args(found)), None)
+    elif has_state:
+        found = get_args(found)[1] if len(get_args(found)) == 2 else None
     if type(None) in get_args(found) and get_origin(found) in (Union, UnionType) and len(get_args(found)) == 2:
         found = next(kind for kind in get_args(found) if kind is not type(None))  # a filter drops the Nones
     found = get_origin(found) or found

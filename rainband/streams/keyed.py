@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Generic, Never, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Generic, Never, NoReturn, TypeVar, Unpack, overload
 
 from rainband import InvalidTopology, Last, Sessions
 from rainband.durations import Seconds, in_seconds
 from rainband.patterns import Match, Pattern
 from rainband.streams import stateful
 from rainband.streams.aggregates import Aggregate, BuiltIn, Custom, appended
+from rainband.streams.edges import CountedEdgeWindow, Edge, EdgeWindow
 from rainband.streams.elements import PAIR, Joined, Top, Windowed, fields_of
-from rainband.streams.functions import function_of, name_of, needs_loop
+from rainband.streams.functions import function_of, name_of, needs_loop, result_class
+from rainband.streams.hints import IN_WINDOWS, code_for, no_such_step
 from rainband.streams.matching import Matching
 from rainband.streams.steps import Head, Placement, Shape, Step, Updates
+from rainband.streams.with_state import MapWithState, can_group_sources, check_takes_state, key_fields_of
 from rainband.tables.contract import ServerTable
 from rainband.windows import Aligned
 
@@ -66,6 +69,50 @@ class KeyedStream(Generic[K, V]):
     def first(self, ttl_s: Seconds | None = None, **options: Unpack[Placement]) -> Stream[V]:
         """The first element of each key. After `ttl_s` a key counts as new."""
         return self._then("first", stateful.First(in_seconds(ttl_s)), self._key_by.shape, options)
+
+    @overload
+    def map_with_state(
+        self,
+        f: Callable[[A, V], tuple[A | None, W]],
+        /,
+        start: Callable[[], A] | A | Empty,
+        *,
+        ttl_s: Seconds | None = None,
+        **options: Unpack[Placement],
+    ) -> Stream[W]: ...
+    @overload
+    def map_with_state(
+        self,
+        f: Callable[[A | None, V], tuple[A | None, W]],
+        /,
+        *,
+        ttl_s: Seconds | None = None,
+        **options: Unpack[Placement],
+    ) -> Stream[W]: ...
+    def map_with_state(
+        self, f: Any, /, start: Any = None, *, ttl_s: Seconds | None = None, **options: Unpack[Placement]
+    ) -> Stream[Any]:
+        """`state, result = f(state, element)`, with a separate state for each key. Gives the results.
+
+        A key begins with what `start()` returns, or with a copy of `start`. It begins again if `f` returns None as the
+        state, or after `ttl_s` without an element. `f` may change the state in place. If it raises, that is undone.
+
+        >>> def change(last, reading):
+        ...     return reading["celsius"], reading["celsius"] - last
+        >>> readings = StreamBuilder("rooms").source([{"room": "hall", "celsius": 18}, {"room": "hall", "celsius": 21}])
+        >>> list(run_stream(readings.key_by("room").map_with_state(change, start=18)))
+        [0, 3]
+        """
+        if not callable(f):
+            raise InvalidTopology(f"map_with_state() was given {f!r:.80}", "Pass a function of (state, element) first")
+        check_takes_state(f)
+        bolt = MapWithState(plain_function(f, "map_with_state"), start, in_seconds(ttl_s))
+        of, key_by = result_class(f, has_state=True), self._key_by
+        shape = Shape(of, fields_of(of), is_packed=key_by.shape.is_packed)
+        named: Any = {"name": name_of(f), **options, "key": key_fields_of(key_by)}
+        if not can_group_sources(self._builder, key_by):
+            return self._then("map_with_state", bolt, shape, named)
+        return self._builder.add_step(Head("map_with_state", key_by.inputs, shape, bolt=bolt, key_by=key_by, **named))
 
     def count(self, **options: Unpack[Updates]) -> Stream[tuple[K, int]]:
         """How many elements the key has had."""
@@ -248,6 +295,13 @@ class KeyedStream(Generic[K, V]):
             return self._with_table(table, "latest_join", lateness_s, match_none, options)
         return self.asof_join(table, lateness_s, match_none=match_none, **options)
 
+    if not TYPE_CHECKING:  # or they would accept any attribute
+
+        def __getattr__(self, name: str) -> NoReturn:
+            is_of_stream = name in ("map", "flat_map", "filter", "print", "write", "to")
+            hint = f"Call {name} before key_by, or after a step with state such as count()" if is_of_stream else ""
+            raise no_such_step(self, name, hint)
+
     def _with_table(
         self, table: object, method: str, lateness_s: float | None, match_none: bool, options: Placement
     ) -> Stream[Any]:
@@ -264,7 +318,10 @@ class KeyedStream(Generic[K, V]):
             problem = f"{aggregate.name}() was given updates={bolt.updates!r:.40}"
             raise InvalidTopology(problem, 'Pass "all" or "latest", or leave it out')
         holds_elements = isinstance(aggregate, Custom)
-        shape = Shape(of, fields_of(of) or PAIR, is_packed=holds_elements and self._key_by.shape.is_packed)
+        fields = fields_of(of) or PAIR
+        if self._key_by.function is no_key:
+            fields = fields[1:]
+        shape = Shape(of, fields, is_packed=holds_elements and self._key_by.shape.is_packed)
         if aggregate.name == "aggregate":
             options = {"name": name_of(aggregate.function), **options}
         return self._then(aggregate.name, bolt, shape, options)
@@ -355,6 +412,26 @@ class WindowedStream(Generic[K, V]):
             raise InvalidTopology(problem, "Add merge=, for example merge=operator.add")
         return self._windowed(custom(start, add, merge), options)
 
+    @overload
+    def first(self, f: None = None, /, **options: Unpack[Placement]) -> Stream[Windowed[K, V]]: ...
+    @overload
+    def first(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[Windowed[K, A]]: ...
+    @overload
+    def first(self, f: str, /, **options: Unpack[Placement]) -> Stream[Windowed[K, Any]]: ...
+    def first(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+        """The earliest element of the window, or what `f` gives for it. Of equal times, the first to arrive."""
+        return self._windowed(Edge("first", None if f is None else plain_function(f, "first")), options)
+
+    @overload
+    def last(self, f: None = None, /, **options: Unpack[Placement]) -> Stream[Windowed[K, V]]: ...
+    @overload
+    def last(self, f: Callable[[V], A], /, **options: Unpack[Placement]) -> Stream[Windowed[K, A]]: ...
+    @overload
+    def last(self, f: str, /, **options: Unpack[Placement]) -> Stream[Windowed[K, Any]]: ...
+    def last(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
+        """The latest element of the window, or what `f` gives for it. Of equal times, the last to arrive."""
+        return self._windowed(Edge("last", None if f is None else plain_function(f, "last")), options)
+
     def collect(self, **options: Unpack[Placement]) -> Stream[Windowed[K, list[V]]]:
         """The elements of the window, in order of time."""
         return self._windowed(Custom([], appended, name="collect"), options)
@@ -365,18 +442,35 @@ class WindowedStream(Generic[K, V]):
             raise InvalidTopology(f"top() was given {n!r:.40}", "Pass a whole number above 0")
         if not isinstance(self._kind, Aligned):
             raise InvalidTopology(f"top() compares keys, but with {self._kind} each has other windows", "Use Tumbling")
+        if self._keyed._key_by.function is no_key:
+            raise InvalidTopology("top() compares keys, but the window has none", "Call key_by before window")
         name = options.get("name") or "top"
         by_window = self.count(**options | {"name": f"{name}.count"}).key_by(span_of)
         shape = Shape(Top, fields_of(Top), is_packed=True)
         return by_window._then("top", stateful.TopWindow(n), shape, {"name": name, "parallelism": 1})
 
+    if not TYPE_CHECKING:  # or they would accept any attribute
+
+        def __getattr__(self, name: str) -> NoReturn:
+            code = code_for(name, IN_WINDOWS)
+            hint = f"Write, for example, {code}" if code else ""
+            if name in ("map", "flat_map", "filter", "print", "write", "to"):
+                hint = f"Call {name} after a step such as count() or collect(), which gives the result of each window"
+            raise no_such_step(self, name, hint)
+
     def _windowed(self, aggregate: Aggregate, options: Placement | Updates) -> Stream[Any]:
         bolt: type[stateful.Aggregating] = stateful.FoldWindow
-        if isinstance(self._kind, Last) or aggregate.name == "collect":
+        if isinstance(aggregate, Edge):
+            bolt = CountedEdgeWindow if isinstance(self._kind, Last) else EdgeWindow
+        elif isinstance(self._kind, Last) or aggregate.name == "collect":
             bolt = stateful.KeepWindow
         elif isinstance(self._kind, Aligned) and isinstance(aggregate, BuiltIn):
             bolt = stateful.PaneWindow
         return self._keyed._aggregated(bolt(aggregate, self._kind, self._lateness_s), Windowed, options)
+
+
+def no_key(element: object) -> None:
+    """The key of all elements in a window without `key_by`."""
 
 
 def span_of(counted: Windowed[Any, int]) -> tuple[float, float]:

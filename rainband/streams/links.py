@@ -13,6 +13,8 @@ from rainband.streams.elements import Windowed, fields_of, keeps_values, plain, 
 from rainband.streams.functions import field_read_by, is_async
 from rainband.streams.getters import Getter
 from rainband.streams.program import Inlet, Node, Outlet, Program
+from rainband.streams.writing import columns_of, has_columns
+from rainband.topology.whole_rows import WHOLE_ROW
 
 
 class Link:
@@ -131,6 +133,44 @@ class Emit(Link):
         self.chain.send(row, self.stream)
 
 
+class EmitSplitKey(Emit):
+    def push_keyed(self, key: Any, element: Any) -> None:
+        self.send([*key, self.sendable(element)])
+
+
+class EmitWholeRow(Emit):
+    """For `write`, if only the elements show their columns. The sink needs the fields before the last."""
+
+    def push(self, element: Any) -> None:
+        columns = columns_of(element)
+        if self.convert is not None:
+            columns = {name: self.sendable(value) for name, value in columns.items()}
+        row = []
+        for name in self.fields[:-1]:
+            if name not in columns:
+                raise ValueError(f"the sink needs the column {name!r}, but the element has only {list(columns)!r:.300}")
+            row.append(columns[name])
+        row.append(columns)
+        self.send(row)
+
+
+class EmitOneColumn(Emit):
+    """For `to`, which puts any element into the one column `value` of a sink."""
+
+    def __init__(self, chain: Chain, outlet: Outlet) -> None:
+        super().__init__(chain, outlet)
+        self.notice = outlet.notice
+        self.kind: object = None
+
+    def push(self, element: Any) -> None:
+        if type(element) is not self.kind:
+            self.kind = type(element)
+            if self.notice and has_columns(element):
+                self.chain.bolt.steps_context.report_notice(self.notice)
+                self.notice = ""
+        self.send([self.sendable(element)])
+
+
 class EmitPartial(Emit):
     """Emits an element's part of an aggregate, which the engine combines with others. A bad element is emitted as
     itself. So it fails in the bolt of the aggregate, as it does without combining.
@@ -211,8 +251,17 @@ class Reader:
         self.fields = inlet.fields
         self.is_positional = inlet.is_positional
         self.is_packed = inlet.is_packed
+        self.converter = inlet.converter
+        self.converted: list[str] = [] if inlet.converter is None else list(inlet.converter.fields)
 
     def read(self, tup: Tuple) -> Any:
+        if self.converter is not None:
+            if not self.fields:
+                return self.converter.instance(tup["value"])
+            for name in self.converted:
+                if type(tup.get(name)) is str:
+                    tup = self.converter.converted(tup)
+                    break
         if self.is_packed and self.fields:  # a letter, which shows the Tuples in its values as dicts
             tup = Tuple.of(plain(unpacked(tup.values)), tup.fields, tup.component, tup.stream, tup.time)
         if self.is_positional:
@@ -265,6 +314,8 @@ class Chain:
         if reader is None or not isinstance(first, KeyBy) or not isinstance(first.after, EmitPartial):
             return None
         parts, key = first.after.parts, field_read_by(first.function)
+        if key in reader.converted:
+            return None  # a value that is text goes along the links in any case
         value = key if parts.counts else parts.getter.field
         return ByFields(first.after, key, value) if reader.passes_on(key) and reader.passes_on(value) else None
 
@@ -288,9 +339,18 @@ class Chain:
         else:
             emit(row, stream=stream)
 
+    def emitting_link(self, outlet: Outlet) -> Link:
+        if outlet.aggregate is not None:
+            return EmitPartial(self, outlet)
+        if WHOLE_ROW in outlet.fields:
+            return EmitWholeRow(self, outlet)
+        if outlet.notice:
+            return EmitOneColumn(self, outlet)
+        return EmitSplitKey(self, outlet) if outlet.splits_key else Emit(self, outlet)
+
     def link(self, node: Node | Outlet) -> Link:
         if isinstance(node, Outlet):
-            return Emit(self, node) if node.aggregate is None else EmitPartial(self, node)
+            return self.emitting_link(node)
         links = [self.link(each) for each in node.after]
         after = links[0] if len(links) == 1 else Fork(links)
         if node.function is None:

@@ -19,6 +19,7 @@ class Inlet:
     fields: tuple[str, ...] = ()
     is_positional: bool = False
     is_packed: bool = False
+    converter: Any = None  # a ModelConverter, if the spout does not convert the values itself
 
 
 @dataclass
@@ -26,12 +27,16 @@ class Outlet:
     """Emits elements on a stream, whole or as these `fields`. `convert` makes of a value one that can be sent.
 
     With an `aggregate`, an element that can be combined for it travels as its partial result, on a stream of its own.
+    With `splits_key`, each part of a key is a field. `notice` is reported once if an element with columns of its own is
+    emitted whole.
     """
 
     stream: str
     fields: tuple[str, ...] = ()
     convert: Any = None
     aggregate: Any = None
+    splits_key: bool = False
+    notice: str = ""
 
 
 @dataclass

@@ -5,17 +5,19 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable
 from dataclasses import replace
-from functools import reduce
+from functools import partial, reduce
 from math import inf
 from typing import Any
 
 from rainband import Combiner, JoinBolt, ListState, State, StatefulBolt, TopologyContext, Tuple, Window, WindowedBolt
 from rainband.durations import Seconds
+from rainband.formats.text_numbers import TextNumbers
 from rainband.sources import Deletions
 from rainband.streams.aggregates import Aggregate
 from rainband.streams.bolts import Steps
 from rainband.streams.combining import is_partial, partial_in
 from rainband.streams.elements import Joined, Top, Windowed
+from rainband.streams.functions import field_read_by
 from rainband.streams.operators import FoldOperator, KeepOperator, LookupOperator, RunningOperator, is_left
 from rainband.streams.panes import CombineOperator, PaneOperator
 
@@ -30,6 +32,14 @@ class First(Steps, StatefulBolt):
         if not self.seen:
             self.seen = True
             self.chain.take(tup)
+
+
+def compared(merge: Callable[[Any, Any], Any], text_numbers: TextNumbers, one: Any, other: Any) -> Any:
+    """`merge` of `min` or `max`, with a notice for numbers that are text."""
+    if type(other) is not int and type(other) is not float:
+        text_numbers.check(one)
+        text_numbers.check(other)
+    return merge(one, other)
 
 
 class Aggregating(Steps):
@@ -48,6 +58,13 @@ class Aggregating(Steps):
 
     def functions(self) -> list[Any]:
         return [self.aggregate.function]
+
+    def open_steps(self, context: TopologyContext) -> None:
+        super().open_steps(context)
+        aggregate: Any = self.aggregate
+        if aggregate.name in ("min", "max"):
+            text_numbers = TextNumbers(context, f"{aggregate.name}()", field_read_by(aggregate.function))
+            aggregate.merge = partial(compared, aggregate.merge, text_numbers)
 
 
 class Merging(Aggregating):

@@ -11,6 +11,7 @@ from typing import Any, Literal, TypedDict
 
 from rainband import Bolt
 from rainband.durations import Seconds
+from rainband.streams.converting import ModelConverter
 from rainband.streams.functions import name_of, needs_loop
 from rainband.tables.answers import ANSWERS_MB
 from rainband.topology.limits import CallLimits, Cost, Rate
@@ -125,6 +126,8 @@ class Read(Step):
     is_whole: bool = False
     is_validated: bool = False  # by the spout, and validators may change a value each time
     holds_packed: bool = False  # they are the late or dead letters of a step whose elements travel packed
+    has_unchecked_model: bool = False  # `source(of=)` has made the spout convert, so the model is made by its aliases
+    converter: ModelConverter | None = None
 
 
 @dataclass(eq=False, kw_only=True)
@@ -136,16 +139,22 @@ class Head(Step):
 
     bolt: Any
     key: tuple[str, ...] = ("key",)
+    key_by: Step | None = None  # what its key is, if that step does not run because the inputs have its fields
     config: dict[str, object] = field(default_factory=dict)
 
 
 @dataclass(eq=False, kw_only=True)
 class Write(Step):
-    """A bolt or sink of the user, which is given rows with these `fields`, grouped by `key`."""
+    """A bolt or sink of the user, which is given rows with these `fields`, grouped by `key`.
+
+    With `takes_columns`, each element brings its own columns where the stream's shape does not settle them.
+    """
 
     bolt: Bolt
     fields: tuple[str, ...]
     key: tuple[str, ...]
+    takes_columns: bool = False
+    notice: str = ""  # if an element with columns of its own goes into one column
     config: dict[str, object] = field(default_factory=dict)
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeGuard, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, NoReturn, ParamSpec, TypeGuard, TypeVar, Unpack, overload
 
-from rainband import Bolt, InvalidTopology, Sink, StatefulBolt, Tuple
+from rainband import Bolt, InvalidTopology, Last, Sessions, Sink, StatefulBolt, Tuple
 from rainband.durations import Seconds, in_seconds
 from rainband.sinks import PrintSink
 from rainband.streams.bolts import AsyncBatchSteps, BatchSteps
@@ -14,10 +14,12 @@ from rainband.streams.elements import Joined, fields_of
 from rainband.streams.enriching import EnrichOptions, enriching
 from rainband.streams.frames import Batches, table_kind
 from rainband.streams.functions import argument_type, function_of, needs_loop, result_class
-from rainband.streams.keyed import KeyedStream
+from rainband.streams.hints import KEYED, code_for, no_such_step
+from rainband.streams.keyed import KeyedStream, WindowedStream, no_key
 from rainband.streams.sides import Latest, SideOptions, step_with_side
 from rainband.streams.steps import Address, BatchOptions, Calls, Head, Options, Read, Shape, Step, Write
 from rainband.tables.cache import CACHE_ROWS, CACHE_S
+from rainband.windows import Aligned
 
 if TYPE_CHECKING:
     from typing_extensions import TypeIs
@@ -29,6 +31,11 @@ U = TypeVar("U")
 K = TypeVar("K")
 S = TypeVar("S")
 P = ParamSpec("P")
+ONE_COLUMN = (
+    "to({name!r}) puts each element into the one column 'value', although it is a dict or a model. For a column per "
+    "field, use write(sink, name={name!r}), or name the columns with fields="
+)
+PRINTED_WHOLE = "print() shows each dict or model under 'value'. To print its own fields, use write(PrintSink())"
 
 
 class Stream(Generic[T]):
@@ -169,10 +176,15 @@ class Stream(Generic[T]):
     @overload
     def key_by(self, f: Callable[[T], K], /, **options: Unpack[Options]) -> KeyedStream[K, T]: ...
     @overload
-    def key_by(self, f: str, /, **options: Unpack[Options]) -> KeyedStream[Any, T]: ...
-    def key_by(self, f: Callable[[T], Any] | str, /, **options: Unpack[Options]) -> KeyedStream[Any, T]:
-        """Give each element a key: what `f` returns, or the field of that name."""
-        return KeyedStream(self.builder, Step("key_by", self.steps, self.shape, function_of(f, "key_by"), **options))
+    def key_by(self, f: str | Sequence[str], /, *more: str, **options: Unpack[Options]) -> KeyedStream[Any, T]: ...
+    def key_by(self, f: object, /, *more: str, **options: Unpack[Options]) -> KeyedStream[Any, T]:
+        """Give each element a key: what `f` returns, or the field of that name. Several fields give a tuple."""
+        function = function_of((f, *more) if more else f, "key_by")
+        return KeyedStream(self.builder, Step("key_by", self.steps, self.shape, function, **options))
+
+    def window(self, kind: Aligned | Sessions | Last, /, lateness_s: Seconds | None = None) -> WindowedStream[None, T]:
+        """Group all elements by time. The results have None as their key, and no column for it."""
+        return self.key_by(no_key).window(kind, in_seconds(lateness_s))
 
     def enrich(
         self,
@@ -204,6 +216,34 @@ class Stream(Generic[T]):
         """`f(self, ...)`, for steps of your own."""
         return f(self, *args, **kwargs)
 
+    def write(
+        self,
+        sink: Sink,
+        /,
+        *,
+        name: str = "",
+        fields: Sequence[str] = (),
+        parallelism: int = 1,
+        delivery: str | None = None,
+    ) -> None:
+        """Write each element as a row. The keys of a dict, or the fields of a model or a Tuple, are its columns.
+
+        Any other element goes into the column `value`. `fields` picks some columns, or names the items of tuples.
+        `delivery` is `topology.sink.delivery` for this sink. Without `name`, it is named after its destination.
+
+        >>> builder = StreamBuilder("shop")
+        >>> builder.source(["tea"]).map(lambda item: {"item": item, "letters": len(item)}).write(PrintSink())
+        >>> _ = complete_topology(builder.create_topology())
+        {"item":"tea","letters":3}
+        """
+        if not isinstance(sink, Sink):
+            fix = "Pass a sink, such as SqlSink(...). For a function or a bolt, write to(name, target)"
+            raise InvalidTopology(f"write() was given {sink!r:.80}", fix)
+        if isinstance(fields, str):
+            raise InvalidTopology(f"write() was given fields={fields!r:.80}", f"Write fields=[{fields!r:.80}]")
+        name = name or self.builder.name_of_sink(sink, tuple(fields) or self.shape.fields)
+        self._write(name, sink, fields, (), delivery, {"parallelism": parallelism, "takes_columns": True})
+
     def to(
         self,
         name: str,
@@ -219,6 +259,8 @@ class Stream(Generic[T]):
 
         The rows have the fields of the elements' class. If no annotation names it, pass `fields`, or there is one
         field, `value`. `delivery` is `topology.sink.delivery` for this sink: "exactly-once" or "at-least-once".
+
+        For a sink, prefer `write`, which also finds the columns of dicts.
         """
         if delivery is not None and not isinstance(target, Sink | type):
             raise InvalidTopology(f"to({name!r}) was given delivery, but no sink", "Leave it out")
@@ -227,6 +269,12 @@ class Stream(Generic[T]):
         if not isinstance(target, Bolt):
             self._then("to", target, Shape(), {**options, "name": name})
             return
+        notice = ONE_COLUMN.format(name=name) if isinstance(target, Sink) else ""
+        self._write(name, target, fields, key, delivery, {**options, "notice": notice})
+
+    def _write(
+        self, name: str, target: Bolt, fields: Sequence[str], key: Sequence[str], delivery: str | None, options: Any
+    ) -> None:
         if isinstance(target, Sink) and options.get("parallelism", 1) > 1:
             key = key or target.key
         elif isinstance(target, StatefulBolt) and "key" in (fields or self.shape.fields):
@@ -238,8 +286,8 @@ class Stream(Generic[T]):
         self.builder.add_step(write)
 
     def print(self, *, name: str = "") -> None:
-        """Print each element, with a PrintSink."""
-        self.to(name or self.builder.unused_name("print"), PrintSink())
+        """Print each element, with a PrintSink. A dict is printed under "value", unlike with `write(PrintSink())`."""
+        self._write(name or self.builder.unused_name("print"), PrintSink(), (), (), None, {"notice": PRINTED_WHOLE})
 
     def component(self) -> Address:
         """A component and its stream, at which any bolt can subscribe to the elements as rows."""
@@ -258,12 +306,20 @@ class Stream(Generic[T]):
         return self.builder.add_step(Step(method, self.steps, self.shape, name=name))
 
     def _then(self, method: str, f: object, shape: Shape, options: Any) -> Stream[Any]:
+        if "stateful" in options:  # as in Quix Streams
+            raise InvalidTopology(f"{method}() has no option stateful", f"Write, for example, {code_for('stateful')}")
         if "side" in options and method in ("map", "flat_map", "filter"):
             return self.builder.add_step(step_with_side(self, method, function_of(f, method), shape, options))
         return self.builder.add_step(Step(method, self.steps, shape, function_of(f, method), **options))
 
     def _shape_of(self, of: type | None) -> Shape:
         return Shape(of, fields_of(of), is_packed=self.shape.is_packed)
+
+    if not TYPE_CHECKING:  # or they would accept any attribute
+
+        def __getattr__(self, name: str) -> NoReturn:
+            is_keyed = not name.startswith("_") and hasattr(KeyedStream, name)
+            raise no_such_step(self, name, f"Call key_by first, as in {KEYED}.{name}(...)" if is_keyed else "")
 
     def __repr__(self) -> str:
         return f"Stream({', '.join([step.label for step in self.steps])})"

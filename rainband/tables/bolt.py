@@ -187,7 +187,7 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
         if self._answers is not None:
             self._answers.close()
 
-    def match(self, tup: Tuple, row: Any) -> None:
+    def match(self, tup: Tuple, row: Any, /) -> None:
         """Define this, and `outputs`, to emit other fields. `row` is None if the table has none for the tuple's key."""
         self.emit([self._key_of(tup), dict(zip(tup.fields, tup.values, strict=True)), row])
 

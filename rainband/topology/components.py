@@ -2,8 +2,8 @@
 
 When a task starts, the runtime binds its own `emit`, `ack` and so on to the instance. Until then the methods below
 raise EmitRefused. Callbacks may be `async def`, except in a StatefulBolt, which can set `blocking = True` instead.
-Optional callbacks (`tick`, `on_end`, `execute_batch`, `position`, `seek`, `unread`, `reads_from`) are declared here
-only for type checkers. A component has them if it defines them.
+Optional callbacks (`tick`, `on_end`, `execute_batch`, `position`, `seek`, `unread`, `reads_from`, `writes_to`) are
+declared here only for type checkers. A component has them if it defines them.
 """
 
 from __future__ import annotations
@@ -196,7 +196,7 @@ class Bolt(Component):
         """Called once per task, before anything else. It cannot emit yet."""
         return None
 
-    def execute(self, tup: Tuple) -> Returned:
+    def execute(self, tup: Tuple, /) -> Returned:
         """Process one tuple."""
         raise NotImplementedError(f"{type(self).__name__} must define execute(self, tup)")
 
@@ -234,7 +234,7 @@ class Bolt(Component):
         def on_end(self) -> Returned:
             """Called when all input has been executed, upstream bolts first. What it emits is not anchored."""
 
-        def execute_batch(self, tups: Sequence[Tuple]) -> Returned:
+        def execute_batch(self, tups: Sequence[Tuple], /) -> Returned:
             """May replace `execute`. It processes many tuples at once, and its emits are anchored to all of them."""
 
 
@@ -380,6 +380,14 @@ class Sink(Bolt):
     _exactly_once_reason = ""  # why a built-in sink can never allow that
     _write_gap_s = 0.0  # the least time between two such writes, for a destination that suffers from many small ones
     _commits_cheaply = False  # the `write` of a built-in sink
+
+    if TYPE_CHECKING:
+
+        def writes_to(self) -> Sequence[str]:
+            """Its destination, such as ("orders", "SQL", url). `Stream.write` names the sink after it.
+
+            The first item is shown to people, and the others go into a checksum. It must not connect.
+            """
 
     def needs_replaced_rows(self) -> bool:
         """If False, a batch may lack rows that a newer one with the same `key` and fields replaces, which is faster.

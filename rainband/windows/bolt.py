@@ -40,7 +40,7 @@ class WindowedBolt(StatefulBolt, operator=WindowOperator):
     _tuples = ListState[Tuple]()
     _zone = State("")
 
-    def execute_window(self, window: Window) -> None:
+    def execute_window(self, window: Window, /) -> None:
         """Called once for each window. Its state is deleted afterwards."""
         raise NotImplementedError(f"{type(self).__name__} must define execute_window(self, window)")
 

@@ -73,6 +73,9 @@ class CassandraSink(TableSink):
         self._set_table_options("CassandraSink", key, delete_if, truncate_if, owns_table)
         self._cassandra: CassandraConnection | None = None
 
+    def writes_to(self) -> Sequence[str]:
+        return self.table, "Cassandra", self.address.url, self.address.secret
+
     def prepare(self, context: TopologyContext) -> None:
         self.address.check(context)
         self.context = context

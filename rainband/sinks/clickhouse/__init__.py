@@ -65,6 +65,9 @@ class ClickHouseSink(TableSink):
         self._said: set[str] = set()
         self._refused = ""  # the last batch of which the server has stored nothing, because it refused a row
 
+    def writes_to(self) -> Sequence[str]:
+        return self.table, "ClickHouse", self.address.url, self.address.secret
+
     def prepare(self, context: TopologyContext) -> None:
         self.address.check(context)
         self.context = context

@@ -86,6 +86,9 @@ class KafkaSink(Sink):
         self.__timestamp = timestamp
         self.__prefix = transactional_prefix
 
+    def writes_to(self) -> Sequence[str]:
+        return self.topic, "Kafka", self.servers
+
     def encode(self, tup: Tuple) -> bytes | None:
         """The value of the message for `tup`. With None, a compacted topic deletes the key."""
         value: bytes | None = self.__values([tup])[0]

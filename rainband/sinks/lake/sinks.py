@@ -201,6 +201,9 @@ class IcebergSink(LakeSink):
         if warehouse:  # other catalogs may take it for a name
             self._settings["warehouse"] = _anchored(warehouse) if url.startswith("sqlite:") else str(warehouse)
 
+    def writes_to(self) -> Sequence[str]:
+        return self.table, "Iceberg", self._catalog, self._settings.get("uri", ""), self._secret
+
     @property
     def _table_name(self) -> str:
         return self.table
@@ -244,6 +247,9 @@ class DeltaSink(LakeSink):
         if any(each.transform != "identity" for each in self._partitions):
             raise UsageError("DeltaSink: partition_by can name only fields", "Emit that value as a field of its own")
         self.path = _anchored(path)
+
+    def writes_to(self) -> Sequence[str]:
+        return os.path.basename(self.path.rstrip("/")), "Delta Lake", self.path.rstrip("/")
 
     @property
     def _table_name(self) -> str:

@@ -90,6 +90,9 @@ class SqlSink(TableSink):
         self.__schema = schema or None
         self.__of = Fields(of=of).model
 
+    def writes_to(self) -> Sequence[str]:
+        return self.table, "SQL", self.__schema or "", self.url, self.secret
+
     def prepare(self, context: TopologyContext) -> None:
         import sqlalchemy
 

@@ -43,6 +43,7 @@ from rainband.state.pickles import ClassChanged
 from rainband.state.rows import Saved
 from rainband.state.values import copied
 from rainband.topology.plan import Plan
+from rainband.topology.whole_rows import refitted
 from rainband.watermarks.progress import BEGINNING, END, SavedWatermark
 from rainband.worker.letters.fitting import LetterRedistribution
 from rainband.worker.letters.store import LetterStore
@@ -297,7 +298,10 @@ class Redistribution:
                 stream, tasks, positions = new
                 index = task - self.old.tasks[self.old.stream_names[number][0]].start
                 padded = (*values, None, 0.0)
-                found.append((stream, tasks[index % len(tasks)], tuple([padded[at] for at in positions])))
+                row = tuple([padded[at] for at in positions])
+                if is_sink:
+                    row = refitted(values, self.old.fields_of(number), row, self.new.fields_of(stream))
+                found.append((stream, tasks[index % len(tasks)], row))
             elif (self.old.stream_names[number][0], "") not in self.mapping.dropped:
                 self.stranded[before] += 1
         return found

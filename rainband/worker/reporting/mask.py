@@ -60,6 +60,8 @@ class Mask:
         if depth > DEPTH_MAX or kind.__module__.startswith(("pyarrow", "pandas", "polars")):  # they print their rows
             found.append(None)
             return MASKED
+        if hasattr(kind, "__shown__"):  # an element of a stream, in the form in which it is sent
+            return self.value(value.__shown__(), found, depth)
         plain: Any = None
         if isinstance(value, Tuple):
             plain = self.row(value.fields, value.values, value.stream, found, depth)

@@ -17,6 +17,7 @@ from rainband.errors import describe_error, without_passwords
 from rainband.records.questions import SINK_ROWS_MAX, AskSinkRows, SinkRows
 from rainband.topology.plan import Plan
 from rainband.topology.tuples import Tuple
+from rainband.topology.whole_rows import WHOLE_ROW, spread_out
 from rainband.worker.offloop.sinks import SinkTask
 from rainband.worker.reporting.mask import MASKED, Mask
 from rainband.worker.reporting.taps import showable
@@ -70,6 +71,10 @@ class SinkReader:
         ]
         streams = [(self.plan.components[one.component].streams[one.stream].fields, one.stream) for one in inputs]
         fields = tuple(dict.fromkeys([name for names, _ in streams for name in names]))
+        if WHOLE_ROW in fields:  # only the rows themselves show their columns
+            last = list(spread_out(last))
+            fields = tuple(dict.fromkeys([name for tup in last for name in tup.fields]))
+            sink = sink if fields else None
         hidden = {name for names, stream in streams for name in self.mask.covers(names, stream)}
         problem = ""
         try:

@@ -1,0 +1,53 @@
+"""`source(spout, of=)` for spouts that do not decode their records with rainband's formats, and so cannot convert."""
+
+from __future__ import annotations
+
+from collections.abc import KeysView, Mapping
+from functools import cached_property
+from typing import Any
+
+from rainband import Tuple
+from rainband.formats import Decoder, Fields
+
+
+class ModelConverter:
+    """Converts as a spout's `of=` does. Raises UsageError if the types of the model's fields cannot be found.
+
+    Of a tuple it converts only text, in the `fields` that want something else. Other values stay as they were emitted.
+    """
+
+    def __init__(self, of: type[Any]) -> None:
+        self.of = of
+        converters = [each for each in Decoder(Fields(of=of)).converters if not each.is_text]
+        self.types = {each.field.name: getattr(each.kind, "__name__", "another type") for each in converters}
+
+    @property
+    def fields(self) -> KeysView[str]:
+        return self.types.keys()
+
+    @cached_property
+    def _decoder(self) -> Decoder:
+        return Decoder(Fields(of=self.of))
+
+    def converted(self, tup: Tuple) -> Tuple:
+        """Raises ValueError, which names the field."""
+        values = tup.as_dict()
+        for each in self._decoder.converters:
+            name = each.field.name
+            if name in self.types and type(values.get(name)) is str:
+                values[name] = each.cell(values[name])
+        return Tuple.of(list(values.values()), tup.fields, tup.component, tup.stream, tup.time)
+
+    def instance(self, item: Any) -> Any:
+        """The model for an item that was emitted whole. Only a dict is converted."""
+        if not isinstance(item, Mapping):
+            return item
+        (made,) = self._decoder.models([item])
+        if isinstance(made, Exception):
+            raise made
+        return made
+
+
+def validated(of: Any, keys: Mapping[str, str], /, **values: Any) -> Any:
+    """An instance of a pydantic model, which knows its fields by their aliases."""
+    return of.model_validate({keys[name]: value for name, value in values.items()})

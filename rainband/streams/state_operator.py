@@ -1,0 +1,35 @@
+"""The operator of `map_with_state`. It is compiled, which pays for making the element and for the extra call."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from rainband import Operator, Tuple
+from rainband.streams.aggregates import note_function
+from rainband.streams.links import Chain
+
+
+class StateOperator(Operator):
+    def __init__(self, bolt: Any) -> None:
+        super().__init__(bolt)
+        self.waits = False
+        self.function = bolt.function
+
+    def receive(self, tup: Tuple) -> None:
+        bolt = self.bolt
+        chain: Chain = bolt.chain
+        state, element = bolt.state, chain.read(tup)
+        try:
+            returned = self.function(bolt.start() if state is None else state, element)
+        except Exception as error:
+            note_function(error, self.function, "map_with_state")
+            raise
+        # Not a list, because a state of two items that is returned alone would pass for the pair.
+        if type(returned) is not tuple or len(returned) != 2:
+            raise TypeError(
+                f"the function of map_with_state returned {returned!r:.60}, but must return a pair: "
+                "write `return state, result`, with None as the result if there is none"
+            )
+        pair: tuple[Any, ...] = returned
+        bolt.state = pair[0]
+        chain.push(pair[1])

@@ -1,0 +1,73 @@
+"""The step and the bolt of `KeyedStream.map_with_state`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from copy import deepcopy
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from rainband import InvalidTopology, State, StatefulBolt
+from rainband.streams.bolts import Steps
+from rainband.streams.elements import keeps_values
+from rainband.streams.functions import fields_read_by, signature_of
+from rainband.streams.state_operator import StateOperator
+from rainband.streams.steps import Read, Step
+
+if TYPE_CHECKING:
+    from rainband.streams.builder import StreamBuilder
+
+
+class MapWithState(Steps, StatefulBolt, operator=StateOperator):
+    """A key whose `state` is None has none, and gets a new one from `start`."""
+
+    state = State[Any](None)
+
+    def __init__(self, function: Callable[[Any, Any], Any], start: Any, ttl_s: float | None) -> None:
+        self.function = function
+        self.start = start if callable(start) else partial(deepcopy, start)
+        self.state = State(None, ttl_s=ttl_s)
+
+    def functions(self) -> list[Any]:
+        return [self.function]
+
+
+def check_takes_state(function: Callable[..., Any]) -> None:
+    """Raises InvalidTopology unless the function can be called with a state and an element."""
+    signature = signature_of(function)
+    try:
+        signature.bind("state", "element")
+    except TypeError:
+        if signature.parameters:  # a function in C may have no signature
+            problem = f"the function of map_with_state() takes {signature}"
+            raise InvalidTopology(
+                problem, "Give it the parameters (state, element), and return state, result"
+            ) from None
+
+
+def key_fields_of(key_by: Step) -> tuple[str, ...]:
+    """The fields by which the bolt is grouped.
+
+    Each field of the key stays a field of its own, so that the stored keys are the same with and without a bolt before.
+    """
+    names = fields_read_by(key_by.function)
+    return tuple([name if name != "value" else "key.value" for name in names]) or ("key",)
+
+
+def can_group_sources(builder: StreamBuilder, key_by: Step) -> bool:
+    """Whether the tuples of the sources have the key as fields. Then no bolt is needed to compute it."""
+    names = fields_read_by(key_by.function)
+    if names != key_fields_of(key_by) or key_by.name or key_by.parallelism is not None:
+        return False
+    read, *others = key_by.inputs
+    return not others and isinstance(read, Read) and has_fields(builder, read, names)
+
+
+def has_fields(builder: StreamBuilder, read: Read, names: Sequence[str]) -> bool:
+    """Whether these fields of an element are simply those of its tuple."""
+    if read.is_whole or read.holds_packed or not keeps_values(read.shape.of):
+        return False
+    if read.converter is not None and not read.converter.fields.isdisjoint(names):
+        return False
+    emitted = builder.fields_at(read.address)
+    return all(name in emitted and name in (read.shape.fields or emitted) for name in names)

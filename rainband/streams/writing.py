@@ -1,0 +1,64 @@
+"""What `write` makes of an element, and how it names a sink."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from os import PathLike
+from typing import Any
+from zlib import crc32
+
+from rainband import Sink, Tuple
+from rainband.streams.elements import fields_of, record_of
+
+LABEL_LENGTH_MAX = 40
+CREDENTIALS = re.compile(r"(?<=://)[^/]*@|[?&][^=&]*(?:pass|pwd|secret|token|key|sig)[^=&]*=[^&]*", re.IGNORECASE)
+SECRET_NAME = re.compile(r"pass|pwd|token|secret|key|auth", re.IGNORECASE)
+
+
+def columns_of(element: Any) -> dict[str, Any]:
+    """A new dict with the columns of an element. Raises TypeError if it cannot be a row."""
+    columns = dict(element if type(element) is dict else record_of(element))
+    if element is None or not columns:
+        raise TypeError(f"write() got {element!r:.60}, which has no columns: leave it out with .filter(bool)")
+    for name in columns:
+        if not isinstance(name, str):
+            raise TypeError(f"write() got a dict with the key {name!r:.60}, but a column's name is text: use str(key)")
+    return columns
+
+
+def has_columns(element: Any) -> bool:
+    """Whether `write` would give the element columns of its own."""
+    return isinstance(element, Mapping | Tuple) or bool(fields_of(type(element)))
+
+
+def writes_to(sink: Any) -> list[str]:
+    return list(map(str, sink.writes_to())) if callable(getattr(sink, "writes_to", None)) else []
+
+
+def is_same_destination(sink: object, other: object) -> bool:
+    """Whether both sinks say where they write, and that is the same, including the credentials."""
+    return bool(writes_to(sink)) and writes_to(sink) == writes_to(other)
+
+
+def destination_of(sink: Sink) -> list[str]:
+    """Where a sink writes, without credentials. If it does not say, its class and text attributes stand for it."""
+    parts = writes_to(sink)
+    if not parts:
+        texts = {name: value for name, value in vars(sink).items() if isinstance(value, str | PathLike)}
+        parts = [type(sink).__name__, *[str(texts[name]) for name in sorted(texts) if not SECRET_NAME.search(name)]]
+    return [CREDENTIALS.sub("", part) for part in parts]
+
+
+def automatic_name(sink: Sink) -> str:
+    """A name that depends only on the destination, such as "orders-1c291ca3".
+
+    A deploy finds a sink's waiting rows by its name, so the formula must never change.
+    """
+    parts = destination_of(sink)
+    words = re.findall(r"[A-Za-z0-9_]+", parts[0])
+    label = "-".join(words)[-LABEL_LENGTH_MAX:].strip("-_") or "sink"
+    if parts == [label]:
+        return label
+    checksum = crc32("\0".join(parts).encode(errors="backslashreplace"))
+    return f"{label}-{checksum:08x}"

@@ -1,0 +1,81 @@
+"""Rows for a sink whose columns are not known when the topology is built, such as the dicts of a stream. Pure.
+
+    stream fields:  ("item", "**row")          the sink's key, for groupings and checks, and the whole row
+    tuple:          ("tea", {"item": "tea", "cents": 300})
+    the sink gets:  Tuple(item="tea", cents=300)
+
+Such rows are sent and stored in this form. They are spread out only for the call of `write`.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from operator import attrgetter
+from typing import Any
+
+from rainband.errors import FailTuple
+from rainband.topology.plan import Plan
+from rainband.topology.tuples import Tuple
+
+WHOLE_ROW = "**row"
+
+
+def gets_whole_rows(plan: Plan, sink: str) -> bool:
+    inputs = plan.components[sink].inputs
+    return any(WHOLE_ROW in plan.components[one.component].streams[one.stream].fields for one in inputs)
+
+
+def refitted(values: Sequence[Any], old: Sequence[str], row: tuple[Any, ...], new: Sequence[str]) -> tuple[Any, ...]:
+    """The `values` that wait in a sink, for a new version whose input has the fields `new` instead of `old`.
+
+    `row` is the result for ordinary fields. It may end with a time, which is kept.
+    """
+    if WHOLE_ROW not in old and WHOLE_ROW not in new:
+        return row
+    named = dict(zip(old, values, strict=False))
+    columns = named.get(WHOLE_ROW, named)
+    return (*[columns if name == WHOLE_ROW else columns.get(name) for name in new], *row[len(new) :])
+
+
+def spread_out(tups: Sequence[Tuple]) -> Sequence[Tuple]:
+    """The tuples with a field for each column. Rows with the same columns get the same order of fields."""
+    if not any(WHOLE_ROW in fields for fields in set(map(attrgetter("fields"), tups))):
+        return tups
+    orders: dict[frozenset[str], tuple[str, ...]] = {}
+    spread = []
+    for tup in tups:
+        row = tup.get(WHOLE_ROW)
+        if row is not None:
+            fields = orders.setdefault(frozenset(row), tuple(row))
+            tup = Tuple.of([row[name] for name in fields], fields, tup.component, tup.stream, tup.time)
+        spread.append(tup)
+    return spread
+
+
+def taking_whole_rows(write: Callable[[Sequence[Tuple], Any], Any]) -> Callable[[Sequence[Tuple], Any], Any]:
+    """The `write` of a sink, for tuples that may be in this form."""
+
+    def write_rows(tups: Sequence[Tuple], batch: Any) -> Any:
+        with _spread(tups) as rows:
+            return write(rows, batch)
+
+    async def write_rows_async(tups: Sequence[Tuple], batch: Any) -> Any:
+        with _spread(tups) as rows:
+            return await write(rows, batch)
+
+    return write_rows_async if inspect.iscoroutinefunction(write) else write_rows
+
+
+@contextmanager
+def _spread(tups: Sequence[Tuple]) -> Iterator[Sequence[Tuple]]:
+    """The task knows refused rows by their identity, so an error must name its own tuples."""
+    rows = spread_out(tups)
+    try:
+        yield rows
+    except FailTuple as error:
+        own: Mapping[int, object] = {id(row): tup for row, tup in zip(rows, tups, strict=True)}
+        error.tups = tuple([own.get(id(row), row) for row in error.tups])
+        error.reasons = {own.get(id(row), row): why for row, why in error.reasons.items()}
+        raise
