@@ -12,11 +12,12 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from hypothesis import given, settings
 
 from kit.sinks import BATCHES, SLOW_FAULTS_S, Colour, prepared, reads_back, tuples, write_values, writing
-from rainband import Batch, FailTuple, ReliableSpout, TopologyBuilder, complete_topology
+from rainband import Batch, FailTuple, ReliableSpout, TopologyBuilder, Tuple, complete_topology
 from rainband.formats import Raw
 from rainband.sinks import KafkaSink
 from rainband.sinks.kafka.transactions import TopicWriter
 from rainband.testing import check_sink
+from rainband.topology.batches import GENERATION_SPAN
 
 
 class Topic:
@@ -153,3 +154,35 @@ def test_a_row_for_which_encode_raises_is_a_dead_letter(broker):
     topic = Topic(broker)
     assert write_values(topic.sink(Shouting), [["a", 1, "b"]]) == {0: "a", 2: "b"}
     assert [message.value() for message in topic.read()] == [b"A", b"B"]
+
+
+def early(topic, generation, number):
+    """The name of an at-least-once batch."""
+    return Batch(f"{topic.name}-{(generation + 1) * GENERATION_SPAN + number}")
+
+
+def test_at_least_once_a_successor_fences_a_stale_worker(broker):
+    topic = Topic(broker)
+    stale, successor = prepared(topic.sink(key="k")), prepared(topic.sink(key="k"))
+    stale.write(tuples("k total", [["a", 1]]), early(topic, 0, 1))
+    stale.write(tuples("k total", [["a", 1]]), early(topic, 0, 1))
+    successor.write(tuples("k total", [["a", 2]]), early(topic, 0, 2))  # from the checkpoint
+    successor.write(tuples("k total", [["a", 4]]), early(topic, 1, 1))
+    stale.write(tuples("k total", [["a", 3]]), early(topic, 0, 3))
+    stale.cleanup()
+    successor.cleanup()
+    assert topic.rows() == [("a", 1), ("a", 2), ("a", 4)]
+
+
+def test_at_least_once_only_what_the_client_or_the_broker_refuses_is_a_dead_letter(broker):
+    config = {"max.message.bytes": "5000", "message.timestamp.after.max.ms": "60000", "retention.ms": "-1"}
+    topic = Topic(broker, config)
+    sink = prepared(topic.sink(timestamp=True))
+    tups = [Tuple.of([n, "x" * (9000 if n == 2 else 9)], ["n", "text"], time=9e9 if n == 5 else 1e9) for n in range(8)]
+    with pytest.raises(FailTuple) as raised:
+        sink.write(tups, early(topic, 0, 1))
+    sink.write([Tuple.of([8, ""], ["n", "text"], time=1e9)], early(topic, 0, 2))
+    sink.cleanup()
+    assert raised.value.rest_is_written
+    assert sorted(tup["n"] for tup in raised.value.tups) == [2, 5]
+    assert list(dict.fromkeys(n for n, _ in topic.rows())) == [0, 1, 3, 4, 6, 7, 8]

@@ -104,6 +104,19 @@ def test_more_v_show_components_and_workers_then_tasks() -> None:
     ]
 
 
+def test_the_delay_of_each_sink_is_shown_as_soon_as_it_is_known() -> None:
+    def with_sink(delay: Latency) -> Statistics:
+        sink = ComponentStatistics("store", kind="bolt", delivery="at-least-once", delay=delay)
+        return msgspec.structs.replace(NOW, components={**NOW.components, "store": sink})
+
+    table = "SINK   DELIVERY       DELAY P50  DELAY P99\nstore  at least once     310 ms      2.4 s\n"
+    screen = Screen(0, 80, CLOCK)
+    assert "store  at least once          -          -" in screen.next(with_sink(Latency()))
+    assert table in screen.next(with_sink(SLOW))
+    assert "store" not in screen.next(with_sink(SLOW))
+    assert Screen(1, 80, CLOCK).next(with_sink(SLOW)).count(table) == 1
+
+
 def test_event_time_and_state_have_a_table_of_their_own() -> None:
     wall = CLOCK.wall()
     late, size = EventClock(wall - 30.0, "partition 3", 12.0), StateSize(1200, 1_200_000, 40)

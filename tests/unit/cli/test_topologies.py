@@ -22,6 +22,7 @@ from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import ErrorRecord, TaskCount, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.records.statistics import ClusterSummary, Statistics, SupervisorSummary, TopologySummary
+from rainband.sinks import PrintSink
 from rainband.topology.plan import ComponentPlan, Plan
 
 
@@ -110,6 +111,19 @@ class Upsert(Sink):
 
     def write(self, tups, batch) -> None:
         pass
+
+
+def test_submit_names_the_sinks_that_deliver_at_least_once() -> None:
+    builder = TopologyBuilder("t")
+    builder.set_spout("rows", Forgetful())
+    builder.set_bolt("store", Upsert()).shuffle_grouping("rows")
+    builder.set_bolt("show", PrintSink(), config={"topology.sink.delivery": "at-least-once"}).shuffle_grouping("rows")
+    lines: list[str] = []
+    document = report_guarantee(builder.create_topology(), None, lines.append)
+    assert document["delivery"] == {"show": "at-least-once", "store": "exactly-once"}
+    assert lines[0].startswith("guarantee: at least once")
+    assert lines[-2].startswith("sink show: each row is written at least once, without waiting for a checkpoint")
+    assert lines[-1].startswith("sink store: each row is written once")
 
 
 def test_what_scaling_does_to_the_rows_is_said(monkeypatch: pytest.MonkeyPatch, capsys) -> None:

@@ -25,6 +25,17 @@ def test_samples_of_one_metric_stand_together_under_what_it_says() -> None:
     assert 'rainband_user_value{topology="wc",component="count",name="open",task="3"} NaN\n' in text
 
 
+def test_each_sink_has_its_mode_and_its_delay() -> None:
+    sink = ComponentStatistics("out", delivery="at-least-once", delay=Latency(3, 0.004, 0.02), delay_totals={-140: 3})
+    found = samples(exposition(CLUSTER, [Statistics("t", components={"out": sink, "b": ComponentStatistics("b")})], 0))
+    labels = 'topology="t",component="out"'
+    assert found[f'sink_info{{{labels},delivery="at-least-once"}}'] == 1
+    assert found[f"sink_delay_p50_seconds{{{labels}}}"] == 0.004
+    assert found[f"sink_delay_p99_seconds{{{labels}}}"] == 0.02
+    assert found[f"sink_delay_seconds_count{{{labels}}}"] == 3
+    assert not [name for name in found if name.startswith("sink_") and 'component="b"' in name]
+
+
 def test_totals_that_lack_a_host_are_left_out() -> None:
     text = exposition(CLUSTER, [Statistics("new", partial=True), Statistics("old", acked=7)], 0.0)
     assert 'rainband_topology_latency_seconds_count{topology="new"}' not in text
