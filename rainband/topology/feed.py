@@ -90,6 +90,9 @@ class Feed(Protocol):
     def hurry(self) -> None:
         """Ask for a checkpoint before its interval is over, because the source waits for what was sent to be safe."""
 
+    def note_collected(self, seconds: float) -> None:
+        """Say for how long the source has held the oldest row that it sends next. It counts in the delay of sinks."""
+
     def drain(self) -> None:
         """Ask to be called again, with `is_drained` set, once the bolts have executed all that this task has sent.
 

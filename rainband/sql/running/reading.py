@@ -77,6 +77,7 @@ class TableReader(Reader):
         self.source.was_full = self.rows >= most or self.size >= BATCH_BYTES
         if self.blocks:
             self.source.end_batch()
+            self.source.timer.feed.note_collected(max(0.0, self.source.context.now() - self.held_since))
             self.sent_at, self.held_since = self.source.context.now(), inf
         block = self._decoded() if self.blocks else ()
         self.blocks, self.rows, self.size, self.due_at, self.tidy = [], 0, 0, inf, None

@@ -469,6 +469,7 @@ class SpoutEmitter(Emitter):
         self.ignores_future = True
         self.by_turn = False  # in a topology with state, all emits of a turn share one tree: see `Turn`
         self.turn: Turn | None = None
+        self.collected_s = 0.0  # for the next Turn
         self.turns: dict[int, Turn] = {}
         self.acks_wait = False  # for the checkpoint that covers their rows
         self.ids_since_cut: list[object] = []
@@ -636,6 +637,7 @@ class SpoutEmitter(Emitter):
         tree = Tree(self.pending.new_root(), True, True, None, self.run_queue.now)
         self.turn = turn = Turn(tree, self.progress.watermark)
         tree.message_id = turn
+        turn.collected_s, self.collected_s = self.collected_s, 0.0
         # The turn holds its tree, which could otherwise be complete between two emits.
         tree.count = 1
         self.pending.add(tree)

@@ -19,10 +19,21 @@ TICKS: Final = 1 << 31  # a stamp starts over after two and a half days
 
 def read_at(tree: Tree) -> float:
     """When the first row of the tree was read, on this worker's clock. Infinity if that is unknown."""
-    while isinstance(tree, TreeGroup):
-        if not tree.parents:
-            return inf
-        tree = tree.parents[0]
+    if not isinstance(tree, TreeGroup):
+        return read_at_root(tree)
+    if tree.started == 0.0:  # a group has no start of its own, so the result is kept there
+        oldest = inf
+        for parent in tree.parents:
+            if isinstance(parent, TreeGroup):
+                for leaf in parent.leaves():
+                    oldest = min(oldest, read_at_root(leaf))
+            else:
+                oldest = min(oldest, read_at_root(parent))
+        tree.started = oldest
+    return tree.started
+
+
+def read_at_root(tree: Tree) -> float:
     turn = tree.message_id
     if isinstance(turn, Turn):
         return tree.started - turn.collected_s

@@ -48,6 +48,7 @@ class OffLoopCall:
         self.unsent: Unsent | None = None
         self.notes: list[Callable[[], None]] = []
         self.closed = False
+        self.wakes_loop = True  # if False, a success may wait for the next pass
         self.alone = False
         self.number = 0
         self.refusals: Refusals | None = None
@@ -104,7 +105,14 @@ class CallResults:
             call.done.set()
             return
         self.calls.append(call)
-        self.wake_loop()
+        if call.wakes_loop or call.error is not None:
+            self.wake_loop()
+
+    def hurry(self, call: OffLoopCall) -> None:
+        """From the loop: the result of this call is needed at once after all."""
+        call.wakes_loop = True
+        if call.closed:
+            self.wake_loop()
 
     def put_partial(self, call: OffLoopCall) -> None:
         """Let the loop apply what `call` has emitted so far, although it is still running."""

@@ -95,6 +95,7 @@ class SinkTask(TransactionTask):
         self.complete = 0
         self.last_snapshot = 0
         self.is_writing = False
+        self.unawaited: OffLoopCall | None = None  # a write whose end does not wake the loop
         self.failures = 0
         self.again_at = 0.0
         self.began_at = 0.0
@@ -236,6 +237,9 @@ class SinkTask(TransactionTask):
 
     def write_next(self) -> None:
         """Write the batches whose checkpoint is complete, unless a retry is pending."""
+        if self.unawaited is not None and self.runner is not None and self.unwritten > self.batches[0].count:
+            self.runner.results.hurry(self.unawaited)
+            self.unawaited = None
         while not self.is_writing:
             self.due_at = self.next_call_at()
             if self.run_queue.now < self.due_at:
@@ -246,6 +250,9 @@ class SinkTask(TransactionTask):
             call = self.next_call()
             self.calls_in_flight.calls += 1
             if self.runner is not None:
+                # At a steady rate, the pass for the next rows comes soon enough, and saves a wake-up for each write.
+                if self.early is not None and self.unwritten == self.batches[0].count:
+                    call.wakes_loop, self.unawaited = False, call
                 self.runner.submit(call)
                 return
             self.run_queue.current_task[0] = self.task
@@ -265,7 +272,7 @@ class SinkTask(TransactionTask):
 
     def finish_write(self, call: OffLoopCall) -> None:
         self.calls_in_flight.calls -= 1
-        self.is_writing = False
+        self.is_writing, self.unawaited = False, None
         self.longest_call_s = max(self.longest_call_s or 0.0, call.took_s)
         self.settle(call)
         self.count_batches()

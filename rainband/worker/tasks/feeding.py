@@ -127,6 +127,16 @@ class SpoutFeed:
             sleep.is_urgent = True
         self.task.on_loop(self._want_checkpoint)
 
+    def note_collected(self, seconds: float) -> None:
+        self.task.on_loop(partial(self._note_collected, seconds))
+
+    def _note_collected(self, seconds: float) -> None:
+        emitter = self.spout.emitter
+        if emitter.turn is None:
+            emitter.collected_s = max(emitter.collected_s, seconds)
+        else:
+            emitter.turn.collected_s = max(emitter.turn.collected_s, seconds)
+
     def drain(self) -> None:
         self.is_drained = False
         self.task.on_loop(self._begin_draining)

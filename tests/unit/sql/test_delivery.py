@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
-from rainband import InvalidTopology
+from rainband import InvalidTopology, LocalCluster
 from rainband.sql import Query, QueryRefused
 from rainband.topology.delivery import delivery_of
 
@@ -69,3 +71,15 @@ def test_whole_transactions_are_refused() -> None:
 def test_an_unknown_mode_is_refused_with_its_place() -> None:
     with pytest.raises(QueryRefused, match=r"line 4.*delivery is 'now'"):
         Query(script(TOTALS, ", delivery = 'now'"))
+
+
+@pytest.mark.parametrize("query", ["SELECT k, n FROM numbers", "SELECT k, sum(n) FROM numbers GROUP BY k"])
+def test_the_delay_includes_the_wait_for_a_batch(query: str, tmp_path: Path) -> None:
+    text = f"""SET topology.sink.delivery = 'at-least-once';
+        CREATE TABLE numbers (k INT, n INT) WITH (connector = 'generated', rate = 20, batch_s = 2);
+        CREATE TABLE out (k INT PRIMARY KEY, n BIGINT) WITH (connector = 'sqlite', url = 'sqlite:///{tmp_path}/out.db');
+        INSERT INTO out {query}"""
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(Query(text).topology())
+        cluster.advance(9)
+        assert 1.5 < running.statistics().components["out"].delay.p50_s < 2.2
