@@ -11,8 +11,11 @@ stop. The plan stays that of the endless job, so the run shows what a deploy wou
 while rows wait, and counts silence only while it listens. So back-pressure reaches the server, and a pause never looks
 like a stall.
 
-`KafkaSpout` never waits on the worker's loop: librdkafka fetches ahead on its own threads. It does not join a consumer
-group, because a checkpoint must hold all positions at one moment, and a group moves partitions at any time.
+A reader without records says what it waits for (`Reader.wakeup`), and the worker sleeps until then. It is still read
+twice a second, which keeps its connection alive and limits the harm of a wake-up that a connector has forgotten.
+
+`KafkaSpout` does not wait for messages on the worker's loop: librdkafka fetches ahead on its own threads. It joins no
+consumer group, because a checkpoint must hold all positions at one moment, and a group moves partitions at any time.
 
 Queues and webhooks cannot go back, so they are acknowledged when the feed says that a batch is safe. At half their
 limit of unacknowledged messages they ask for a checkpoint; otherwise that limit per interval would be their rate.

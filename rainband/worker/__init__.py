@@ -29,6 +29,10 @@ Used by process/, local/, and the tests, which call `step` directly.
 The order of a pass is: receive, run bolts (those nearest the sinks first), complete trees, run spouts, send, run
 timers. In a worker with many tasks a spout's turn is longer, so that every task gets more than one tuple.
 
+Between passes the worker sleeps. A pass returns when the next one is due, and a message, a call that returns, or a
+source can wake it earlier (`sleeping_sources.py`, `tasks/source_sleep.py`). Its routine timers stop while it has no
+tuples (`quiet.py`), so whatever happens at a known time must be in the deadline that a pass returns.
+
 `WorkerShell` obeys the supervisor, in a process, a LocalCluster and the simulator alike. `Wiring` chooses the class of
 each task. Other code finds spouts and bolts in its dicts, and learns what a bolt waits for from `status()`.
 
