@@ -239,7 +239,7 @@ def watch(
     until: float,
     report: Callable[[Statistics], None],
     every_s: float,
-    wait: Callable[[float], None],
+    wait: Callable[[float], bool],
 ) -> tuple[str, bool]:
     """Report errors and progress until the topology is drained, a worker cannot start, or it is `until`.
 
@@ -248,7 +248,8 @@ def watch(
     """
     stopped = StoppedLine()
     reported = clock.now()
-    while not (statistics := running.statistics()).drained:
+    statistics = running.statistics()
+    while not statistics.drained:
         first_errors.update(running, statistics)
         now = clock.now()
         stopped.update(statistics, first_errors.notices, now)
@@ -257,7 +258,8 @@ def watch(
         if now >= reported + every_s:
             reported = now
             report(statistics)
-        wait(min(until, reported + every_s, stopped.due_at) - now)
+        if wait(min(until, reported + every_s, stopped.due_at) - now):
+            statistics = running.statistics()
     return "", True
 
 

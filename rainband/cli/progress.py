@@ -30,15 +30,16 @@ def is_endless(topology: Topology) -> bool:
     return any(hasattr(spout, "source_to_read") and not spout.source_to_read().ends for spout in spouts)
 
 
-def wait_for_news(cluster: LocalCluster, topology: Topology) -> Callable[[float], None]:
-    """A function that waits until the statistics are worth a look, but at most for the seconds that it is given."""
+def wait_for_news(cluster: LocalCluster, topology: Topology) -> Callable[[float], bool]:
+    """A function that waits for news, at most for the given seconds, and says whether statistics may have changed."""
     from rainband.local.watcher import NewsWatcher
 
     if cluster.has_processes:
         poll_s = ENDLESS_POLL_S if is_endless(topology) else POLL_S
 
-        def pause(seconds: float) -> None:
+        def pause(seconds: float) -> bool:
             threading.Event().wait(min(seconds, poll_s))
+            return True
 
         return pause
     return cluster.do(NewsWatcher).wait

@@ -9,6 +9,7 @@ if TYPE_CHECKING:
     from rainband.local.engine import Engine
 
 LOOK_S = 0.05
+SETTLED_S = 3.0  # after the last tuple or news. By then acks and outages have reached the statistics
 
 
 class NewsWatcher:
@@ -23,6 +24,8 @@ class NewsWatcher:
         self.is_ending = False
         self.look_at = 0.0
         self.seen: object = None
+        self.changed_at = 0.0
+        self.is_settled = False
         engine.watcher = self
 
     def look(self, now: float, idle_s: float) -> None:
@@ -36,9 +39,17 @@ class NewsWatcher:
         state = [(w.state, w.user_errors.failure, sum(w.errors.total.values()), len(w.errors.fresh)) for w in workers]
         if (self.is_ending, state) != self.seen:
             self.seen = self.is_ending, state
+            self.changed_at, self.is_settled = now, False
             self.has_news.set()
+        if not all(worker.loop.quiet_until for worker in workers) or any(spout.awaits_checkpoint for spout in spouts):
+            self.changed_at = now
+        self.is_settled = now >= self.changed_at + SETTLED_S and not self.is_ending
 
-    def wait(self, seconds: float) -> None:
-        """Wait for news, but at most that long. After the end of the input, the topology may drain at any moment."""
+    def wait(self, seconds: float) -> bool:
+        """Wait for news, but at most that long. Returns whether the statistics may have changed.
+
+        After the end of the input, the topology may drain at any moment.
+        """
         self.has_news.wait(min(seconds, LOOK_S) if self.is_ending else seconds)
         self.has_news.clear()
+        return not self.is_settled
