@@ -128,12 +128,13 @@ def _report(as_json: bool, name: str, did: str) -> None:
 
 @click.command("activate")
 @click.argument("name")
+@click.option("--accept-tables", is_flag=True, help="Declare the tables right that health has named since a restore.")
 @options.cluster_options
 @options.json_option
 @options.verbose_option
-def activate_command(name: str, client: Client, as_json: bool, verbose: bool) -> None:
+def activate_command(name: str, accept_tables: bool, client: Client, as_json: bool, verbose: bool) -> None:
     """Let the spouts of topology NAME continue."""
-    client.topology(name).activate()
+    client.topology(name).activate(accept_tables=accept_tables)
     _report(as_json, name, "activated")
 
 

@@ -83,14 +83,17 @@ def rollback_command(
     )  # fmt: skip
     since = moment(version.ended_at or 0.0)
     repeats = repeated(Plan.decode(running.summary().plan), since) if with_state else []
+    tables = running.table_notes() if with_state else []
     if not as_json:
         state = f"the state and positions of {since}" if with_state else "the current state and positions"
         print_text("\n".join([f"{name} runs the code of version {version.number} again, with {state}", *repeats]))
+        for line in tables:
+            print_note(line)
         announce_status(was, inactive, name, print_text)
     wait_for_workers(running, timeout_s, print_nothing if as_json else print_note)
     if as_json:
         done = {"name": name, "done": "rolled back", "rollback_to": version.number, "with_state": with_state}
-        print_json({**done, "version": running.versions()[-1].number, "repeats": repeats})
+        print_json({**done, "version": running.versions()[-1].number, "repeats": repeats, "tables": tables})
 
 
 def repeated(plan: Plan, since: str) -> list[str]:

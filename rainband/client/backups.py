@@ -22,8 +22,8 @@ from msgspec.structs import replace
 from rainband.client.blobs import Control, expect, is_uploaded
 from rainband.client.running import sleep
 from rainband.client.savepoints import POLL_MAX_S, RECORD, add_blobs, new_archive, take_savepoint, upload_blobs
+from rainband.client.stored_states import BACKUP, Archives, StoredStates, lineage_of
 from rainband.clock import SystemClock
-from rainband.cluster.savepoint_folder import SavepointFolder
 from rainband.errors import (
     InvalidTopology,
     RainbandError,
@@ -36,7 +36,7 @@ from rainband.errors import (
 )
 from rainband.records.backups import GetBackup, TopologyBackup
 from rainband.records.deploys import CopiedEarly, CopyEarly
-from rainband.records.lineage import Lineage, lineage_or_implied
+from rainband.records.lineage import Lineage
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import GetTopology, Restore, TakeSavepoint
 from rainband.records.statistics import TopologySummary
@@ -146,8 +146,11 @@ def read_backup(path: Path) -> tuple[list[TopologyBackup], bool]:
         raise StoreError(f"{path} is not a backup, or it is damaged: {error}", "Use another backup") from None
 
 
-def lineage_of(topology: TopologyBackup) -> Lineage:
-    return lineage_or_implied(topology.lineage, topology.topology_id)
+def with_lineage(topology: TopologyBackup, lineage: str) -> TopologyBackup:
+    """The record that makes a restore look for another lineage of this name, if `lineage` is not its own."""
+    if lineage in ("", lineage_of(topology).id):
+        return topology
+    return replace(topology, topology_id="", lineage=Lineage(lineage), earlier=(), savepoint=None, lacks_state=True)
 
 
 def cannot_go_back(plan: Plan) -> Iterator[str]:
@@ -163,38 +166,53 @@ def cannot_go_back(plan: Plan) -> Iterator[str]:
 
 @dataclass(frozen=True)
 class Restorer:
-    """Restores topologies from the backup at `path`. `warn` is told what is unusable or missing.
+    """Restores topologies from the backup at `path`, or without one. `warn` is told what is unusable or missing.
 
-    With `newest`, a newer scheduled savepoint is preferred. It is looked for at `url`, or else at that of the topology.
+    With `newest`, a newer checkpoint or scheduled savepoint of the same lineage is preferred. They are looked for at
+    `state_url` and `url`, or else at those of the topology.
     """
 
     control: Control
-    path: Path
+    path: Path | None
     warn: Callable[[str], None]
     newest: bool = True
     url: str = ""
+    state_url: str = ""
 
     def restore(self, topology: TopologyBackup, *, start_over: bool = False, active: bool = True) -> TopologyBackup:
         """Submit the topology. Returns the record from which it continues."""
         if start_over:
             topology = replace(topology, savepoint=None, positions={}, lacks_state=False)
-        found = self._upload_newer(topology) if self.newest and not start_over else None
-        if found is None:
-            if topology.lacks_state:
-                what = f"the backup lacks the state of {topology.name}, and no scheduled savepoint was found"
-                raise Refused(what, "Name their folder with --savepoints, or begin without state with --start-over")
-            found = topology
-            self._upload(self.path, found)
+        plan = Plan.decode(topology.plan)
+        archives = Archives(lambda path: read_backup(path)[0], self._upload)
+        urls = {"topology.savepoint.url": self.url, "topology.state.url": self.state_url}
+        with tempfile.TemporaryDirectory() as downloads:
+            states = StoredStates(topology, self.control, archives, urls, Path(downloads), self.warn)
+            if self.path is not None and not topology.lacks_state:
+                states.add_archive(self.path, topology, BACKUP)
+            if plan.has_state:
+                states.search(plan) if self.newest and not start_over else states.list_runs(plan)
+            chosen = states.upload_newest()
+        if chosen is None:
+            what = f"the backup lacks the state of {topology.name}, and no checkpoint or scheduled savepoint is usable"
+            if self.path is None:
+                what = f"no checkpoint or scheduled savepoint of {topology.name} is usable"
+            fix = "Name their folders with --state-url or --savepoints, or restore a backup with --start-over"
+            raise Refused(what, fix)
+        found, is_last = chosen
         earlier = [kept for kept in topology.earlier if kept.version.number < found.version]
-        upload_blobs(self.path, {digest for kept in earlier for digest in kept.blobs} - {""}, self.control)
+        if self.path is not None:
+            upload_blobs(self.path, {digest for kept in earlier for digest in kept.blobs} - {""}, self.control)
+        lineage = lineage_of(found)
         request = Restore(
             found.name, found.plan, active=active and found.active, token=secrets.token_hex(16),
             start_from=found.savepoint and replace(found.savepoint, sent_by=()),  # those hosts are gone
-            version=found.version, earlier=tuple(earlier), positions=found.positions, lineage=lineage_of(found),
-            starts_over=start_over,
+            version=found.version, earlier=tuple(earlier), positions=found.positions,
+            lineage=replace(lineage, id=lineage_of(topology).id, run=max(lineage.run, states.last_run)),
+            starts_over=start_over, is_last=is_last, supersedes=tuple(states.runs),
         )  # fmt: skip
         self.control.call(request)
-        for line in () if start_over else cannot_go_back(Plan.decode(found.plan)):
+        for line in () if start_over or is_last else cannot_go_back(Plan.decode(found.plan)):
             self.warn(line)
         return found
 
@@ -202,31 +220,3 @@ class Restorer:
         if topology.savepoint is not None and not topology.savepoint.is_readable:
             raise UsageError(f"{path} is from a later version of rainband", "Restore it with that version")
         upload_blobs(path, blobs_of(replace(topology, earlier=())), self.control)
-
-    def _upload_newer(self, topology: TopologyBackup) -> TopologyBackup | None:
-        """Upload the newest scheduled savepoint that is whole, if the backup has no newer state."""
-        plan = Plan.decode(topology.plan)
-        url = self.url or str(plan.config.get("topology.savepoint.url") or "")
-        if not url or not plan.has_state:
-            return None
-        with self._passed_over(topology), tempfile.TemporaryDirectory() as directory:
-            folder = SavepointFolder(url, topology.name)
-            if not (stored := folder.of_all_lineages()):
-                raise StoreError(f"there is none in {folder.url}")
-            for at, lineage in reversed(stored):
-                if lineage not in ("", lineage_of(topology).id) or not (topology.lacks_state or at > topology.at):
-                    continue
-                with self._passed_over(topology):
-                    path = SavepointFolder(url, topology.name, lineage).get(at, Path(directory, "downloaded.savepoint"))
-                    for found in read_backup(path)[0]:
-                        if found.name == topology.name:
-                            self._upload(path, found)
-                            return found
-        return None
-
-    @contextlib.contextmanager
-    def _passed_over(self, topology: TopologyBackup) -> Iterator[None]:
-        try:
-            yield
-        except (StoreError, UsageError) as error:
-            self.warn(f"{topology.name} cannot use a scheduled savepoint: {error.message}")

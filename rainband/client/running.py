@@ -10,6 +10,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, TypeVar
 
+from msgspec.structs import replace
+
 from rainband.client.blobs import Control, RetryingControl
 from rainband.client.deploys import deploy, rollback_target, with_fresh_savepoint
 from rainband.client.letters import LetterClient
@@ -25,6 +27,7 @@ from rainband.client.savepoints import (
     write_savepoint,
 )
 from rainband.client.states import STATE_S, StateReader
+from rainband.client.table_notes import table_notes
 from rainband.client.tap import Tap, tap_question
 from rainband.client.trace import trace_rows
 from rainband.clock import Clock, SystemClock
@@ -219,9 +222,16 @@ class Running:
         """Wait until every spout has called `finish()` and no tuple is pending or queued. Raises TopologyFailed."""
         return self.wait_until(lambda statistics: statistics.drained, in_seconds(timeout_s), "it was not drained")
 
-    def activate(self) -> None:
-        """Let the spouts continue. A topology that has failed starts again from its last checkpoint."""
-        self._control.call(Activate(self.name))
+    def activate(self, *, accept_tables: bool = False) -> None:
+        """Let the spouts continue. A topology that has failed starts again from its last checkpoint.
+
+        `accept_tables` declares the tables right that its health has named since it went back to an older state.
+        """
+        self._control.call(Activate(self.name, accept_tables=accept_tables))
+
+    def table_notes(self) -> list[str]:
+        """What a start from an older state means for its tables: which are rewritten, and which may be wrong."""
+        return table_notes(self._control, self.name)
 
     def deactivate(self) -> None:
         """Pause the spouts. Pending tuples are still processed."""
@@ -273,11 +283,12 @@ class Running:
         self._end_pause(token)
         return found
 
-    def _save(self, path: Path, wait_s: float | None, token: str) -> Checkpoint:
+    def _save(self, path: Path, wait_s: float | None, token: str, is_final: bool = False) -> Checkpoint:
         """Write the savepoint. Afterwards the spouts stay paused for a while, unless this raises."""
         control = RetryingControl(self._control)
         try:
             found = take_savepoint(control, self.name, token, wait_s, self._pause)
+            found = replace(found, is_final=is_final)
             write_savepoint(path, found, control, lambda: control.call(TakeSavepoint(self.name, token)))
         except BaseException:
             self._end_pause(token)
@@ -307,7 +318,7 @@ class Running:
         token, number = "", 0
         if savepoint is not None:
             token = secrets.token_hex(16)
-            number = self._save(check_path(savepoint), check_seconds(wait_s), token).number
+            number = self._save(check_path(savepoint), check_seconds(wait_s), token, is_final=True).number
         control = RetryingControl(self._control) if token else self._control
         summary = Running(self.name, control).summary
         try:

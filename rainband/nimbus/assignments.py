@@ -18,6 +18,7 @@ from rainband.nimbus.given_up import tallies_at
 from rainband.nimbus.registry import SupervisorRegistry
 from rainband.nimbus.scheduler import Schedule, flow_of, place, workers_wanted
 from rainband.records.checkpoints import Checkpoint
+from rainband.records.manifests import gap_mark
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.topology.plan import Plan
 
@@ -55,7 +56,8 @@ def with_schedule(
     positions = {**entry.positions, **reached}
     row = entry.row
     new = Assignment(
-        row.topology_id, version, row.status, placements, hosts, epoch, keys, positions, row.resume, on_hold=row.on_hold
+        row.topology_id, version, row.status, placements, hosts, epoch, keys, positions, row.resume,
+        on_hold=row.on_hold, gap_mark=mark_of(entry),
     )
     if entry.plan.has_state:
         # If any executor moves, all workers restart from the checkpoint, because its state belongs to one moment.
@@ -119,6 +121,17 @@ def with_new_status(entry: TopologyEntry, epoch: int) -> TopologyEntry:
     return replace(entry, assignment=newer(old, epoch, status=row.status, resume=row.resume))
 
 
+def mark_of(entry: TopologyEntry) -> str:
+    """The mark of its last gap. A copy on hold changes no sink, so it outdates no manifest."""
+    return "" if entry.row.gap is None or entry.row.on_hold else gap_mark(entry.lineage, entry.row.gap)
+
+
+def with_gap_mark(entry: TopologyEntry, epoch: int) -> TopologyEntry:
+    """`entry` with an assignment that tells the workers of its last gap."""
+    assert entry.assignment is not None
+    return replace(entry, assignment=newer(entry.assignment, epoch, gap_mark=mark_of(entry)))
+
+
 def with_failure(entry: TopologyEntry, failure: str, epoch: int) -> TopologyEntry:
     """`entry` after a worker has halted. It is inactive from now on, or after the wait that it is in."""
     status = TopologyStatus.INACTIVE if entry.row.status is TopologyStatus.ACTIVE else entry.row.status
@@ -131,7 +144,7 @@ def with_new_generation(entry: TopologyEntry, checkpoint: Checkpoint | None, epo
     assert old is not None
     new = msgspec.structs.replace(
         old, version=old.version + 1, epoch=epoch, generation=old.generation + 1, checkpoint=checkpoint,
-        tallies=tallies_at(checkpoint), on_hold=entry.row.on_hold,
+        tallies=tallies_at(checkpoint), on_hold=entry.row.on_hold, gap_mark=mark_of(entry),
     )  # fmt: skip
     return replace(entry, assignment=new)
 

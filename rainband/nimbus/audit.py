@@ -99,7 +99,7 @@ def describe(request: Order) -> tuple[str, str, dict[str, object]] | None:
         case Kill():
             return "kill", "", {"savepoint": bool(request.savepoint)}
         case Activate():
-            return "activate", "", {}
+            return "activate", "", {"accept_tables": True} if request.accept_tables else {}
         case Deactivate():
             return "deactivate", "", {}
         case Rebalance():

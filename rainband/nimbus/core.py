@@ -41,6 +41,7 @@ from rainband.nimbus.handover import check_can_follow
 from rainband.nimbus.lifecycle import Phase, TopologyEvent
 from rainband.nimbus.liveness import Liveness
 from rainband.nimbus.load_checks import LoadChecks
+from rainband.nimbus.manifests import Manifests
 from rainband.nimbus.pace import ClusterPace
 from rainband.nimbus.questions import Questions
 from rainband.nimbus.registry import SupervisorRegistry, check_cluster
@@ -91,6 +92,7 @@ class NimbusCore:
 
     `require_bundle=False` is for in-process workers, which have the code. For `each_error`, see ErrorLog. `above` is an
     epoch that is already in use. `errors` and `totals` are those that an earlier Nimbus has saved, by topology id.
+    With `writes_manifests`, the caller must do the writes that `manifests` asks for.
     """
 
     def __init__(
@@ -103,6 +105,7 @@ class NimbusCore:
         address: str = "in process",
         require_bundle: bool = True,
         each_error: bool = False,
+        writes_manifests: bool = False,
         above: int = 0,
         errors: Mapping[str, tuple[ErrorRecord, ...]] = {},
         totals: Mapping[str, SavedTotals] = {},
@@ -141,6 +144,8 @@ class NimbusCore:
         self._backups = Backups(topologies, self._copies, require_bundle, now)
         self.pace = ClusterPace(self.config["nimbus.checkpoints.per.sec"])
         self.confirmations: list[tuple[str, HeartbeatWanted]] = []  # for the shell to push to these supervisors
+        self.manifests = Manifests(topologies, writes_manifests)
+        self._used_savepoints = lineage.UsedSavepoints(state.values)
         self._watched_at = now
         self._handlers: dict[type, Callable[..., Response]] = {
             Submit: self._submit,
@@ -163,7 +168,7 @@ class NimbusCore:
             **Questions(
                 topologies, self.worker_questions, store,
                 lambda: (address, *[known for known in self.members if known != address]),
-                self.config.plain(), self._backups,
+                self.config.plain(), self._backups, self.manifests,
             ).handlers(),
         }
 
@@ -296,15 +301,17 @@ class NimbusCore:
         row = TopologyRow(request.name, topology_id, number, status, status, wall, token=request.token, start=start)
         if isinstance(request, Restore):
             row = versions.restored(row, request)
-        row = lineage.started(row, plan, request, before, self._store.cluster_id)
+        used = self._used_savepoints
+        row = lineage.started(row, plan, request, before, self._store.cluster_id, used.is_fresh(start))
         self._capacity.check_new(TopologyEntry(row, plan))
         if before is not None:
             kept = self.config["nimbus.versions.kept"]
             row = versions.following(before, row, request, self._topologies.last_checkpoint(before), kept)
             return self._replace(before, TopologyEntry(row, plan), request, now)
         # The counter is part of the same write, so that no id is ever used twice.
-        added = self._topologies.add(TopologyEntry(row, plan), Put(COUNTER, b"%d" % number))
+        added = self._topologies.add(TopologyEntry(row, plan), Put(COUNTER, b"%d" % number), *used.change_for(start))
         self._counter = number
+        used.stored(start)
         return views.submit_answer(added.entry, added.missing)
 
     def _check_can_start(self, plan: Plan, start: Checkpoint | None, is_restored: bool = False) -> None:
@@ -441,7 +448,8 @@ class NimbusCore:
         elif has_begun:
             savepoints.check_pause(entry, request.token)
             known.due = now + savepoints.PAUSE_S
-            return self._savepoints.answer(entry, last, known.statistics.can_checkpoint(entry), now)
+            if not self.manifests.is_pending(known):  # a successor would write the batches of that checkpoint
+                return self._savepoints.answer(entry, last, known.statistics.can_checkpoint(entry), now)
         else:
             wait_s = savepoints.check_state(entry, request.wait_s)
             self._waits.begin(entry.with_row(saving=request.token), TopologyEvent.SAVE, savepoints.PAUSE_S, now)
@@ -452,6 +460,8 @@ class NimbusCore:
         entry = self._topologies.find(request.name).entry
         status, _ = entry.step(event)
         new = entry.with_row(status=status, resume=status)
+        if isinstance(request, Activate) and request.accept_tables:
+            new = lineage.with_tables_accepted(new)
         if event is TopologyEvent.ACTIVATE and (entry.row.failure or entry.row.on_hold):
             new = new.with_row(failure="", on_hold=False)
             if entry.assignment is not None:
@@ -499,13 +509,15 @@ class NimbusCore:
             for topology_id, entry in wanted.items()
             if entry.assignment is not None
             and beat.known.get(topology_id) != (entry.assignment.epoch, entry.assignment.version)
+            and not self.manifests.withholds_assignment(self._topologies.by_id[topology_id])
         ])
         alive = self._registry.liveness.alive
         lacking = self._bundles.to_ask_for(beat.supervisor, wanted.values(), alive, now) if self._require_bundle else ()
         newest = {i: (entry, self._topologies.last_checkpoint(entry)) for i, entry in wanted.items()}
-        done = self._savepoints.complete(newest, now)
+        durable = {i: pair for i, pair in newest.items() if not self.manifests.is_pending(self._topologies.by_id[i])}
+        done = self._savepoints.complete(durable, now)
         damaged = {i: names for i, (_, last) in newest.items() if (names := self._savepoints.damaged_in(i, last))}
-        restoring = self._topologies.restoring_from(beat.supervisor)
+        restoring = self._topologies.restoring_from(beat.supervisor) | self.manifests.starts_in_use(beat.supervisor)
         sent = self._savepoints.sent_by(beat.supervisor).union(*[start.blobs for start in restoring.values()])
         lacking += tuple(sorted([digest for digest in sent if not self._bundles.has(digest)]))
         state = self._savepoints.wanted(beat.supervisor)
@@ -603,7 +615,7 @@ class NimbusCore:
     ) -> Checkpoint | None:
         """Store the checkpoint that this part completes, if there is one, and return it."""
         entry, known, topology_id = topology.entry, topology.checkpoints, topology.entry.topology_id
-        if entry.assignment is None or not self._savepoints.may_follow(entry):
+        if entry.assignment is None or not self._savepoints.may_follow(entry) or self.manifests.is_pending(topology):
             return None
         if (checkpoint := known.completed_by(slot, part, entry.assignment, wall)) is None:
             return None

@@ -82,6 +82,9 @@ class TopologyRow(Record, frozen=True):
     started_over_at: float = 0.0  # see `Versions`
     lineage: Lineage | None = None
     on_hold: bool = False  # see `lineage.py`
+    gap: int | None = None  # the number of the last one, if there was any: see `manifests.py`
+    lacks_manifests: bool = False  # that gap has not ended
+    supersedes: tuple[str, ...] = ()  # see `Restore`
 
 
 @dataclass(frozen=True)
@@ -103,6 +106,11 @@ class TopologyEntry:
     @property
     def lineage(self) -> Lineage:
         return lineage_or_implied(self.row.lineage, self.topology_id)
+
+    @property
+    def state_url(self) -> str:
+        """Where all hosts store its state, or ''."""
+        return str(self.plan.config.get("topology.state.url") or "") if self.plan.has_state else ""
 
     @cached_property
     def where(self) -> dict[Executor, Slot]:

@@ -1,4 +1,4 @@
-"""Decides which line of state a new run continues, and whether it starts on hold. Pure.
+"""Decides which line of state a new run continues, whether it goes back in it, and whether it starts on hold. Pure.
 
     submit                           a new lineage
     submit --from, --start-over      a new lineage, whose parent is that of the file
@@ -11,31 +11,105 @@ gets no checkpoints and no scheduled savepoints. Its activation starts a new gen
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
+import msgspec
 from msgspec.structs import replace
 
+from rainband.checkpoints.going_back import how_to_mend, incomplete_steps, suspect_sinks, why_suspect
+from rainband.checkpoints.mapping import StateMapping
+from rainband.cluster.store import Put
+from rainband.metrics.diagnosis import sentence
+from rainband.metrics.proofs import degraded
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
+from rainband.records.checkpoints import EVERYTHING, Checkpoint
+from rainband.records.health import Finding
 from rainband.records.lineage import Lineage, lineage_id, lineage_or_implied
 from rainband.records.requests import Restore, Submit
 from rainband.topology.plan import Plan
 
+USED_KEY = "used_savepoints"
+USED_KEPT = 1000
 
-def started(row: TopologyRow, plan: Plan, request: Submit, old: TopologyEntry | None, cluster_id: str) -> TopologyRow:
-    """`row` with its lineage. `old` is the topology that it replaces."""
-    new_id = lineage_id(cluster_id, row.topology_id, row.token)
+
+class UsedSavepoints:
+    """Remembers the files of `kill --savepoint` that were started here. Only the first start continues exactly."""
+
+    def __init__(self, values: Mapping[str, bytes]) -> None:
+        try:
+            self._used = msgspec.msgpack.decode(values[USED_KEY], type=list[str])
+        except (KeyError, msgspec.DecodeError):
+            self._used = []
+
+    def is_fresh(self, savepoint: Checkpoint | None) -> bool:
+        return savepoint is not None and savepoint.is_final and savepoint.taken_from not in self._used
+
+    def change_for(self, savepoint: Checkpoint | None) -> list[Put]:
+        """What to store with the topology that starts from it."""
+        if savepoint is None or not self.is_fresh(savepoint):
+            return []
+        return [Put(USED_KEY, msgspec.msgpack.encode([*self._used, savepoint.taken_from][-USED_KEPT:]))]
+
+    def stored(self, savepoint: Checkpoint | None) -> None:
+        if savepoint is not None and self.is_fresh(savepoint):
+            self._used.append(savepoint.taken_from)
+
+
+def started(
+    row: TopologyRow, plan: Plan, request: Submit, old: TopologyEntry | None, cluster_id: str, is_fresh: bool
+) -> TopologyRow:
+    """`row` with its lineage. `old` is the topology that it replaces. For `is_fresh`, see `UsedSavepoints`."""
+    new_id, start = lineage_id(cluster_id, row.topology_id, row.token), row.start
     if old is not None:
-        lineage, is_copy = old.lineage, old.row.on_hold or request.with_state
+        lineage, is_copy, goes_back = old.lineage, old.row.on_hold or request.with_state, request.with_state
     elif isinstance(request, Restore):
-        lineage, is_copy = request.lineage or Lineage(new_id), True
+        lineage, is_copy, goes_back = request.lineage or Lineage(new_id), True, not request.is_last
         if request.starts_over:
             lineage = Lineage(new_id, parent=lineage.id)
-    elif row.start is not None:
-        lineage, is_copy = Lineage(new_id, parent=lineage_or_implied(row.start.lineage, row.start.taken_from).id), True
+        row = replace(row, supersedes=request.supersedes)
+    elif start is not None:
+        parent = lineage_or_implied(start.lineage, start.taken_from)
+        # Even the file of a kill may have been started before on another cluster, and a needless rewrite does no harm.
+        lineage, is_copy, goes_back = Lineage(new_id, parent.id, suspect=parent.suspect), True, True
     else:
-        lineage, is_copy = Lineage(new_id), False
-    on_hold = is_copy and plan.has_state and not request.active
-    return replace(row, lineage=next_run(lineage, row.submitted_at), on_hold=on_hold)
+        lineage, is_copy, goes_back = Lineage(new_id), False, False
+
+    suspect: set[str] = set()
+    starts_over = start is not None and EVERYTHING in start.dropped
+    if start is not None and not starts_over:
+        start = replace(start, goes_back=start.goes_back or goes_back, is_final=False)
+        mapping = StateMapping(start, plan)
+        suspect = {mapping.component(sink) or sink for sink in lineage.suspect}
+        if goes_back and not is_fresh:
+            has_other_code = request.with_state or mapping.old.bundle != plan.bundle
+            suspect |= suspect_sinks(start, plan, has_other_code)
+    lineage = replace(
+        next_run(lineage, row.submitted_at),
+        incomplete=incomplete_steps(start, plan),
+        suspect=tuple(sorted(suspect & plan.components.keys())),
+    )
+    row = replace(row, start=start, lineage=lineage, on_hold=is_copy and plan.has_state and not request.active)
+
+    url = TopologyEntry(row, plan).state_url
+    if url and old is not None and old.state_url == url:
+        row = replace(row, supersedes=old.row.supersedes)
+        if old.row.lacks_manifests:  # or each deploy would wait for that storage again
+            return replace(row, gap=1, lacks_manifests=True)
+    may_empty_tables = starts_over or (is_copy if start is None else start.goes_back)
+    return replace(row, gap=0) if url and may_empty_tables else row
 
 
 def next_run(lineage: Lineage, wall: float) -> Lineage:
     """The time puts it after runs that a restore could not see, and the increment guards against a slow clock."""
     return replace(lineage, run=max(lineage.run + 1, int(wall)))
+
+
+def with_tables_accepted(entry: TopologyEntry) -> TopologyEntry:
+    return entry.with_row(lineage=replace(entry.lineage, suspect=()))
+
+
+def suspect_tables(entry: TopologyEntry) -> list[Finding]:
+    """A finding for each table that may be wrong. A copy on hold has not changed any yet."""
+    sinks = [] if entry.row.on_hold else [entry.plan.components[name] for name in entry.lineage.suspect]
+    texts = {sink.id: sentence(why_suspect(sink)) for sink in sinks}
+    return [degraded("suspect_table", text, how_to_mend(entry.name), name) for name, text in texts.items()]

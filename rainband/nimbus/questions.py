@@ -15,6 +15,8 @@ from rainband.metrics.trends import LATELY_S
 from rainband.nimbus import views
 from rainband.nimbus.backups import Backups
 from rainband.nimbus.lifecycle import Phase
+from rainband.nimbus.lineage import suspect_tables
+from rainband.nimbus.manifests import Manifests
 from rainband.nimbus.terms import terms_of
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.nimbus.worker_questions import WorkerQuestions
@@ -49,6 +51,7 @@ class Questions:
         nimbuses: Callable[[], tuple[str, ...]],
         settings: dict[str, Any],
         backups: Backups,
+        manifests: Manifests,
     ) -> None:
         self._topologies = topologies
         self._registry = topologies.registry
@@ -57,6 +60,7 @@ class Questions:
         self._nimbuses = nimbuses
         self._settings = settings
         self._backups = backups
+        self._manifests = manifests
 
     def handlers(self) -> dict[type, Callable[..., Response]]:
         """The method for each kind of request."""
@@ -121,7 +125,7 @@ class Questions:
             statistics = msgspec.structs.replace(statistics, savepoint_age_s=self._backups.age_s(entry, wall))
             overdue_s = 0.0 if entry.row.on_hold else checkpoint_overdue_s(statistics, checkpoints)
         error, terms = self._write_error(known), terms_of(entry.plan)
-        unsaved = self._backups.findings(entry, now, wall)
+        unsaved = [*self._backups.findings(entry, now, wall), *self._manifests.findings(entry), *suspect_tables(entry)]
         return with_health(statistics, reports.lately(now), entry.plan.has_state, overdue_s, error, terms, unsaved)
 
     def _write_error(self, known: KnownTopology) -> str:

@@ -76,6 +76,8 @@ def keeps_keys_together(sink: ComponentPlan) -> bool:
 def with_successor(entry: TopologyEntry, plan: Plan, number: int, wall: float) -> TopologyEntry:
     row = structs.replace(entry.row, topology_id=f"{entry.name}-{number}-{int(wall)}", number=number, saving="")
     row = structs.replace(row, lineage=next_run(entry.lineage, wall))
+    if not (row.lacks_manifests or row.on_hold):  # the successor continues exactly, so it outdates no manifest
+        row = structs.replace(row, gap=None)
     if entry.assignment is not None:  # or else it has never run, and still starts from the same savepoint
         row = structs.replace(row, start=None)
     return replace(entry, row=structs.replace(entry.row, successor=Successor(row, plan.encode(), plan.bundle)))

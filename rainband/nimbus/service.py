@@ -42,6 +42,7 @@ from rainband.nimbus.bundle_store import BundleStore
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.history import HistoryRecorder
 from rainband.nimbus.log_requests import LogRequests
+from rainband.nimbus.manifest_writer import ManifestWriter
 from rainband.nimbus.storage import OpenedStorage, open_storage
 from rainband.records.checkpoints import PassPart
 from rainband.records.heartbeats import HeartbeatWanted, SupervisorHeartbeat
@@ -140,6 +141,7 @@ class NimbusService:
         self._bundles = BundleStore(opened.blobs, config["nimbus.upload.expiry.secs"], clock.now())
         self._peers: dict[str, bytes] = {}
         self._logs = LogRequests()
+        self._manifests = ManifestWriter(opened.blobs, server.wake)
         self._ticked_at = clock.now()
         self._askers: dict[str, tuple[bytes, int]] = {}  # the clients that wait for states, by token
         self._held = HeldSubmits(self._copy)
@@ -268,7 +270,7 @@ class NimbusService:
             settings = self.config.plain()
             self._nimbus = NimbusCore(
                 opened.store, opened.blobs, settings, now, address=self.address, above=self._above,
-                errors=self._history.errors(), totals=self._history.totals(),
+                errors=self._history.errors(), totals=self._history.totals(), writes_manifests=True,
             )  # fmt: skip
         except ClusterUnavailable as error:
             log.error("elected, but cannot lead: %s", error)
@@ -457,6 +459,10 @@ class NimbusService:
         """Do what is due at `now`, the start of the round, because later heartbeats may still be waiting to be read."""
         if self._nimbus is None:
             return
+        for manifest, problem in self._manifests.take_finished():
+            self._nimbus.manifests.finished(manifest, problem, now)
+        for write in self._nimbus.manifests.due(now):
+            self._manifests.begin(write)
         for supervisor in self._nimbus.tick(now):
             self._push(supervisor, HeartbeatWanted())
         for topology_id, question, supervisors in self._nimbus.worker_questions.take():

@@ -67,6 +67,7 @@ class Selections:
     def __init__(self, topologies: Collection[KnownTopology]) -> None:
         self.waiting = [known for known in topologies if known.entry.row.remaining_s is not None]
         self.restored = [known for known in topologies if known.entry.row.start is not None]
+        self.shared = [known for known in topologies if known.entry.state_url]
         self.probed = [known for known in topologies if known.entry.plan.config.get(INTERVAL) is not None]
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from rainband.checkpoints.going_back import rewritten_sinks
 from rainband.errors import Refused
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.records.checkpoints import EVERYTHING, Checkpoint
@@ -17,7 +18,8 @@ from rainband.records.requests import Restore, Submit
 def versions_of(entry: TopologyEntry) -> Versions:
     row = entry.row
     running = Version(row.version, row.topology_id, row.submitted_at, None, entry.plan.bundle, False, row.rollback_to)
-    return Versions(running, row.earlier, row.started_over_at, entry.lineage)
+    rewritten = tuple(rewritten_sinks(row.start, entry.plan))
+    return Versions(running, row.earlier, row.started_over_at, entry.lineage, rewritten)
 
 
 def start_of(request: Submit, old: TopologyEntry | None) -> Checkpoint | None:

@@ -33,6 +33,7 @@ class TopologyBackup(Record, frozen=True, tag="topology_backup"):
     savepoint: Checkpoint | None = None
     lacks_state: bool = False
     lineage: Lineage | None = None
+    source: str = ""  # where a restore has found it: "checkpoint", "savepoint" or "backup"
 
 
 class ScheduleReport(Record, frozen=True, tag="schedule_report"):

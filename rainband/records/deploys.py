@@ -118,3 +118,4 @@ class Versions(Record, frozen=True, tag="versions"):
     earlier: tuple[KeptVersion, ...] = ()
     started_over_at: float = 0.0
     lineage: Lineage | None = None
+    rewritten: tuple[str, ...] = ()  # the sinks whose tables the running version rewrites at its start

@@ -74,6 +74,7 @@ class Assignment(Record, frozen=True):
     end_level: int | None = None
     tallies: dict[str, Tally] = {}  # the rows that were given up before this generation
     on_hold: bool = False  # a restored copy that has never been active: see `nimbus/lineage.py`
+    gap_mark: str = ""  # a file that workers store before they act on a checkpoint: see `nimbus/manifests.py`
 
     def slots(self) -> list[Slot]:
         """Slots in use, sorted."""

@@ -88,7 +88,8 @@ class Submit(Record, frozen=True, tag="submit"):
 class Restore(Submit, frozen=True, tag="restore"):
     """Submit a topology from a backup, with its `version`, the `earlier` ones, and the `positions` of its spouts.
 
-    It continues the `lineage`, unless it `starts_over`.
+    It continues the `lineage`, unless it `starts_over`. `is_last`: no sink has written anything newer than its state.
+    `supersedes` are the ids of the earlier runs that have left a folder at `topology.state.url`.
     """
 
     version: int = 1
@@ -96,6 +97,8 @@ class Restore(Submit, frozen=True, tag="restore"):
     positions: dict[int, bytes] = {}
     lineage: Lineage | None = None
     starts_over: bool = False
+    is_last: bool = False
+    supersedes: tuple[str, ...] = ()
 
 
 class Kill(Record, frozen=True, tag="kill"):
@@ -115,6 +118,7 @@ class Kill(Record, frozen=True, tag="kill"):
 class Activate(Record, frozen=True, tag="activate"):
     name: str
     by: Sender | None = None
+    accept_tables: bool = False  # see `Lineage.suspect`
 
 
 class Deactivate(Record, frozen=True, tag="deactivate"):

@@ -33,6 +33,10 @@ class PrintSink(Sink):
         self._header = b""
         self._printed: dict[str, int] = {}
 
+    def _describe_table(self) -> tuple[str, bool, tuple[str, ...]]:
+        """It keeps no rows that a restore could leave wrong."""
+        return "", False, ()
+
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
         batch = Batch(batch)
         if batch.number <= self._printed.get(batch.writer, -1):

@@ -82,6 +82,10 @@ class TableSink(Sink):
     _owns_table: bool | None = None
     _is_result = False
     """Whether a streaming query writes the table, which should then equal its result."""
+    _result_steps: tuple[str, ...] = ()
+    """The components of that query whose state holds every row of the table, if there are such."""
+    _is_unused = False
+    """Whether it gets no new rows, because another sink has taken over its table."""
 
     @property
     def _table_name(self) -> str:
@@ -96,6 +100,13 @@ class TableSink(Sink):
     @property
     def _deletions(self) -> Deletions:
         return Deletions(*[getattr(self, name, {}) for name in self._option_attributes])
+
+    def _describe_table(self) -> tuple[str, bool, tuple[str, ...]]:
+        """The fields of its `TablePlan`."""
+        has_own_write = not type(self).write.__module__.startswith("rainband.")  # it may add to rows, or delete them
+        only_replaces = bool(self.key) and not self._deletions.delete_if and not has_own_write
+        steps = self._result_steps if self._owns_table else ()
+        return "" if self._is_unused else self._table_name, only_replaces, steps
 
     def _set_table_options(
         self, who: str, key: tuple[str, ...], delete_if: Any, truncate_if: Any, owns_table: bool | None

@@ -10,6 +10,7 @@ from pathlib import PurePath
 
 from rainband import Bolt, TopologyBuilder
 from rainband.groupings.bucket_keys import bucket_key
+from rainband.sinks.table_sink import TableSink
 from rainband.sources import IterableSpout
 from rainband.sql.connectors import own_option, place_of, poll_ms, sink_config, sink_of
 from rainband.sql.outline import Parts
@@ -118,6 +119,7 @@ class Assembly:
                     self._add_merged([each for each in merged if any(each[0] is one for one in sharing)])
                 continue
             if table and table.key:
+                self._note_result_steps(sink, [output])
                 self._add_keyed_sink(component, sink, table, rows)
                 continue
             tasks = own_option(table, "parallelism") if table else 1
@@ -140,6 +142,15 @@ class Assembly:
         tasks = own_option(table, "parallelism") if stream == "default" else 1
         declarer = self.builder.set_bolt(name, sink, tasks, config=sink_config(table))
         declarer.fields_grouping(rows, table.key, stream=stream)
+
+    def _note_result_steps(self, sink: Bolt, outputs: Sequence[Output]) -> None:
+        """Tell the sink of these INSERTs which steps can rewrite its table, if no row comes from anywhere else."""
+        places = [{**place_of(one.table), "key": ()} for one in outputs if one.table]
+        writers = [one for one in self.script.outputs if one.table and {**place_of(one.table), "key": ()} in places]
+        feeds = [branch.feed for output in outputs for branch in output.rows.branches]
+        steps = [feed for feed in feeds if isinstance(feed, Revising) and feed.revision.kind == "keys"]
+        if isinstance(sink, TableSink) and len(writers) == len(outputs) and len(steps) == len(feeds):
+            sink._result_steps = tuple([self._stream(step)[0] for step in steps])
 
     def _sharing_table(self, output: Output) -> list[Output]:
         """All INSERTs into the table of this one, if there are several and one of them deletes rows."""
@@ -169,6 +180,7 @@ class Assembly:
         results[:] = [(output, rows, component if rows in inserts else own) for output, rows, own in results]
         sink = sink_of(table, columns, is_endless=True)
         self.described[component] = [f"writes {name} with {type(sink).__name__}"]
+        self._note_result_steps(sink, [output for output, _, _ in parts])
         self._add_keyed_sink(component, sink, table, name)
         # Up to release 0.2.0 each INSERT had a sink, and a deploy is refused if one with waiting rows would be gone.
         for output, _, former in parts[1:]:
@@ -176,6 +188,8 @@ class Assembly:
             self.parts.helpers[former] = (f"earlier sink of {output.table.name}", [output.table])
             self.described[former] = ["writes only the rows that waited in it before a deploy"]
             sink = sink_of(replace(output.table, options={**output.table.options, "owns_table": False}), columns)
+            if isinstance(sink, TableSink):
+                sink._is_unused = True
             self._add_keyed_sink(former, sink, table, name, UNUSED)
 
     def _add_static_letters(self, wanted: str) -> None:

@@ -26,7 +26,8 @@ class TopologyContext:
     crash, a move or a new submission. So a database can refuse what a former owner of the task still writes.
 
     `is_first_start` is True if the topology has state, but no checkpoint or savepoint to start from, or if a
-    deploy has dropped "*". No sink writes before all tasks are prepared.
+    deploy has dropped "*". It is also True for a sink whose own table is rewritten after a restore. No sink
+    writes new rows before all tasks are prepared.
 
     `code_directory` is a worker's copy of the code, in which it starts, and which is deleted with the topology. It is
     None if the topology runs in the caller's process.

@@ -65,6 +65,17 @@ class ElementKey(msgspec.Struct, frozen=True):
     among: tuple[str, ...] = ()
 
 
+class TablePlan(msgspec.Struct, frozen=True):
+    """The table of a sink. Without a `name`, it keeps no rows. `only_replaces`: it upserts by key, and never deletes.
+
+    `steps` are the components whose state holds every row of the table, if the topology owns it.
+    """
+
+    name: str
+    only_replaces: bool = False
+    steps: tuple[str, ...] = ()
+
+
 class ComponentPlan(msgspec.Struct, frozen=True):
     """One spout, bolt or system component. `digest` names its pickle in the bundle ('' for system components).
 
@@ -111,6 +122,7 @@ class ComponentPlan(msgspec.Struct, frozen=True):
     has_fixed_groups: bool = False
     forgets_committed: bool = False  # a spout that seeks, but not to a position before the last one that it committed
     has_cheap_commits: bool = False  # see Sink.has_cheap_commits
+    table: TablePlan | None = None
 
     @property
     def owners(self) -> list[int]:

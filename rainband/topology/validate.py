@@ -31,6 +31,7 @@ from rainband.topology.plan import (
     InputPlan,
     Plan,
     StreamPlan,
+    TablePlan,
     key_groups,
 )
 from rainband.topology.streams import DEAD_LETTERS, LATE, NAME_RULE, is_name, with_key_fields
@@ -281,6 +282,7 @@ def _component(declared: DeclaredComponent, config: Config, known: Mapping[str, 
         sink_key=tuple(component.key) if isinstance(component, Sink) else None,
         has_cheap_commits=isinstance(component, Sink) and component.has_cheap_commits() is True,
         writes_columns=isinstance(component, Sink) and component.writes_columns() is True,
+        table=TablePlan(*component._describe_table()) if hasattr(component, "_describe_table") else None,
         seeks=can_seek(component),
         forgets_committed=getattr(component, "_forgets_committed", False) is True,
         reads=input_of(component),

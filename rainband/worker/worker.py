@@ -394,6 +394,11 @@ class Worker:
 
     def start(self) -> None:
         """Prepare and open all tasks. If one raises, report the error and become CRASHED."""
+        try:
+            self.keeper.before_prepare()
+        except StoreError as error:
+            self.crash(error)
+            return
         if not (self.all_loaded and self.lifecycle.start()):
             self.state = WorkerState.CRASHED
             return

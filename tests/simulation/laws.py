@@ -66,6 +66,7 @@ class Laws:
         for topology_id, checkpoint in checkpoints_written(before, after):
             oracle = self.world.submitted_topologies[topology_id].oracle
             assert isinstance(oracle, StateOracle)
+            oracle.expects_manifests = "topology.state.url" in oracle.load.topology.plan.config
             oracle.judge(checkpoint)
         old, damaged_before = read_entries(before)
         new, damaged = read_entries(after)

@@ -20,6 +20,7 @@ from rainband.records.heartbeats import HeartbeatWanted, SupervisorHeartbeat
 from rainband.records.requests import Failure, Request, Response
 from simulation.disks import Crash, SimBlobs, SimStore
 from simulation.ensemble import ActorClock, Line, SharedStore
+from simulation.manifests import SimManifestWriter
 
 if TYPE_CHECKING:
     from simulation.world import World
@@ -134,6 +135,7 @@ class SimService(NimbusService):
     def __init__(self, process: NimbusProcess, config: Config, opened: OpenedStorage, server: SimServer) -> None:
         self.process = process
         self._assemble(config, process.clock, opened, cast(Any, server), self._copies_of)
+        self._manifests = cast(Any, SimManifestWriter(process))
 
     def _copies_of(self, others: Any, wake: Callable[[], None]) -> BundleReplication:
         return SimCopies(self.process, others, wake)

@@ -22,9 +22,12 @@ import msgspec
 
 from rainband.checkpoints.files import INPUTS, SINK, SPOUT, MemoryStateFiles
 from rainband.checkpoints.parts import part_records
+from rainband.checkpoints.run_folder import LISTED
 from rainband.errors import StoreError
 from rainband.records.checkpoints import Checkpoint
+from rainband.records.manifests import Manifest
 from rainband.records.placement import Assignment
+from rainband.topology.batches import Batch
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt, ReliableSpout, Sink, StatefulBolt
 from rainband.topology.context import TopologyContext
@@ -227,6 +230,9 @@ class StateOracle(Oracle):
         self.batches: dict[str, list[Any]] = {}
         self.counts: dict[int, int] = {}
         self.judged = 0
+        self.expects_manifests = False
+        self.manifests: dict[tuple[int, int], Manifest] = {}  # at the state URL, by run and epoch
+        self.folders = [self.files]  # of all runs of its lineage
         self.last: Checkpoint | None = None
 
     @property
@@ -238,6 +244,7 @@ class StateOracle(Oracle):
         """Both write to one store, and the old workers may live on for a while."""
         self.stored, self.batches, self.counts, self.acked = before.stored, before.batches, before.counts, before.acked
         self.covered, self.committed = before.covered, before.committed
+        self.manifests, self.folders = before.manifests, [*before.folders, self.files]
 
     def enters(self, address: str, assignment: Assignment) -> None:
         """C2: a worker begins in a generation."""
@@ -325,6 +332,7 @@ class StateOracle(Oracle):
                 self.wrong("C7", f"{batch} is written again with other rows")
             return
         self.batches[batch] = tuples
+        self._check_manifest(batch)
         for row, part, key, count in tuples:
             if self.stored[row, part]:
                 self.wrong("C7", f"row {row}, part {part}, is written twice")
@@ -334,6 +342,21 @@ class StateOracle(Oracle):
                 self.wrong("C7", f"key {key}: {count} is written after {self.counts.get(key, 0)}")
             self.counts[key] = count
             self.stored[row, part] += 1
+
+    def _check_manifest(self, batch: str) -> None:
+        """C8: the newest manifest at the state URL has each batch that is written, or a mark says that it is outdated."""
+        if not self.expects_manifests:
+            return
+        marks = [one for files in self.folders for one in map(LISTED.fullmatch, files) if one]
+        last_gap = max([(int(one[3]), int(one[4])) for one in marks], default=None)
+        if self.manifests:
+            newest = self.manifests[max(self.manifests)]
+            is_outdated = last_gap is not None and last_gap > (newest.lineage.run, newest.gap)
+            is_safe = is_outdated or newest.checkpoint.number >= Batch(batch).number
+        else:
+            is_safe = last_gap is not None
+        if not is_safe:
+            self.wrong("C8", f"{batch} is written, and a restore would take a manifest from before it for the newest")
 
     def unfinished(self) -> list[int]:
         """Rows that are not stored with all their parts."""

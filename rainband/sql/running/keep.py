@@ -46,6 +46,8 @@ START_OVER = (
     "start. With --drop-state, its results would lack the rows that were already read"
 )
 ALL_ROWS = -1  # as the side of a piece: the table was truncated
+REWRITE = -2  # as the side of a piece without rows: emit the whole result of this bucket again
+REWRITE_BYTES = 1 << 20  # in one tuple
 
 
 class Distribute(ToBuckets):
@@ -88,7 +90,13 @@ class KeepOperator(RunOperator):
     def take(self, tups: Sequence[Tuple]) -> None:
         self.pieces = {tup[0]: tup for tup in tups}
         try:
-            self.take_pieces(tups)
+            requests = [tup for tup in tups if tup.fields == PIECE and tup["side"] == REWRITE]
+            for request in requests:
+                self.emit_standing(request)
+            if requests:
+                tups = [tup for tup in tups if tup.fields != PIECE or tup["side"] != REWRITE]
+            if tups:
+                self.take_pieces(tups)
         finally:
             self.pieces = {}
 
@@ -101,6 +109,17 @@ class KeepOperator(RunOperator):
             for side, store in enumerate(self.kept)
         ]
         self.emit(self.revise(*sides), tups[-1].time)
+
+    def emit_standing(self, request: Tuple) -> None:
+        """For the step `keys`: the row that stands for each key of the bucket, because its table has been emptied."""
+        self.scope.select(request)
+        rows = self.summaries.net(self.summaries.everything())
+        rows = rows.filter(rows["__stands"]).select(list(self.revision.sides[0].columns))
+        rows = with_column(rows, WEIGHT, np.ones(len(rows), np.int64))
+        size = max(1, REWRITE_BYTES * len(rows) // max(1, rows.nbytes))
+        for start in range(0, len(rows), size):
+            # A slice would share the buffers of all rows, and be serialized with them.
+            self.emit(rows.take(np.arange(start, min(start + size, len(rows)))), request.time)
 
     def revise(self, *sides: Arrow) -> Arrow:
         """Take in the changes of each side, and return those of the result."""
@@ -279,6 +298,10 @@ class Keep(Run, operator=SummaryOperator):
         self.revision = revision
         self.buckets = buckets
         self.digest = digest
+
+    def _rewrite_requests(self) -> list[tuple[object, ...]]:
+        """The tuples that make the step `keys` emit its whole result. The worker adds them after a restore."""
+        return [(bucket_key(bucket), REWRITE, "", None) for bucket in range(self.buckets)]
 
     def rows_of_letter(self, values: Sequence[object], state: Any) -> list[Sequence[object]]:
         raise ValueError("this row is part of a result that changes: correct it in its source")

@@ -131,6 +131,10 @@ class Store:
         self._save(runs)
         return self._table(found), min(coming, default=None)
 
+    def everything(self) -> Arrow:
+        """All rows of the current bucket."""
+        return self._table([self._page(entry) for run in self._runs() for entry in run.pages])
+
     def clear(self) -> Arrow:
         """Remove all rows of the current bucket, and return them."""
         pages = [page for run in self._runs() for page in self._remove(run.pages)]

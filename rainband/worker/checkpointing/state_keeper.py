@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import gc
+from itertools import chain
 from math import inf
 from typing import Any
 
 import msgspec
 
 from rainband.checkpoints.snapshot import Restoring
+from rainband.errors import StoreError
 from rainband.host.messages import CheckpointDone
 from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.heartbeats import TaskCount
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.worker.checkpointing.disk_state import DiskState
+from rainband.worker.checkpointing.gap_marks import GapMarks
 from rainband.worker.checkpointing.on_hold import without_sinks
 from rainband.worker.checkpointing.pace import WorkerPace
 from rainband.worker.checkpointing.protocol import BARRIER, WorkerCheckpoints
 from rainband.worker.checkpointing.restoring import restore_tasks, saved_state
+from rainband.worker.checkpointing.rewrites import mark_first_starts, rewrite_requests
 from rainband.worker.flow.flush import Flusher
 from rainband.worker.lifecycle import ComponentLifecycle
 from rainband.worker.reporting.state_and_time import event_clock_of, state_size_of
@@ -41,6 +45,7 @@ class StateKeeper:
         self.watermarks = WorkerWatermarks(wiring, flusher) if wiring.plan.has_state else None
         self.checkpoints: WorkerCheckpoints | None = None
         self.disk: DiskState | None = None
+        self.gap_marks: GapMarks | None = None
         self.told_part: CheckpointPart | None = None
         if wiring.plan.has_state and surroundings.state_files is not None:
             interval_s = float(wiring.config["topology.checkpoint.interval.secs"])
@@ -60,6 +65,13 @@ class StateKeeper:
             self.watermarks.place(self.inbound.address_of)
             self.watermarks.is_active = assignment.status is TopologyStatus.ACTIVE
 
+    def before_prepare(self) -> None:
+        """Do what must come before a sink may change its table. Raises StoreError."""
+        if (checkpoints := self.checkpoints) is not None and self.wiring.tasks:
+            self.gap_marks = GapMarks(checkpoints.files, f"task{min(self.wiring.tasks)}")
+            self.gap_marks.store_now(checkpoints.assignment.gap_mark)
+            mark_first_starts(checkpoints.assignment.checkpoint, self.wiring)
+
     def restore(self, lifecycle: ComponentLifecycle) -> None:
         """Restore the open tasks from the assignment's checkpoint. Raises StoreError."""
         checkpoints, wiring, surroundings = self.checkpoints, self.wiring, self.surroundings
@@ -75,9 +87,9 @@ class StateKeeper:
             self.disk = DiskState(checkpoints, wiring.stateful, path, budget_mb << 20, inline=surroundings.virtual)
         now, wall = wiring.run_queue.now, wiring.wall()
         restoring = Restoring(checkpoints.number, now, wall, self.inbound.source, lifecycle.continue_from)
-        restore_tasks(
-            saved_state(checkpoints, wiring.plan, surroundings, self.disk), restoring, wiring, self.watermarks
-        )
+        saved = saved_state(checkpoints, wiring.plan, surroundings, self.disk)
+        requests = rewrite_requests(checkpoints.assignment.checkpoint, wiring)
+        restore_tasks(chain(saved, requests), restoring, wiring, self.watermarks)
         checkpoints.pace.begin()
 
     def close(self) -> None:
@@ -127,8 +139,16 @@ class StateKeeper:
         if (checkpoints := self.checkpoints) is not None:
             checkpoints.uploading, checkpoints.is_copied = frozenset(done.uploading), done.is_copied
             checkpoints.pace.grant(done.pace_s)
-            checkpoints.confirm(done.number, now)
+            if self.has_marked_gap(checkpoints):  # or else the next answer of Nimbus confirms it again
+                checkpoints.confirm(done.number, now)
             checkpoints.replace_damaged(done.damaged)
+
+    def has_marked_gap(self, checkpoints: WorkerCheckpoints) -> bool:
+        try:
+            return self.gap_marks is None or self.gap_marks.is_stored(checkpoints.assignment.gap_mark)
+        except StoreError as error:
+            checkpoints.note_failed_write(error)
+            return False
 
     def confirm_paced(self, done: PacedCheckpoint, now: float) -> None:
         """The same for the short message of a fast pace, which may overtake assignments, or be overtaken."""

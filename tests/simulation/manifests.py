@@ -1,0 +1,43 @@
+"""Manifests at `topology.state.url`: a write takes a while, fails now and then, and may land after Nimbus gave up."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import TYPE_CHECKING
+
+from rainband.nimbus.manifests import WRITE_S, ManifestWrite
+from rainband.records.manifests import Manifest
+from simulation.stateful import StateOracle
+
+if TYPE_CHECKING:
+    from simulation.nimbus_process import NimbusProcess
+
+FAILS, HANGS = 0.03, 0.003
+USUAL_S = 0.3
+
+
+class SimManifestWriter:
+    """Takes the place of the threads of one Nimbus process."""
+
+    def __init__(self, process: NimbusProcess) -> None:
+        self.process = process
+        self.rng = Random(f"manifests {process.world.options.seed} {process.number}")
+        self.finished: list[tuple[Manifest, str]] = []
+
+    def begin(self, write: ManifestWrite) -> None:
+        took_s = WRITE_S + 2.0 if self.rng.random() < HANGS else USUAL_S * self.rng.random() ** 3
+        problem = "the bucket is away" if self.rng.random() < FAILS else ""
+        self.process.world.after(took_s, self._end, write.manifest, problem)
+
+    def _end(self, manifest: Manifest, problem: str) -> None:
+        oracle = self.process.world.submitted_topologies[manifest.topology_id].oracle
+        assert isinstance(oracle, StateOracle)
+        if not problem:  # also if its process has died, because the request was on its way
+            oracle.manifests[manifest.lineage.run, manifest.epoch] = manifest
+        self.finished.append((manifest, problem))
+        if self.process.alive:
+            self.process.wake()
+
+    def take_finished(self) -> list[tuple[Manifest, str]]:
+        finished, self.finished = self.finished, []
+        return finished
