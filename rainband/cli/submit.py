@@ -241,6 +241,10 @@ def submit_command(
         before = tuple(sorted({renamed.get(spout, spout) for spout in before if spout not in drop_state}))
     document = {"name": running.name, **report_guarantee(topology, before, report)}
     document |= report_settings(old_plan, topology.plan, report)
+    if start_from is not None:
+        document["tables"] = tables = running.table_notes()
+        for line in tables:
+            note(line)
     if not as_json:
         print_warnings(topology)
     code, why = 0, ""

@@ -6,9 +6,11 @@ from typing import Any
 
 from rainband.checkpoints.snapshot import Snapshot
 from rainband.messaging.topology_numbers import topology_number
+from rainband.nimbus.manifests import Manifests
 from rainband.nimbus.topologies import KnownTopologies
 from rainband.state.rows import Row, Rows
 from rainband.worker import worker
+from rainband.worker.checkpointing.gap_marks import GapMarks
 from rainband.worker.checkpointing.protocol import WorkerCheckpoints
 from rainband.worker.failures.retries import RetryQueue
 from rainband.worker.lifecycle import ComponentLifecycle
@@ -140,6 +142,16 @@ def sinks_write_before_the_manifest() -> None:
         self.confirm(saved.number)
 
     put(SinkTask, "take_snapshot", take_snapshot)
+
+
+@bug(STATE)
+def checkpoints_are_confirmed_before_their_manifest_is_at_the_url() -> None:
+    put(Manifests, "is_pending", lambda self, known: False)
+
+
+@bug(STATE | {"roots": 1500})
+def workers_do_not_mark_a_gap_in_the_manifests() -> None:
+    put(GapMarks, "is_stored", lambda self, mark: True)
 
 
 @bug(faulty("drain", every_s=2.0) | STATE)

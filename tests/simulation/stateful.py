@@ -344,7 +344,7 @@ class StateOracle(Oracle):
             self.stored[row, part] += 1
 
     def _check_manifest(self, batch: str) -> None:
-        """C8: the newest manifest at the state URL has each batch that is written, or a mark says that it is outdated."""
+        """C8: the newest manifest at the state URL has each written batch, or a mark says that it is outdated."""
         if not self.expects_manifests:
             return
         marks = [one for files in self.folders for one in map(LISTED.fullmatch, files) if one]
