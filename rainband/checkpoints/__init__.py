@@ -6,6 +6,8 @@ docs/running/stored-data.md describes the files. The protocol is in worker/check
     files, pieces                the records of a state file, and their frames and checksums
     file_chain                   which files a checkpoint writes, and which ones it keeps
     storage                      stores the files on the host, or in an object store
+    run_folder                   the manifests beside those files, for a restore
+    going_back                   which tables are rewritten or suspect after a return to older state
     verification                 checks files before they are handed over
     parts, positions             read a worker's part of a checkpoint, and the positions of spouts
     salvage, losses              values that cannot be unpickled
@@ -15,8 +17,8 @@ docs/running/stored-data.md describes the files. The protocol is in worker/check
     database, database_tables    the SQLite file of a worker whose state is on disk
     loading, preloading          bring that database to a checkpoint, at a restore or ahead of it
 
-Nimbus and the supervisors import only `pieces`, `verification`, `mapping`, `identity`, `assignments` and `storage`,
-none of which unpickles. For the same reason, this file imports nothing.
+Nimbus and the supervisors import only `pieces`, `verification`, `mapping`, `identity`, `assignments`, `storage`,
+`run_folder` and `going_back`, none of which unpickles. For the same reason, this file imports nothing.
 
 A worker writes a large file in pieces, so nobody else needs to stream. Many rows share a pickle, which is fast. Only
 when one fails to load does `salvage` find out which rows are spoilt.

@@ -30,9 +30,11 @@ if TYPE_CHECKING:
 @options.verbose_option
 def versions_command(name: str, client: Client, as_json: bool, verbose: bool) -> None:
     """Show the running version of topology NAME, and the earlier ones that rollback can return to."""
-    found = client.topology(name).versions()
+    running = client.topology(name)
+    found, lineage = running.versions(), running.lineage()
     if as_json:
-        print_json({"name": name, "versions": found})
+        ids = {"lineage": lineage.id, "parent_lineage": lineage.parent} if lineage is not None else {}
+        print_json({"name": name, "versions": found, **ids})
         return
     rows = [
         (
@@ -42,6 +44,8 @@ def versions_command(name: str, client: Client, as_json: bool, verbose: bool) ->
         for one in found
     ]  # fmt: skip
     print_text(format_table(rows, ("version", "started", "ended", "code", "savepoint", "note")))
+    if lineage is not None:
+        print_note(f"lineage {lineage.id}" + (f", branched from {lineage.parent}" if lineage.parent else ""))
 
 
 @click.command("rollback")

@@ -50,6 +50,7 @@ from rainband.records.deploys import GetVersions, Version, Versions
 from rainband.records.heartbeats import ErrorRecord, WorkerState
 from rainband.records.history import History, HistoryPoint
 from rainband.records.letters import Replayed, StoredLetters
+from rainband.records.lineage import Lineage
 from rainband.records.placement import TopologyStatus
 from rainband.records.probes import Probe
 from rainband.records.questions import (
@@ -228,6 +229,10 @@ class Running:
         `accept_tables` declares the tables right that its health has named since it went back to an older state.
         """
         self._control.call(Activate(self.name, accept_tables=accept_tables))
+
+    def lineage(self) -> Lineage | None:
+        """The `id` of its line of state, and that of the `parent` it has branched from. None before release 0.4.0."""
+        return self._call(GetVersions(self.name), Versions).lineage
 
     def table_notes(self) -> list[str]:
         """What a start from an older state means for its tables: which are rewritten, and which may be wrong."""

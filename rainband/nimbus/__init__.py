@@ -11,7 +11,8 @@ Its parts: `topologies` has one object per topology, and makes the writes. `life
 `bundle_store` stores the bundles. `statistics` adds up the reports of workers, `views` answers questions, and
 `event_log` makes the lines of the log. `capacity` knows what is left for a topology, `packing` fits executors into the
 resources, and `drains` empties supervisors. `savepoints` collects the state of a paused topology, and `early_copies`
-does most of that work before the pause.
+does most of that work before the pause. `lineage` says which line of state a new run continues, and `manifests` when a
+checkpoint is listed in shared storage, which `manifest_writer` then does.
 
 `service` is the daemon around the core. If several Nimbuses share a store, it has a core only while it leads, as
 determined by the election (cluster/). The others answer with the leader's address. `storage` opens the storage that is

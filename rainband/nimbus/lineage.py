@@ -74,7 +74,7 @@ def started(
     else:
         lineage, is_copy, goes_back = Lineage(new_id), False, False
 
-    suspect: set[str] = set()
+    suspect = set(lineage.suspect)
     starts_over = start is not None and EVERYTHING in start.dropped
     if start is not None and not starts_over:
         start = replace(start, goes_back=start.goes_back or goes_back, is_final=False)

@@ -460,6 +460,8 @@ class NimbusService:
         if self._nimbus is None:
             return
         for manifest, problem in self._manifests.take_finished():
+            if problem:
+                log.warning("%s: cannot store a manifest: %s", manifest.topology_id, problem)
             self._nimbus.manifests.finished(manifest, problem, now)
         for write in self._nimbus.manifests.due(now):
             self._manifests.begin(write)

@@ -389,6 +389,7 @@ class SimStateFiles(MemoryStateFiles):
         self.own: set[str] = set()
 
     def write(self, name: str, data: bytes) -> None:
+        self.failed.discard(name)
         if self.rng.random() < FAILS:
             self.failed.add(name)
             return

@@ -5,6 +5,9 @@
     pace             starts checkpoints early while results are waiting, as far as the worker can afford it
     restore_point    the checkpoint or savepoint from which the worker starts, and the ways to read it
     restoring        gives its records to the tasks
+    on_hold          keeps a restored copy away from its sinks
+    rewrites         starts the rewrite of owned tables after a return to older state
+    gap_marks        marks the manifests in shared storage as outdated
     savepoints       redistributes the records of another topology among the tasks of this one
 
 With `topology.state.memory.mb`, `disk_state` drives three more modules. `disk_tables` puts the caches of state/disk in

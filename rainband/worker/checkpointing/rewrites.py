@@ -22,7 +22,9 @@ def mark_first_starts(start: Checkpoint | None, wiring: Wiring) -> None:
 
 def has_never_run(start: Checkpoint | None) -> bool:
     """Whether it is the savepoint of a topology that began without state and completed no checkpoint, as on hold."""
-    return start is not None and not start.parts and not start.spout_positions and Plan.decode(start.plan).has_state
+    if start is None or start.parts or start.spout_positions or not start.plan:
+        return False
+    return Plan.decode(start.plan).has_state
 
 
 def rewrite_requests(start: Checkpoint | None, wiring: Wiring) -> Iterator[SavedRows]:
