@@ -57,6 +57,7 @@ HOT = (
     "rainband/streams/panes.py",
     "rainband/watermarks/progress.py",
     "rainband/worker/trees/due_trees.py",
+    "rainband/worker/failures/history.py",
     "rainband/worker/failures/outage.py",
     "rainband/worker/failures/retries.py",
     "rainband/worker/tasks/retrying.py",

@@ -101,7 +101,8 @@ def checked(row):
 
 
 def n_of(row):
-    calls["n_of", row.number] += 1
+    if row.n is not None:  # a refused element is read again by the aggregate, whose dead letter it becomes
+        calls["n_of", row.number] += 1
     return row.n
 
 
@@ -142,7 +143,7 @@ def wait_until_quiet(cluster, running):
         return is_idle and engine.is_saved() and [one.instance.position() for one in spouts] == [{"0": Bursts.released}]
 
     for _ in range(2):
-        assert cluster.run(600, is_quiet)  # the bad rows of one key use up their retries one after the other
+        assert cluster.run(60, is_quiet)
         cluster.advance(0.05)
 
 
@@ -202,8 +203,6 @@ class Job:
 @pytest.mark.parametrize("seed", range(1000 if LONG else 16))
 def test_combining_changes_nothing_that_a_user_can_see(seed, monkeypatch):
     job, random = Job(seed), Random(seed)
-    if job.needs_order:  # a key that begins with text fails for all its numbers, which would pass for an outage
-        monkeypatch.setattr("rainband.streams.bolts.Steps.waits_for_outages", False)
     plain, plain_letters, plain_acked = job.outcome(seed, updates="all")
     succeeded_once = {call for call, count in calls.items() if count == 1}
     if seed % 5:  # a test kit sees each emit, so only without one do rows take the shortest way

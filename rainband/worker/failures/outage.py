@@ -20,7 +20,7 @@ NEVER: Final = float("inf")
 
 
 class OutageTracker:
-    """Watches one callback. It is *out* when OUTAGE_ROWS different rows have failed there since its last success.
+    """Watches one bolt of a topology without state. It is *out* when OUTAGE_ROWS different rows have failed there since its last success.
 
     While it is out, tries do not count, for at most OUTAGE_S_MAX. Each row is counted here only once, at its first
     counted try. Otherwise ten bad rows that are retried after all others have succeeded would look like an outage. With

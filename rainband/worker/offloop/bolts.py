@@ -10,7 +10,8 @@ from mypy_extensions import i64
 from rainband.acker.tree import Tree, anchor_of_all
 from rainband.errors import EmitRefused, FailTuple, RetryLater
 from rainband.topology.tuples import Tuple
-from rainband.worker.failures.retries import EXECUTE, NO_KEY, FailedWork, RetryQueue
+from rainband.worker.failures.history import NO_KEY
+from rainband.worker.failures.retries import EXECUTE, FailedWork, RetryQueue
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter
 from rainband.worker.letters.letter import Letter
 from rainband.worker.offloop.call import CURRENT_CALL, CallsInFlight, OffLoopCall

@@ -19,7 +19,8 @@ from rainband.state.disk.cached_rows import CachedRows
 from rainband.state.rows import ABSENT
 from rainband.topology.tuples import Tuple
 from rainband.watermarks.progress import END
-from rainband.worker.failures.retries import EXECUTE, NO_KEY, FailedWork
+from rainband.worker.failures.history import NO_KEY
+from rainband.worker.failures.retries import EXECUTE, FailedWork
 from rainband.worker.letters.letter import Letter
 from rainband.worker.offloop.call import CURRENT_CALL, CallsInFlight, OffLoopCall
 from rainband.worker.offloop.runners import CallRunner
@@ -176,7 +177,7 @@ class BlockingStatefulTask(SideInputTask):
             if self.throttle is not None:
                 self.throttle.succeeded(call.number, self.run_queue.now)
             self.outage, self.pause_s = "", 0.0
-            self.retries.succeeded(callback)
+            self.retries.succeeded(callback, self.key_of(tups[0]) if timer is None else timer.key)
             if again is not None:
                 self.retries.ended(again)
             if timer is None:

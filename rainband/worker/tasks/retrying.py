@@ -13,7 +13,8 @@ from mypy_extensions import mypyc_attr
 from rainband.acker.tree import Tree
 from rainband.errors import EmitRefused, FailTopology, RetryLater, ValueRefused, describe_error
 from rainband.topology.tuples import Tuple
-from rainband.worker.failures.retries import FailedWork, RetryQueue
+from rainband.worker.failures.causes import Cause, failure_of
+from rainband.worker.failures.retries import EXECUTE, FailedWork, RetryQueue
 from rainband.worker.flow.bulk import DEPTH, size_of
 from rainband.worker.flow.emitters import Emitter
 from rainband.worker.letters.kept import shortened
@@ -59,31 +60,44 @@ class RetryingTask(BoltTask):
         BoltTask.try_singly(self, tups, error)
 
     def settle_failure(self, entry: FailedWork, callback: str, error: BaseException) -> bool:
-        """Schedule a retry of work whose `callback` has raised and return False, or give it up and return True."""
+        """Settle work whose `callback` has raised. Returns False if it will be retried, so that its key has to wait."""
         work = entry.work
         entry.refusals = self.must_wait([work] if isinstance(work, Tuple) else [], error, entry.refusals)
         if entry.refusals is None:
-            return self.count_failure(entry, callback, error)
+            return self.count_failure(entry, callback, error, True)
         throttle = self.throttled()
         # A suspect leaves a gap for other rows, however many suspects there are.
         gap_s = throttle.pause_s * (len(self.retries.heap) + 1) if entry.refusals.is_suspect else 0.0
         self.retries.schedule(entry, throttle.ready_at + gap_s)
         return False
 
-    def count_failure(self, entry: FailedWork, callback: str, error: BaseException) -> bool:
+    def count_failure(self, entry: FailedWork, callback: str, error: BaseException, on_loop: bool = False) -> bool:
         """As `settle_failure`, for a call that does not wait for a rate limit."""
-        reason = describe_error(error)
-        # The throttle has already decided that this refusal is no outage.
-        must_count = self.throttle is not None and RetryLater.of(error) is not None
-        is_last = not self.retries.failed(entry, callback, reason, self.run_queue.now, must_count)
-        work = entry.work
-        if entry.failures == 1:
-            size = int(size_of(work._values, DEPTH)) if isinstance(work, Tuple) else 0
+        work, now, retries = entry.work, self.run_queue.now, self.retries
+        tup = work if isinstance(work, Tuple) else None
+        is_first = entry.failures == 0
+        may_be_refusal = on_loop and tup is not None and (not entry.is_held or entry.refusal is not None)
+        failure = failure_of(error, describe_error(error), may_be_refusal)
+        if is_first:
+            size = 0 if tup is None else int(size_of(tup._values, DEPTH))
             self.held_max = max(HELD_MIN, min(HELD_MAX, HELD_BYTES // (size + 1)))
-        self.report_failed_try(error, work if isinstance(work, Tuple) else None, entry.failures == 1, is_last)
+        if callback == EXECUTE:
+            retries.history_of(callback).hear_of_siblings(self.sibling_successes(), now)
+        if failure.cause is Cause.REFUSED:
+            entry.refusal = error
+            is_last = not retries.refused(entry, callback, failure, now)
+        else:
+            # The throttle has already decided that this refusal is no outage.
+            must_count = self.throttle is not None and RetryLater.of(error) is not None
+            is_last = not retries.failed(entry, callback, failure, now, must_count, 2 * retries.held >= self.held_max)
+        self.report_failed_try(error, tup, is_first, is_last)
         if is_last:
-            self.give_up(work, reason, int(entry.failures) - 1)
-        return is_last
+            self.give_up(work, failure.text, 0 if entry.refusal is not None else int(entry.failures) - 1)
+        return is_last or entry.refusal is not None
+
+    def sibling_successes(self) -> int:
+        """How many tuples the bolt's other tasks in this worker have processed."""
+        return sum([task.successes() for task in self.gate.runners if task is not self])
 
     def report_failed_try(self, error: BaseException, tup: Tuple | None, is_first: bool, is_last: bool) -> None:
         on_failed_try = self.on_failed_try

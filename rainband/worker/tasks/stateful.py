@@ -37,7 +37,8 @@ from rainband.state.timers import Timers, items_below
 from rainband.state.waits import HOLDS, Waits
 from rainband.topology.tuples import Source, Tuple
 from rainband.watermarks.progress import BEGINNING, END
-from rainband.worker.failures.retries import EXECUTE, NO_KEY, FailedWork, RetryQueue
+from rainband.worker.failures.history import NO_KEY
+from rainband.worker.failures.retries import EXECUTE, FailedWork, RetryQueue
 from rainband.worker.letters.letter import Letter, letter_of
 from rainband.worker.tasks.bolts import BoltTask
 from rainband.worker.tasks.merging import Totals
@@ -419,7 +420,7 @@ class StatefulTask(TransactionTask):
             emitter.drop()
             return self.settle_failure(again or FailedWork(tup, key), self.take_callback(EXECUTE), error)
         if self.scope.callback:
-            self.retries.succeeded(self.take_callback(EXECUTE))
+            self.retries.succeeded(self.take_callback(EXECUTE), key)
         self.succeeded_call(tup, again)
         return True
 
@@ -521,7 +522,7 @@ class StatefulTask(TransactionTask):
             self.call.rollback()
             self.transaction.drop()
             return self.settle_failure(again or FailedWork(timer, timer.key), self.take_callback(ON_TIMER), error)
-        self.retries.succeeded(self.take_callback(ON_TIMER))
+        self.retries.succeeded(self.take_callback(ON_TIMER), timer.key)
         if again is not None:
             self.retries.ended(again)
         self.finish_timer(timer)

@@ -21,7 +21,8 @@ from rainband.state.rows import ABSENT
 from rainband.state.tables import Call
 from rainband.topology.prefetching import prefetch
 from rainband.topology.tuples import Tuple
-from rainband.worker.failures.retries import EXECUTE, NO_KEY, FailedWork, RetryQueue
+from rainband.worker.failures.history import NO_KEY
+from rainband.worker.failures.retries import EXECUTE, FailedWork, RetryQueue
 from rainband.worker.flow.combining import CombiningTarget
 from rainband.worker.flow.emitters import BoltEmitter
 from rainband.worker.flow.outputs import OutputStream
@@ -359,6 +360,9 @@ class TransactionTask(RetryingTask):
             entry = retries.due(now)
             if entry is None:
                 break
+            if entry.refusal is not None:
+                self.count_failure(entry, entry.callback, entry.refusal, True)
+                continue
             done += 1
             if self.attempt_again(entry.work, entry.key, entry) and entry.key is not NO_KEY:
                 # All of this is older than the new tuples of the key.
@@ -399,8 +403,8 @@ class TransactionTask(RetryingTask):
         """Send what the call emitted, and finish its tuple."""
         self.acked += 1
         retries = self.retries
-        if retries.failing:
-            retries.succeeded(EXECUTE)
+        if retries.is_watching:
+            retries.succeeded(EXECUTE, self.key_of(tup))
         if again is not None:
             retries.ended(again)
         self.finish_tuple(tup)
