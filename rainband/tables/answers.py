@@ -24,20 +24,28 @@ import cloudpickle  # type: ignore[import-untyped]
 import msgspec
 
 from rainband import InvalidTopology, TopologyContext, Tuple, UsageError
+from rainband.tables.constants import makings_of
 
 ANSWERS_MB = 1024.0
 BUSY_S = 10.0
 SETUP = """
     PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 32;
     PRAGMA journal_size_limit = 131072;
-    CREATE TABLE IF NOT EXISTS answers (input BLOB UNIQUE, at REAL, answer BLOB)"""
+    CREATE TABLE IF NOT EXISTS answers (input BLOB UNIQUE, at REAL, answer BLOB);
+    CREATE TABLE IF NOT EXISTS heirs (version BLOB PRIMARY KEY, fingerprint BLOB)"""
 USED = """
     SELECT (page_count - freelist_count) * page_size FROM pragma_page_count, pragma_freelist_count, pragma_page_size"""
 DROP_OLDEST = "DELETE FROM answers WHERE rowid <= (SELECT min(rowid) + (max(rowid) - min(rowid)) / 10 FROM answers)"
 
 
 class KeptAnswers:
-    """Beyond `size_mb`, the oldest are dropped. The answers of another version of `function` are not found."""
+    """Beyond `size_mb`, the oldest are dropped. The answers of another version of `function` are not found.
+
+    The `fingerprint` covers all constants of the function. `version` is the hash of 0.3.0, which missed some. So the
+    answers under a version belong to the first fingerprint that comes with it, its *heir*.
+    """
+
+    fingerprint = b""  # also in a step that 0.3.0 has pickled
 
     def __init__(self, directory: Any, size_mb: Any, function: object) -> None:
         """Raises InvalidTopology."""
@@ -47,7 +55,8 @@ class KeptAnswers:
             raise InvalidTopology(f"keep_mb is {size_mb!r:.80}", "Pass a number of megabytes, at least 0.1")
         self.directory = Path(directory).absolute()
         self.bytes_max = size_mb * 1e6
-        self.version = hashlib.sha256(repr(list(_makings(function))).encode()).digest()
+        self.version = self.prefix = _hash_of(_older_makings(function))
+        self.fingerprint = _hash_of(makings_of(function))
 
     def open(self, context: TopologyContext) -> None:
         """Raises UsageError."""
@@ -59,6 +68,7 @@ class KeptAnswers:
             path.touch(0o600)
             self.database = sqlite3.connect(path, BUSY_S, isolation_level=None, check_same_thread=False)
             self._set_up()
+            self.prefix = self.version if self._is_heir() else self.fingerprint
         except (OSError, sqlite3.Error) as error:
             raise UsageError(f"answers cannot be kept in {path}: {error}", "Give keep_answers another path") from None
 
@@ -71,6 +81,13 @@ class KeptAnswers:
             threading.Event().wait(0.05)
         self.database.executescript(SETUP)
 
+    def _is_heir(self) -> bool:
+        if not self.fingerprint:
+            return True
+        self.database.execute("INSERT OR IGNORE INTO heirs VALUES (?, ?)", (self.version, self.fingerprint))
+        (heir,) = self.database.execute("SELECT fingerprint FROM heirs WHERE version = ?", (self.version,)).fetchone()
+        return bool(heir == self.fingerprint)
+
     def close(self) -> None:
         with self.lock:
             self.database.close()
@@ -81,7 +98,7 @@ class KeptAnswers:
             data = msgspec.msgpack.encode(given, enc_hook=_plain, order="deterministic")
         except (TypeError, OverflowError):
             data = pickle.dumps(given)
-        return hashlib.sha256(self.version + type(given).__name__.encode() + data).digest()
+        return hashlib.sha256(self.prefix + type(given).__name__.encode() + data).digest()
 
     def find(self, key: bytes, since: float = -inf) -> tuple[Any, ...]:
         """The answer in a tuple, which is empty if there is none."""
@@ -126,11 +143,12 @@ def _plain(value: Any) -> object:
     return pickle.dumps(value)
 
 
-def _makings(function: Any) -> Iterator[object]:
-    """The code of a function, and the texts that it names or was made with, such as a prompt or a model.
+def _hash_of(makings: Iterator[object]) -> bytes:
+    return hashlib.sha256(repr(list(makings)).encode()).digest()
 
-    Numbers count only as arguments, such as a temperature, because a variable may be a counter.
-    """
+
+def _older_makings(function: Any) -> Iterator[object]:
+    """What 0.3.0 hashed. It must stay as it is, or the answers of that release would not be found."""
     values: list[object] = []
     arguments: list[object] = []
     while isinstance(function, partial):
