@@ -6,7 +6,7 @@ from contextlib import suppress
 from datetime import UTC
 from typing import Any
 
-WAIT_S_MAX = 3600.0
+WAIT_S_MAX = 1e9  # only so that the number is finite
 
 
 def retry_after_s(header: str, now: float) -> float | None:

@@ -121,6 +121,8 @@ def _options() -> Iterator[Option]:
     yield _whole("topology.dead.letters.max.bytes", 32 << 20, 0, 1 << 30, letters, "bytes", COMPONENT)
     fails = "with state: fail the topology instead of making a dead letter"
     yield Option("topology.fail.on.dead.letter", "bool", False, fails, COMPONENT)
+    refused = "how long rows wait for a service that refuses every call (429, 503); none: no limit"
+    yield _seconds("topology.service.wait.max.secs", None, refused, COMPONENT)
     unconfirmed = "how much may be on the way to a worker before it confirms receipt"
     yield _whole("topology.transfer.buffer.bytes", 16 << 20, 65536, 2**40, unconfirmed, "bytes")
     yield _whole("topology.batch.size", 1024, 1, 1_000_000, "most tuples per execute_batch", "tuples", COMPONENT)

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from rainband import UsageError
 from rainband.connections.addresses import Address, Server, System, token_headers
-from rainband.retry_after import retry_after_s
+from rainband.retry_after import WAIT_S_MAX, retry_after_s
 from rainband.sources.contract import SourceContext
 from rainband.sources.feeds.reader import FeedSource
 
@@ -59,7 +59,7 @@ class WebSource(FeedSource):
             problem += f" from {urlsplit(elsewhere).netloc.rpartition('@')[2]}, to which it had redirected"
             if self.token_secret or self.headers.keys() - PUBLIC_HEADERS:
                 problem += ". Another origin gets neither the token nor your headers: if you trust it, make it the URL"
-        if wait_s := min(retry_after_s(retry_after.strip(), datetime.now(UTC).timestamp()) or 0, WAIT_MAX_S):
+        if wait_s := min(retry_after_s(retry_after.strip(), datetime.now(UTC).timestamp()) or 0, WAIT_S_MAX):
             self.wait(wait_s)
             problem += f". The spout waits {wait_s:,.0f} s, as Retry-After asks"
         return ConnectionError(problem)

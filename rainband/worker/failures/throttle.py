@@ -3,7 +3,7 @@
     a call is refused                 the task pauses, and then repeats that call first
     it is refused a third time        if the wait was only implied, other rows go first, to see whether they succeed
     they do, and it is refused again  this try counts, like any other error
-    nothing succeeds for an hour      implied waits end, as an outage does
+    nothing succeeds                  the task goes on waiting, unless the user has set a limit
 
 Only tasks with `rate=`, and those that have been refused, have a throttle.
 """
@@ -49,16 +49,15 @@ class Refusals:
 class Throttle:
     """Calls are numbered as they begin. `waiting` has those that are input again, by the id of their first tuple.
 
-    Implied waits end `patience_s` after the last success. It is 0 for a bolt that does not wait for outages.
+    Implied waits end `patience_s` after the first refusal since a success. The user's `wait_s_max` also cuts a longer
+    wait short. Both are 0 for a bolt that does not wait for outages.
     """
 
-    def __init__(
-        self, limits: CallLimits | None, tasks: int, index: int, patience_s: float, metrics: UserMetrics, now: float
-    ) -> None:
+    def __init__(self, limits: CallLimits | None, tasks: int, index: int, metrics: UserMetrics, now: float) -> None:
         self.limits = limits
         self.tasks = tasks
         self.index = index
-        self.patience_s = patience_s
+        self.patience_s = self.wait_s_max = inf
         self.metrics = metrics
         self.progress = 0
         self.pace = Pace()
@@ -111,7 +110,10 @@ class Throttle:
         refusals.count += wait.is_implied
         if refusals.count <= 1:
             self.new_refusal_number = max(self.new_refusal_number, number)
-        self._pause(wait.after_s, number, in_flight, self.limits is None and not refusals.is_suspect, now)
+        after_s = wait.after_s
+        if after_s and wait.is_implied:
+            after_s = min(after_s, self.refused_since + self.wait_s_max - now)
+        self._pause(after_s, number, in_flight, self.limits is None and not refusals.is_suspect, now)
         self.reason = describe_error(error).partition("\n")[0]
         # With other refused calls about, only a success since its last try speaks against it.
         since, refusals.last = refusals.last if self.waiting else refusals.first, number

@@ -22,8 +22,10 @@ from rainband import (
     TopologyBuilder,
     UsageError,
 )
+from rainband.metrics.user import UserMetrics
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder, run_stream
+from rainband.worker.failures.throttle import Throttle
 
 WORLD = SimpleNamespace()
 
@@ -96,8 +98,8 @@ KINDS = [(kind, False) for kind in (Plain, Batch, Manual, Blocking, Async, Async
 KINDS += [(kind, True) for kind in (Plain, Batch, Blocking, Async, AsyncBatch, Keyed, BlockingKeyed)]
 
 
-def submit(cluster, bolt, has_state, rows=40, tasks=1, **limits):
-    config = {"topology.workers": 2, "topology.message.timeout.secs": 2, "topology.batch.size": 4}
+def submit(cluster, bolt, has_state, rows=40, tasks=1, config=(), **limits):
+    config = dict(config) | {"topology.workers": 2, "topology.message.timeout.secs": 2, "topology.batch.size": 4}
     builder = TopologyBuilder("calls", config)
     builder.set_spout("rows", IterableSpout(range(rows)))
     inputs = builder.set_bolt("call", bolt, tasks, **limits)
@@ -168,12 +170,11 @@ def test_health_names_the_limit_and_fails_after_long(cluster, monkeypatch):
 
 
 @pytest.mark.slow
-def test_implied_waits_can_be_turned_off_and_end_by_themselves(cluster, monkeypatch):
-    monkeypatch.setattr("rainband.worker.wiring.OUTAGE_S_MAX", 15.0)
-    WORLD.refuse = lambda rows: refusal(retry_after="5")
+def test_implied_waits_can_be_turned_off_or_limited(cluster):
+    WORLD.refuse = lambda rows: refusal(retry_after="86400")
     bolt = Plain()
     for bolt.waits_for_outages, seconds in ((False, range(10)), (True, range(15, 30))):
-        began, running = cluster.now, submit(cluster, bolt, True, rows=12)
+        began, running = cluster.now, submit(cluster, bolt, True, 12, config={"topology.service.wait.max.secs": 15})
         running.wait_drained(40)
         assert int(cluster.now - began) in seconds
         assert running.dead_letters().kept == 12
@@ -181,6 +182,17 @@ def test_implied_waits_can_be_turned_off_and_end_by_themselves(cluster, monkeypa
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(("headers", "pause_s"), [({"retry_after": "86400"}, 86_400), ({}, 30)])
+def test_without_a_limit_a_service_that_refuses_every_call_is_waited_for(headers, pause_s):
+    throttle, error = Throttle(None, 1, 0, UserMetrics(), 0.0), refusal(**headers)
+    refusals = throttle.refusals_of([], 0)
+    for number in range(500):
+        now = throttle.ready_at
+        assert throttle.waits(refusals, error, RetryLater.of(error), number, range(number, number + 1), now)
+    assert throttle.ready_at - now == pause_s
+    assert RetryLater.of(refusal(retry_after="9" * 400)).after_s > 86_400
+
+
 @pytest.mark.parametrize(("kind", "has_state"), KINDS)
 def test_a_rate_holds_over_all_tasks(cluster, kind, has_state):
     def cost(given):
