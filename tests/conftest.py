@@ -17,6 +17,7 @@ from hypothesis import HealthCheck, settings
 
 import rainband.build
 from kit import bench, costs
+from kit.settled import assert_settled
 
 ROOT = Path(__file__).resolve().parent.parent
 sys.path.append(str(ROOT))  # for `benchmarks`; last, so that the rainband under test stays the same
@@ -89,3 +90,21 @@ def close_bench_workers():
         runner = bench.STARTED.pop().offloop.runners.get("virtual")
         if runner is not None and not runner.loop.is_closed():
             runner.close()
+
+
+@pytest.fixture(autouse=True)
+def every_tree_finishes(request, monkeypatch):
+    """Property tests and simulations must leave each job settled: see kit/settled.py."""
+    names = vars(request.module) if request.module is not None else {}
+    if not names.keys() & {"random", "Random", "given"} and "simulation" not in request.path.parts:
+        return
+    close = rainband.LocalCluster.close
+
+    def checked_close(cluster, quiet=False, **options):
+        try:
+            if cluster.virtual and not quiet and not cluster._closed:
+                assert_settled(cluster)
+        finally:
+            close(cluster, quiet, **options)
+
+    monkeypatch.setattr(rainband.LocalCluster, "close", checked_close)

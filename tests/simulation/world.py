@@ -22,11 +22,13 @@ from tempfile import mkdtemp
 from typing import Any
 from unittest.mock import patch
 
+from kit.settled import unsettled
 from rainband.nimbus import early_copies
 from rainband.nimbus.entries import read_entries
 from rainband.records.heartbeats import HeartbeatWanted, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Slot, TopologyStatus
 from rainband.records.requests import Kill, Request, Submit
+from rainband.worker.worker import Worker
 from simulation.bounds import Bounds
 from simulation.client import Answer, Caller, Client
 from simulation.dense import little_memory
@@ -391,9 +393,14 @@ class World:
         return found == wanted and len(found) == len(self.processes())
 
     def _drained(self) -> bool:
-        """No task has anything left to do."""
+        """No task has anything left to do, every tree has finished, and the watermarks have caught up."""
         workers = [process.worker for process in self.processes() if process.worker is not None]
-        return all(made.drained for worker in workers for made in worker.wiring.tasks.values())
+        if not all(made.drained for worker in workers for made in worker.wiring.tasks.values()):
+            return False
+        by_topology: dict[str, list[Worker]] = {}
+        for worker in workers:
+            by_topology.setdefault(worker.assignment.topology_id, []).append(worker)
+        return not any(unsettled(found) for found in by_topology.values() if found[0].plan.has_state)
 
     def _converge(self) -> None:
         """L1: what runs is what should CONVERGE_S after the last fault. L2: its rows are acked 2T later.
