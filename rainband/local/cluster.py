@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from secrets import randbits
@@ -18,6 +19,7 @@ from rainband.durations import Seconds, in_seconds
 from rainband.errors import TopologyNotFound, UsageError, did_you_mean
 from rainband.local.drivers import Driver, ThreadDriver, VirtualDriver
 from rainband.local.engine import Engine, RunOptions, SubmittedTopology
+from rainband.local.last_rows import PATIENCE_S, finish_pushed_rows
 from rainband.local.recording import ACKED, EMITTED, EXECUTED, FAILED, RecordedEvent
 from rainband.local.storage import DirectoryStorage
 from rainband.records.history import HistoryPoint
@@ -278,8 +280,13 @@ class LocalCluster:
             error, raised[:] = raised[0], []
             raise error
 
-    def close(self, quiet: bool = False) -> None:
-        """Close every component and stop. Then do what `raise_error` does, unless `quiet`. May be called twice."""
+    def close(self, quiet: bool = False, *, timeout_s: Seconds = PATIENCE_S) -> None:
+        """Close every component and stop. Then do what `raise_error` does, unless `quiet`. May be called twice.
+
+        The rows that were put into a `PushSource` are first processed, checkpointed and written, and windows stay open.
+        If that makes no progress for `timeout_s`, an error in the log says how many rows are lost.
+        """
+        timeout_s = in_seconds(timeout_s)
         if self._closed:
             return
         self._closed = True
@@ -287,10 +294,10 @@ class LocalCluster:
             self._processes.close()
             return
         assert self._driver is not None
-        try:
-            self._driver.do(lambda engine: engine.finish())
-        finally:
-            self._driver.stop()
+        with ExitStack() as stack:
+            stack.callback(self._driver.stop)
+            stack.callback(self._driver.do, lambda engine: engine.finish())
+            finish_pushed_rows(self._driver, timeout_s)
         if not quiet:
             self.raise_error()
 

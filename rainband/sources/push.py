@@ -28,7 +28,8 @@ class PushSource(SourceSpout[Model]):
     """Emits the rows that the program gives to `put`, from any thread or coroutine. It cannot run on a cluster.
 
     With `outputs` or `of`, a row is a dict, a model or a sequence of values. Otherwise it is emitted whole, as `value`.
-    Rows are kept until they are safe, so they outlive a deploy and the loss of a worker, but not this process.
+    Rows are kept until they are safe, so they outlive a deploy and the loss of a worker. Closing the LocalCluster
+    finishes them, but a crash of this process loses those since the last checkpoint.
     """
 
     not_on_cluster = ONLY_HERE, USE_WEBHOOK
@@ -55,6 +56,11 @@ class PushSource(SourceSpout[Model]):
         Raises UsageError after `end`, or if it has waited for 30 s in which no job was running.
         """
         return self.buffer.put(row)
+
+    @property
+    def __pushed__(self) -> Buffer:
+        """The rows that a LocalCluster finishes before it closes."""
+        return self.buffer
 
     def end(self) -> None:
         """Say that no more rows will come. The job then drains, and its last windows close."""
@@ -159,7 +165,7 @@ class Room:
 
 class Pushed(Source):
     ends = True
-    delivery_guarantee = "each row counts exactly once, unless the program ends before the next checkpoint"
+    delivery_guarantee = "each row counts exactly once, unless the program crashes before the next checkpoint"
 
     def __init__(self, buffer: Buffer) -> None:
         self.buffer = buffer

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from kit.queries import Collect, cluster_to_kill_in, written
-from rainband import LocalCluster, UsageError
+from rainband import LocalCluster, Sink, Tumbling, UsageError
 from rainband.packaging.bundle import pack
 from rainband.sources import PushSource
 from rainband.streams import StreamBuilder
@@ -98,3 +98,63 @@ def test_a_queue_of_asyncio_is_refused_or_works():
         for number in range(3):
             queue.put_nowait(number)
             running.wait_until(lambda statistics, number=number: number in GOT, 30)
+
+
+class Table(Sink):
+    key = ("key", "start")
+
+    def write(self, tups, batch):
+        if "down" in GOT:
+            raise ConnectionError("the database is down")
+        GOT.extend([(tup["start"], tup["value"]) for tup in tups])
+
+
+def put_and_close(times, *, ends=False, **options):
+    source, builder = PushSource(event_time="at"), StreamBuilder("views", {"topology.checkpoint.interval.secs": 600})
+    builder.source(source).key_by("page").window(Tumbling(10), lateness_s=0).count().to("table", Table())
+    with LocalCluster(**options) as cluster:
+        cluster.submit(builder.create_topology())
+        for at in times:
+            source.put({"page": "/", "at": at})
+        if ends:
+            source.end()
+
+
+@pytest.mark.slow
+def test_closing_writes_what_was_put_and_the_next_run_continues_the_open_window(tmp_path, caplog):
+    GOT.clear()
+    put_and_close(range(15), state=tmp_path)
+    assert GOT == [(0, 10)]
+    put_and_close(range(15, 18), ends=True, state=tmp_path)
+    assert GOT == [(0, 10), (10, 8)]
+    assert "lost" not in caplog.text
+
+
+def test_closing_waits_for_retries_and_not_for_the_end_of_other_sources():
+    errors = [OSError()] * 3
+
+    def check(row):
+        if errors:
+            raise errors.pop()
+        return row
+
+    source, builder = PushSource(), StreamBuilder("busy")
+    builder.source(source).map(check).to("sink", Collect())
+    builder.source(range(10**9)).to("others", str)
+    with cluster_to_kill_in() as cluster:
+        cluster.submit(builder.create_topology())
+        source.put("row")
+    assert written() == [("row",)]
+
+
+@pytest.mark.parametrize("is_active", [True, False])
+def test_closing_says_how_many_rows_it_could_not_write(caplog, is_active):
+    GOT[:] = ["down"]
+    source, builder = PushSource(outputs=["key", "start", "value"]), StreamBuilder("views")
+    builder.source(source).to("table", Table())
+    cluster = LocalCluster(virtual_clock=True)
+    cluster.submit(builder.create_topology(), active=is_active)
+    for number in range(7):
+        source.put((number, 0, 1))
+    cluster.close(timeout_s=1)
+    assert "views: 7 rows that were put are lost" in caplog.text
