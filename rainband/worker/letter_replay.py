@@ -89,9 +89,20 @@ class LetterReplays:
             if reason not in replay.reasons and len(replay.reasons) < REASONS_MAX:
                 replay.reasons.append(reason)
         else:
+            if self.watermarks is None and local_task.task not in replay.versions:
+                self.tell_of_repeats(local_task)
             replay.replayed += 1
             local_task.letters.replayed += 1
             replay.versions[local_task.task] = local_task.letters.version
+
+    def tell_of_repeats(self, spout: LocalTask) -> None:
+        """Without state, a letter is emitted by its spout again, which does not know what each bolt has seen."""
+        bolts = sorted(self.wiring.plan.downstream(spout.component))
+        if len(bolts) > 1:
+            spout.context.report_notice(
+                f"replayed dead letters may reach {', '.join(map(repr, bolts))}, including bolts that have already "
+                "processed them. Make those idempotent, or add a sink or state, so that only the failed bolt gets them"
+            )
 
     def replay(self, local_task: LocalTask, kept: KeptLetter) -> None:
         """Raises if the letter cannot be replayed. Then it stays."""

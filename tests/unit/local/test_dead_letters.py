@@ -235,6 +235,15 @@ def test_without_state_letters_survive_a_crash_and_a_replace_but_not_a_kill(clus
     assert run(cluster, without_state([])).dead_letters().kept == 0
 
 
+def test_without_state_a_replay_tells_that_other_bolts_get_the_rows_again(cluster):
+    builder = without_state([1, 2])
+    builder.set_bolt("audit", Plain()).shuffle_grouping("rows")
+    running = run(cluster, builder)
+    running.replay_dead_letters()
+    (notice,) = [error.error for error in running.errors() if not error.count]
+    assert notice.startswith("replayed dead letters may reach 'audit', 'work'")
+
+
 class Decoding(careless.Unseekable):
     def open(self, context):
         self.context = context
@@ -298,14 +307,14 @@ def test_a_row_that_its_receiver_cannot_read_is_a_dead_letter_also_during_a_chec
 
 
 @pytest.mark.parametrize(("error", "ends"), [(KeyError("cents"), True), (ConnectionRefusedError("db"), False)])
-@pytest.mark.parametrize("has_state", [True, False])
-def test_a_local_run_ends_for_broken_code_but_waits_for_a_service(cluster, has_state, error, ends):
+@pytest.mark.parametrize(("has_state", "rows"), [(True, 12), (False, 12), (False, 4)])
+def test_a_local_run_ends_for_broken_code_but_waits_for_a_service(cluster, has_state, rows, error, ends):
     class Broken(Counting if has_state else Plain):
         def execute(self, tup):
             raise error
 
     builder = TopologyBuilder("job")
-    builder.set_spout("rows", Rows(numbered(12)))
+    builder.set_spout("rows", Rows(numbered(rows)))
     builder.set_bolt("work", Broken()).fields_grouping("rows", ["id"])
     running, stopped = cluster.submit(builder.create_topology()), StoppedLine()
     for _ in range(7):
