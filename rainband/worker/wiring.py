@@ -34,10 +34,12 @@ from rainband.topology.context import TopologyContext
 from rainband.topology.delivery import is_at_least_once
 from rainband.topology.limits import limits_of
 from rainband.topology.plan import ACKER, ComponentPlan, InputPlan, Plan
+from rainband.topology.row_order import only_passes_rows, order_warnings, ordered_keys
 from rainband.topology.stateful import FAILS, FAILS_WITHOUT_STATE
 from rainband.topology.tuples import Source
 from rainband.watermarks.progress import SpoutProgress
-from rainband.worker.failures.outage import OUTAGE_S_MAX, Outages
+from rainband.worker.failures.outage import Outages
+from rainband.worker.failures.output_order import OutputOrder
 from rainband.worker.failures.retries import RetryQueue
 from rainband.worker.failures.throttle import PATIENCE_IN_TESTS_S, Throttle
 from rainband.worker.flow.combining import CombiningTarget
@@ -70,6 +72,7 @@ from rainband.worker.tasks.local_spout import LocalSpout
 from rainband.worker.tasks.local_task import LocalBolt, LocalTask
 from rainband.worker.tasks.merging import Merging, make_totals
 from rainband.worker.tasks.replay import ReplayingSpout
+from rainband.worker.tasks.retrying import RetryingTask
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.tasks.state_binding import Inputs, bind_transactions
 from rainband.worker.tasks.stateful import StatefulTask
@@ -366,6 +369,7 @@ class Wiring:
             bolt = self.add_transactions(local_task, component, setup, instruments)
         else:
             bolt = self.add_plain_bolt(local_task, setup, instruments)
+        self.keep_order(bolt, component, local_task.context)
         bolt.mixes_times |= instance.mixed_times is True
         bolt.queues = self.queues.setdefault(local_task.component, {})
         if keyed := self.key_positions(component):
@@ -388,12 +392,26 @@ class Wiring:
         local_task.tick_s = None if tick is None else float(tick)
         self.local_bolts[local_task.task] = local_task
 
+    def keep_order(self, bolt: BoltTask, component: ComponentPlan, context: TopologyContext) -> None:
+        """Keep the order of rows through a bolt without keyed state where it matters, or say that it cannot be."""
+        if not self.plan.has_state or not isinstance(bolt, RetryingTask) or not only_passes_rows(component):
+            return
+        if isinstance(bolt, StatefulTask) and bolt.in_order:
+            return
+        if keys := ordered_keys(self.plan, component.id):
+            bolt.order = OutputOrder(keys, context.report_notice)
+        if context.task_index == 0 and (warning := order_warnings(self.plan).get(component.id)):
+            context.report_notice(warning)
+
     def make_throttle(self, bolt: Bolt, context: TopologyContext) -> Throttle:
-        patience_s = PATIENCE_IN_TESTS_S if self.every_try_counts else OUTAGE_S_MAX
-        if bolt.waits_for_outages is False:
-            patience_s = 0.0
-        tasks = len(context.tasks())
-        return Throttle(limits_of(bolt), tasks, context.task_index, patience_s, context.metrics, self.run_queue.now)
+        wait_s_max = 0.0 if bolt.waits_for_outages is False else context.config["topology.service.wait.max.secs"]
+        tasks, now = len(context.tasks()), self.run_queue.now
+        throttle = Throttle(limits_of(bolt), tasks, context.task_index, context.metrics, now)
+        if wait_s_max is not None:
+            throttle.patience_s = throttle.wait_s_max = wait_s_max
+        elif self.every_try_counts:
+            throttle.patience_s = PATIENCE_IN_TESTS_S
+        return throttle
 
     def add_mailbox_bolt(self, local_task: LocalTask, setup: TaskSetup, instruments: Instruments | None) -> BoltTask:
         instance = local_task.instance

@@ -76,7 +76,7 @@ def what_waits_for_another_try_is_not_saved() -> None:
 
 @bug(STATE)
 def calls_beside_the_loop_are_not_saved() -> None:
-    put(OffLoopBoltTask, "unexecuted", RetryingTask.unexecuted)
+    put(OffLoopBoltTask, "running_tuples", RetryingTask.running_tuples)
 
 
 @bug(STATE, pass_s=0.01)

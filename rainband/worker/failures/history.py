@@ -1,8 +1,8 @@
 """What the calls of one callback say about its failures: is it out, or do some keys have bad rows? Pure.
 
-    ann fails, ben and cy succeed            ann's row is retried and given up. Her next bad rows get no delays
-    ten rows of ann fail, ben is quiet       no outage, because nothing speaks against ben
-    ten keys fail, or all that it knows      an outage: tries do not count until a call succeeds
+ann fails, ben and cy succeed            ann's row is retried and given up. Her next bad rows get no delays
+ten rows of ann fail, ben is quiet       no outage, because nothing speaks against ben
+ten keys fail, or all that it knows      an outage: tries do not count until a call succeeds
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Detects whether a bolt fails every row or only a few bad ones. Failed tries count only in the second case.
+"""Detects whether a bolt without state fails every row or only a few bad ones. Only in the second case do tries count.
 
     a row fails repeatedly while others succeed    its tries count, and after `max_retries` it is given up
     10 different rows fail, and none succeeds      an outage: tries do not count until a row succeeds
@@ -20,7 +20,7 @@ NEVER: Final = float("inf")
 
 
 class OutageTracker:
-    """Watches one bolt of a topology without state. It is *out* when OUTAGE_ROWS different rows have failed there since its last success.
+    """Watches one bolt for a spout. It is *out* when OUTAGE_ROWS different rows have failed since its last success.
 
     While it is out, tries do not count, for at most OUTAGE_S_MAX. Each row is counted here only once, at its first
     counted try. Otherwise ten bad rows that are retried after all others have succeeded would look like an outage. With

@@ -22,7 +22,7 @@ RETRY_S: Final = 0.01
 RETRY_FACTOR: Final = 4.0
 RETRY_S_MAX: Final = 10.0
 EXECUTE: Final = "execute"
-SURELY_BAD_AFTER: Final = 100  # successes of others since a row first failed. Its tries then count even in an outage
+SURELY_BAD_AFTER: Final = 100  # successes of others since a row first failed. Then all its tries count, in any outage
 HOPELESS_ROWS: Final = 10  # of one key in a row, after which its next bad rows are not retried
 DOUBTING_LOOKS: Final = 4  # at a parked row, which take 0.85 s
 
@@ -130,7 +130,8 @@ class RetryQueue:
                 entry.streak = streak
                 streak.add(entry.key, 1)
             is_out = self.is_out(history, streak, failure, now)
-            is_out = is_out and passed_for_good < max(SURELY_BAD_AFTER, len(self.heap))
+            if passed_for_good >= max(SURELY_BAD_AFTER, len(self.heap)):
+                is_out, entry.counted = False, entry.failures - 1
         delay_s = retry_delay_s(int(entry.failures))
         if not is_out:
             entry.counted += 1

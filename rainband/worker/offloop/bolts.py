@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from mypy_extensions import i64
@@ -34,7 +35,8 @@ class OffLoopBoltTask(RetryingTask):
     `execute_s` is the total time of all calls from start to end, whether they compute, block or await.
 
     With `retries`, in a topology with state, a call is a transaction: if it raises, its emits are dropped and it is
-    tried again here. Tuples of one key may overtake each other then. Otherwise the spouts replay what fails.
+    tried again here. Calls overtake each other, but with an `order` their emits do not. Without `retries`, the spouts
+    replay what fails.
     """
 
     emits = True
@@ -77,7 +79,7 @@ class OffLoopBoltTask(RetryingTask):
     def queued(self) -> int:
         """How many tuples wait here, or in a call that has not started."""
         unbegun = sum([len(call.tups) for call in self.calls if call.began is None])
-        return int(self.input()) + len(self.retries.heap) + unbegun
+        return int(self.input()) + len(self.retries.heap) + unbegun + (0 if self.order is None else self.order.held)
 
     @property
     def begun(self) -> int:
@@ -110,10 +112,8 @@ class OffLoopBoltTask(RetryingTask):
         self.unanchored[call] = None
         self.runner.submit(call)
 
-    def unexecuted(self) -> list[Tuple]:
-        # The emits of running calls will come after the snapshot.
-        running = [tup for call in self.calls for tup in call.tups]
-        return self.retried_tuples() + running + BoltTask.unexecuted(self)
+    def running_tuples(self) -> list[Tuple]:
+        return [tup for call in self.calls for tup in call.tups]
 
     def timed(self, done: i64, spent: float) -> bool:
         """Do nothing, because `execute_some` only hands over the calls, and the runner times them."""
@@ -186,6 +186,8 @@ class OffLoopBoltTask(RetryingTask):
             self.singles.left -= 1
             call.alone = True
         self.calls[call] = None
+        if self.order is not None:
+            self.order.reserve(tups)
         self.runner.submit(call)
 
     def watch_calls(self) -> None:
@@ -222,8 +224,6 @@ class OffLoopBoltTask(RetryingTask):
         self.longest_call_s = max(self.longest_call_s or 0.0, call.took_s)
         if self.has_transactions and call.error is not None:
             call.ops, call.notes = [], []
-        for note in call.notes:
-            note()
         if call.callback == "tick":
             self.ticking = False
         elif call.callback == "on_end":
@@ -235,6 +235,26 @@ class OffLoopBoltTask(RetryingTask):
             self.execute_s += call.took_s
             self.call_s = call.took_s
             self.returned_at = self.run_queue.now
+        if self.order is not None and tups and call.error is None:
+            self.order.finish(tups, [(op.out.source.stream, op.row) for op in call.ops], partial(self.send_emits, call))
+            if self.order.held == len(tups):
+                self.fit_held_max(tups[0])
+        else:
+            self.send_emits(call)
+        if tups:
+            done = len(tups) - self.settle(call, tups)
+            self.executed += done
+            self.latency.add(call.took_s / len(tups), done)
+        elif call.error is not None and not isinstance(call.error, FailTuple):
+            self.report_error(call.error, None)
+        if not self.idle:
+            self.run_queue.mark_ready(self)
+
+    def send_emits(self, call: OffLoopCall) -> None:
+        """Deliver what a call has emitted. If it has not raised, ack its tuples."""
+        tups = call.tups
+        for note in call.notes:
+            note()
         trees: list[Tree] = []
         if tups and tups[0]._source.timed:
             self.emitter.time = self.time_of(tups)
@@ -249,17 +269,13 @@ class OffLoopBoltTask(RetryingTask):
                 self.deliver(op, anchor)
             if anchor is not None:
                 self.run_queue.release(anchor)
-        if tups:
-            done = len(tups) - self.settle(call, tups, trees)
-            self.executed += done
-            self.latency.add(call.took_s / len(tups), done)
-        elif call.error is not None and not isinstance(call.error, FailTuple):
-            self.report_error(call.error, None)
-        if not self.idle:
-            self.run_queue.mark_ready(self)
+        if call.error is None:
+            self.acked += len(tups)
+            for tree in trees:
+                self.run_queue.release(tree)
 
-    def settle(self, call: OffLoopCall, tups: list[Tuple], trees: list[Tree]) -> int:
-        """Ack or fail the tuples of a call. Returns how many must be retried."""
+    def settle(self, call: OffLoopCall, tups: list[Tuple]) -> int:
+        """Record the success of a call, or fail its tuples. Returns how many must be retried."""
         again = 0
         if call.error is None:
             self.retries.succeeded(EXECUTE)
@@ -267,9 +283,6 @@ class OffLoopBoltTask(RetryingTask):
                 self.throttle.succeeded(call.number, self.run_queue.now)
             if call.retry is not None:
                 self.retries.ended(call.retry)
-            self.acked += len(tups)
-            for tree in trees:
-                self.run_queue.release(tree)
         elif not self.has_transactions:
             again = self.reject_batch(tups, call.error)
         elif len(tups) > 1:

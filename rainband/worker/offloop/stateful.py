@@ -181,7 +181,7 @@ class BlockingStatefulTask(SideInputTask):
             if again is not None:
                 self.retries.ended(again)
             if timer is None:
-                self.finish_tuples(tups, self.own_trees)
+                self.finish_in_order(tups, self.own_trees)
             else:
                 self.finish_timer(timer)
         else:

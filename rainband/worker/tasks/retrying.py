@@ -14,6 +14,8 @@ from rainband.acker.tree import Tree
 from rainband.errors import EmitRefused, FailTopology, RetryLater, ValueRefused, describe_error
 from rainband.topology.tuples import Tuple
 from rainband.worker.failures.causes import Cause, failure_of
+from rainband.worker.failures.history import NO_KEY
+from rainband.worker.failures.output_order import OutputOrder
 from rainband.worker.failures.retries import EXECUTE, FailedWork, RetryQueue
 from rainband.worker.flow.bulk import DEPTH, size_of
 from rainband.worker.flow.emitters import Emitter
@@ -36,15 +38,22 @@ class RetryingTask(BoltTask):
         self.retries = retries
         self.emit_letter = emit_letter
         self.held_max = HELD_MAX
+        self.order: OutputOrder | None = None  # if later steps need the results in the order of the input
 
     @property
     def idle(self) -> bool:
         return self.position >= len(self.batch) and not self.inbox and self.retries.is_empty
 
     @property
+    def held(self) -> int:
+        """How much work waits for a retry, or behind one, or for the results of earlier work."""
+        order = self.order
+        return int(self.retries.held) + (0 if order is None else order.held)
+
+    @property
     def holds_enough(self) -> bool:
         """Whether so much work waits for a retry that new input has to wait too, because all of it is in memory."""
-        return self.retries.held >= self.held_max
+        return self.held >= self.held_max
 
     def takes_input(self) -> bool:
         """Whether it has input that it may execute."""
@@ -62,6 +71,8 @@ class RetryingTask(BoltTask):
     def settle_failure(self, entry: FailedWork, callback: str, error: BaseException) -> bool:
         """Settle work whose `callback` has raised. Returns False if it will be retried, so that its key has to wait."""
         work = entry.work
+        if self.order is not None and entry.key is NO_KEY and isinstance(work, Tuple):
+            self.order.reserve([work])
         entry.refusals = self.must_wait([work] if isinstance(work, Tuple) else [], error, entry.refusals)
         if entry.refusals is None:
             return self.count_failure(entry, callback, error, True)
@@ -79,8 +90,7 @@ class RetryingTask(BoltTask):
         may_be_refusal = on_loop and tup is not None and (not entry.is_held or entry.refusal is not None)
         failure = failure_of(error, describe_error(error), may_be_refusal)
         if is_first:
-            size = 0 if tup is None else int(size_of(tup._values, DEPTH))
-            self.held_max = max(HELD_MIN, min(HELD_MAX, HELD_BYTES // (size + 1)))
+            self.fit_held_max(tup)
         if callback == EXECUTE:
             retries.history_of(callback).hear_of_siblings(self.sibling_successes(), now)
         if failure.cause is Cause.REFUSED:
@@ -89,11 +99,15 @@ class RetryingTask(BoltTask):
         else:
             # The throttle has already decided that this refusal is no outage.
             must_count = self.throttle is not None and RetryLater.of(error) is not None
-            is_last = not retries.failed(entry, callback, failure, now, must_count, 2 * retries.held >= self.held_max)
+            is_last = not retries.failed(entry, callback, failure, now, must_count, 2 * self.held >= self.held_max)
         self.report_failed_try(error, tup, is_first, is_last)
         if is_last:
             self.give_up(work, failure.text, 0 if entry.refusal is not None else int(entry.failures) - 1)
         return is_last or entry.refusal is not None
+
+    def fit_held_max(self, tup: Tuple | None) -> None:
+        size = 0 if tup is None else int(size_of(tup._values, DEPTH))
+        self.held_max = max(HELD_MIN, min(HELD_MAX, HELD_BYTES // (size + 1)))
 
     def sibling_successes(self) -> int:
         """How many tuples the bolt's other tasks in this worker have processed."""
@@ -113,6 +127,8 @@ class RetryingTask(BoltTask):
         self.send_letter(letter_of(work, reason, retries), tree)
         if tree is not None:
             self.run_queue.release(tree)
+        if self.order is not None:
+            self.order.give_up(work)
 
     def send_letter(self, letter: Letter, tree: Tree | None) -> None:
         """Emit and count a letter between two calls, as part of `tree`."""
@@ -132,7 +148,12 @@ class RetryingTask(BoltTask):
         return [work for work in self.retries.all_work() if isinstance(work, Tuple)]
 
     def unexecuted(self) -> list[Tuple]:
-        return self.retried_tuples() + BoltTask.unexecuted(self)
+        tups = self.retried_tuples() + self.running_tuples() + BoltTask.unexecuted(self)
+        return tups if self.order is None else self.order.with_others(tups)
+
+    def running_tuples(self) -> list[Tuple]:
+        """The tuples of calls off the loop, whose emits will come after a snapshot."""
+        return []
 
     def status(self) -> TaskStatus:
         failure = self.retries.outage if self.retries.held else ""

@@ -408,6 +408,9 @@ class StatefulTask(TransactionTask):
             self.add_own_tree(tup)
         emitter = self.transaction
         emitter.begin(tup)
+        may_wait = self.order is not None and len(self.order.places) > 0
+        if may_wait:
+            emitter.at_once = False
         try:
             result = self.execute(tup)
             if result is not None:
@@ -421,8 +424,15 @@ class StatefulTask(TransactionTask):
             return self.settle_failure(again or FailedWork(tup, key), self.take_callback(EXECUTE), error)
         if self.scope.callback:
             self.retries.succeeded(self.take_callback(EXECUTE), key)
-        self.succeeded_call(tup, again)
+        if may_wait:
+            self.note_success(tup, again)
+            self.finish_in_order([tup], [])
+        else:
+            self.succeeded_call(tup, again)
         return True
+
+    def may_repeat(self, tup: Tuple) -> bool:
+        return self.key_of(tup) is NO_KEY
 
     def add_own_tree(self, tup: Tuple) -> None:
         """Let the holds last until the emits of `tup` are executed, even if this call or a later one releases them."""

@@ -1,8 +1,9 @@
 """Runs each call of a bolt as a transaction, in topologies with state.
 
 The emits of a call take effect when it returns. If it raises, its emits and state changes are dropped, and its tuple
-is retried here. Later tuples of the same key wait for it, others do not. So spouts replay nothing, and every tuple ends
-in one of two ways: its call has returned, or it is in `dead_letters`.
+is retried here. Later tuples of the same key wait for it, others do not. Without a key, their emits may wait instead
+(`failures/output_order.py`). So spouts replay nothing, and every tuple ends in one of two ways: its call has returned,
+or it is in `dead_letters`.
 
     ann 1 ok | ann 2 raises | ben 1 ok | ann 3 waits | (10 ms later) ann 2 ok | ann 3 ok
 """
@@ -47,6 +48,14 @@ class HeldEmit:
         self.key: object = None
         self.number: object = None
         self.time = 0.0
+
+
+class HeldCall:
+    """The emits of a call that has returned, while they wait for those of earlier calls."""
+
+    def __init__(self, emits: list[HeldEmit], notes: list[Callable[[], None]]) -> None:
+        self.emits = emits
+        self.notes = notes
 
 
 class TransactionEmitter(BoltEmitter):
@@ -170,6 +179,16 @@ class TransactionEmitter(BoltEmitter):
             for note in notes:
                 note()
 
+    def take_held(self) -> HeldCall:
+        """Take out everything that the call has emitted, so that `put_held` and `send` can send it later."""
+        call = HeldCall(self.held_emits[: self.held], self.notes)
+        self.held_emits, self.held = [], 0
+        self.copies, self.notes = [], []
+        return call
+
+    def put_held(self, call: HeldCall) -> None:
+        self.held_emits, self.held, self.notes = call.emits, len(call.emits), call.notes
+
     def drop(self) -> None:
         """Discard everything that the call has emitted, after it has raised."""
         self.at_once = False
@@ -232,7 +251,7 @@ class TransactionTask(RetryingTask):
 
     @property
     def queued(self) -> int:
-        return len(self.batch) - self.position + len(self.inbox) + int(self.retries.held)
+        return len(self.batch) - self.position + len(self.inbox) + self.held
 
     def report(self, now: float) -> dict[str, Any]:
         return RetryingTask.report(self, now) | {"executed": int(self.executed - self.other_work)}
@@ -289,7 +308,11 @@ class TransactionTask(RetryingTask):
 
     def run_batch(self) -> i64:
         """Call the bolt with many tuples at once. If a batch raises, its tuples are tried one by one."""
-        tups = self.next_tuples(self.batch_size)
+        size, order, throttle = self.batch_size, self.order, self.throttle
+        was_refused = throttle is not None and id(self.batch[self.position]) in throttle.waiting
+        if order is not None and id(self.batch[self.position]) in order.places and not was_refused:
+            size = 1  # newer tuples must not share its early place
+        tups = self.next_tuples(size)
         # `accept` can retry a tuple, which this method cannot.
         if len(tups) == 1:
             self.accept(tups[0])
@@ -306,10 +329,33 @@ class TransactionTask(RetryingTask):
             emitter.drop()
             if not self.repeats_later(tups, error):
                 self.try_singly(tups, error)
+            elif self.order is not None:
+                self.order.reserve(tups)
             return 0
         self.retries.succeeded(EXECUTE)
-        self.finish_tuples(tups, trees)
+        self.finish_in_order(tups, trees)
         return len(tups)
+
+    def finish_in_order(self, tups: list[Tuple], trees: list[Tree]) -> None:
+        """As `finish_tuples`, but only once the emits cannot overtake those of earlier tuples with the same key."""
+        order = self.order
+        can_wait = [] if order is None or not order.places else [tup for tup in tups if self.may_repeat(tup)]
+        if order is None or not can_wait:
+            self.finish_tuples(tups, trees)
+            return
+        call = self.transaction.take_held()
+        if len(can_wait) < len(tups):
+            self.finish_tuples([tup for tup in tups if not self.may_repeat(tup)], [])
+        rows = [(emit.out.source.stream, emit.row) for emit in call.emits if emit.row is not None]
+        order.finish(can_wait, rows, partial(self.finish_held, can_wait, trees, call))
+
+    def may_repeat(self, tup: Tuple) -> bool:
+        """Whether its call changes no state, so that a checkpoint can save the tuple instead of its emits."""
+        return True
+
+    def finish_held(self, tups: list[Tuple], trees: list[Tree], call: HeldCall) -> None:
+        self.transaction.put_held(call)
+        self.finish_tuples(tups, trees)
 
     def finish_tuples(self, tups: list[Tuple], trees: list[Tree]) -> None:
         """Send the emits of a call as part of `trees` and of the trees of `tups`, then release all of these."""
@@ -387,6 +433,9 @@ class TransactionTask(RetryingTask):
         emitter = self.transaction
         emitter.call.time = tup.time if tup._source.timed else 0.0
         emitter.begin(tup)
+        may_wait = self.order is not None and len(self.order.places) > 0
+        if may_wait:
+            emitter.at_once = False
         try:
             result = self.execute(tup)
             if result is not None:
@@ -396,18 +445,24 @@ class TransactionTask(RetryingTask):
         except BaseException as error:
             emitter.drop()
             return self.settle_failure(again or FailedWork(tup, self.key_of(tup)), EXECUTE, error)
-        self.succeeded_call(tup, again)
+        if may_wait:
+            self.note_success(tup, again)
+            self.finish_in_order([tup], [])
+        else:
+            self.succeeded_call(tup, again)
         return True
 
     def succeeded_call(self, tup: Tuple, again: FailedWork | None) -> None:
         """Send what the call emitted, and finish its tuple."""
         self.acked += 1
-        retries = self.retries
-        if retries.is_watching:
-            retries.succeeded(EXECUTE, self.key_of(tup))
-        if again is not None:
-            retries.ended(again)
+        if self.retries.is_watching or again is not None:
+            self.note_success(tup, again)
         self.finish_tuple(tup)
+
+    def note_success(self, tup: Tuple, again: FailedWork | None) -> None:
+        self.retries.succeeded(EXECUTE, self.key_of(tup))
+        if again is not None:
+            self.retries.ended(again)
 
     def finish_tuple(self, tup: Tuple) -> None:
         """Send the emits that were held back as part of the tree of `tup`, then release the tuple."""

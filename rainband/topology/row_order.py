@@ -1,0 +1,94 @@
+"""Finds where the order of rows decides a result, and where a topology cannot keep it. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from rainband.groupings.specs import ALL, CUSTOM, DIRECT, FIELDS, GLOBAL
+from rainband.topology.plan import ComponentPlan, InputPlan, Plan
+from rainband.topology.streams import DEAD_LETTERS, LATE
+
+KEEP_KEYS_TOGETHER = (FIELDS, GLOBAL, ALL, DIRECT, CUSTOM)  # or may, as far as the plan shows
+
+
+def readers_of(plan: Plan, name: str) -> Iterator[tuple[ComponentPlan, InputPlan]]:
+    """The subscriptions to the results of a component."""
+    for reader in plan.components.values():
+        for source in reader.inputs:
+            if source.component == name and source.stream not in (DEAD_LETTERS, LATE):
+                yield reader, source
+
+
+def only_passes_rows(bolt: ComponentPlan) -> bool:
+    """Whether its rows change no state. It may read shared state, as a step with a side input does."""
+    if not bolt.stateful:
+        return True
+    has_sides = any(source.is_side for source in bolt.inputs)
+    return bolt.sink_key is None and all(bolt.states.values()) and (has_sides or not bolt.waits)
+
+
+def ordered_keys(plan: Plan, name: str) -> dict[str, list[tuple[int, ...]]]:
+    """For each stream of a bolt whose order matters, the positions of the keys within which it does.
+
+    A key is empty if it is only computed further down.
+    """
+    needing = _needing_order(plan)
+    found: dict[str, list[tuple[int, ...]]] = {}
+    for reader, source in readers_of(plan, name):
+        if reader.id in needing:
+            fields = plan.components[name].streams[source.stream].fields
+            key = reader.sink_key or (source.fields if source.kind == FIELDS else ())
+            found.setdefault(source.stream, []).append(tuple([fields.index(field) for field in key]))
+    return found
+
+
+def _needing_order(plan: Plan) -> set[str]:
+    """The sinks with a key, the bolts that join inputs, and all bolts that lead to them."""
+    todo = [one for one in plan.components.values() if one.replaces_rows or _joins(one)]
+    found: set[str] = set()
+    while todo:
+        bolt = todo.pop()
+        ignores_order = "window" in bolt.layout or any(source.combines for source in bolt.inputs)
+        if bolt.id not in found and not ignores_order:
+            found.add(bolt.id)
+            todo += [plan.components[source.component] for source in bolt.inputs]
+    return found
+
+
+def _joins(bolt: ComponentPlan) -> bool:
+    return bolt.stateful and bolt.sink_key is None and len(bolt.inputs) > 1
+
+
+def order_warnings(plan: Plan) -> dict[str, str]:
+    """A warning for each bolt whose tasks share the rows of a key at random, where the last row of a key wins."""
+    warnings = {}
+    for keeper in plan.components.values():
+        where = f"the {'sink' if keeper.replaces_rows else 'join'} '{keeper.id}'"
+        for bolt in _steps_above(plan, _inputs_that_replace(keeper)):
+            if bolt.tasks > 1 and any(source.kind not in KEEP_KEYS_TOGETHER for source in bolt.inputs):
+                warnings[bolt.id] = (
+                    f"'{bolt.id}' has {bolt.tasks} tasks, in which rows can overtake each other, so an older row may "
+                    f"replace a newer one with the same key in {where}. If keys repeat, give '{bolt.id}' "
+                    "parallelism=1, or group its input by the key with fields_grouping"
+                )
+    return warnings
+
+
+def _inputs_that_replace(bolt: ComponentPlan) -> list[InputPlan]:
+    """All inputs of a sink with a key, and the table of a stream's as-of join or latest join."""
+    if bolt.replaces_rows:
+        return list(bolt.inputs)
+    return [source for source in bolt.inputs if source.stream.startswith("right") and "latest" in bolt.states]
+
+
+def _steps_above(plan: Plan, inputs: list[InputPlan]) -> list[ComponentPlan]:
+    found: dict[str, ComponentPlan] = {}
+    for source in inputs:  # which grows
+        bolt = plan.components[source.component]
+        has_results = source.stream not in (DEAD_LETTERS, LATE)
+        # SQL arranges its own bolts, which count as stateful.
+        is_step = not bolt.stateful or (only_passes_rows(bolt) and any(each.is_side for each in bolt.inputs))
+        if bolt.kind == "bolt" and is_step and has_results and bolt.id not in found:
+            found[bolt.id] = bolt
+            inputs += [each for each in bolt.inputs if not each.is_side]
+    return list(found.values())

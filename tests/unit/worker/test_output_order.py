@@ -1,0 +1,148 @@
+"""Rows reach a sink with a key in order, whatever the calls before it meet, and other keys do not wait for that."""
+
+import asyncio
+from ast import literal_eval
+from collections import Counter, defaultdict
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+
+from kit.services import refusal
+from kit.settled import assert_settled
+from rainband import LocalCluster, RetryLater, Sink, Tuple
+from rainband.streams import Latest, StreamBuilder
+from rainband.worker.failures.output_order import OutputOrder
+
+WORLD = SimpleNamespace()
+CONFIG = {"topology.checkpoint.interval.secs": 0.2, "topology.spout.wait.ms": 100}
+
+
+@pytest.fixture
+def cluster():
+    vars(WORLD).update(errors={}, batches={}, calls=Counter())
+    with LocalCluster(virtual_clock=True, check_values=False, burst=5) as cluster:
+        yield cluster
+
+
+class History(Sink):
+    key = ("id",)
+
+    def write(self, tups, batch):
+        WORLD.batches.setdefault(str(batch), [tup.values for tup in tups])
+
+
+def by_key(rows):
+    versions = defaultdict(list)
+    for key, version in rows:
+        versions[key].append(version)
+    return versions
+
+
+def written():
+    return by_key([row for rows in WORLD.batches.values() for row in rows])
+
+
+def call(row):
+    WORLD.calls[row] += 1
+    if errors := WORLD.errors.get(row):
+        raise errors.pop()
+    return row
+
+
+async def call_async(row):
+    await asyncio.sleep(row[1] * 7 % 5 / 100)
+    return call(row)
+
+
+async def calls_async(rows):
+    return [await call_async(row) for row in rows]
+
+
+STEPS = {
+    "map": lambda rows: rows.map(call),
+    "blocking": lambda rows: rows.map(call, blocking=True),
+    "async": lambda rows: rows.map(call_async),
+    "batches": lambda rows: rows.map_batches(lambda rows: list(map(call, rows)), size=4, wait_s=0.01),
+    "async batches": lambda rows: rows.map_batches(calls_async, size=4, wait_s=0.01),
+    "two bolts": lambda rows: rows.map(call_async).map(call, rate=1000),
+    "text": lambda rows: rows.map(repr).map(lambda text: call(literal_eval(text)), rate=1000),
+    "side": lambda rows: rows.map(lambda row, _: call(row), side=Latest(rows.builder.source([1]))),
+    "blocking side": lambda rows: rows.map(
+        lambda row, _: call(row), side=Latest(rows.builder.source([1])), blocking=True
+    ),
+    "state": lambda rows: rows.map(call).key_by(lambda row: row[0]).aggregate(0, lambda _, row: row[1]),
+}
+
+
+def submit(cluster, rows, step, **config):
+    builder = StreamBuilder("versions", CONFIG | config)
+    step(builder.source(rows)).to("store", History(), fields=["id", "version"])
+    return cluster.submit(builder.create_topology())
+
+
+@pytest.mark.parametrize("seed", range(2 * len(STEPS)))
+def test_each_key_keeps_its_order_through_retries_refusals_and_a_kill(cluster, seed):
+    random = Random(seed)
+    rows = [(random.choice(["ann", "ben", 3, ("a", 1)]), version) for version in range(40)]
+    troubles = [[ConnectionError()] * 3, [RetryLater(0.05)], [refusal(retry_after="0.05")] * 4]
+    WORLD.errors = {row: list(random.choice(troubles)) for row in random.sample(rows, 5)}
+    running = submit(cluster, rows, list(STEPS.values())[seed // 2], **{"topology.workers": 1 + seed % 2})
+    if seed % 2:
+        running.wait_until(lambda now: WORLD.batches, 10)
+        cluster.kill_worker()
+    assert running.wait_drained(60).dead_letters == 0
+    assert written() == by_key(rows)
+    assert_settled(cluster)
+
+
+@pytest.mark.parametrize("name", ["map", "blocking", "async", "text", "side", "state"])
+def test_other_keys_pass_a_row_that_is_retried_until_it_is_given_up(cluster, name):
+    rows = [(key, version) for version in range(3) for key in ("ann", "ben")]
+    WORLD.errors = {("ann", 0): [ValueError()] * 6}
+    running = submit(cluster, rows, STEPS[name])
+    cluster.advance(1.5)
+    assert written() == {"ben": [0, 1, 2]}
+    assert running.wait_drained(10).dead_letters == 1
+    assert written() == {"ben": [0, 1, 2], "ann": [1, 2]}
+    assert WORLD.calls["ann", 1] == 1
+
+
+def passing(first, later, key_of):
+    """The keys that are sent before the `first` row has succeeded, and the notices after it has."""
+    sent, notices = [], []
+    order = OutputOrder({"default": [(0,)]}, notices.append)
+    tups = [Tuple.of([row], ["value"]) for row in (first, *later)]
+    order.reserve(tups)
+    for tup in [*tups[1:], tups[0]]:
+        passed = list(sent)
+        order.finish([tup], [("default", (key_of(tup[0]),))], lambda tup=tup: sent.append(key_of(tup[0])))
+    assert (len(sent), order.held, order.places, order.by_word) == (len(tups), 0, {}, {})
+    return passed, notices
+
+
+def test_only_keys_that_come_from_the_input_pass():
+    assert passing("Ann", ["ann", "ben"], str.lower) == (["ben"], [])
+    assert passing(13, [23, 3, 4], lambda n: n % 10) == ([], [])
+    assert passing({"id": 1}, [{"id": None}, {"id": 2}], lambda row: row["id"]) == ([], [])
+    assert passing({"op": "truncate"}, [{"id": 2}], lambda row: row.get("id")) == ([], [])
+
+
+def test_a_key_that_was_hidden_in_its_row_is_reported():
+    passed, (notice,) = passing("bob", ["robert"], lambda name: "robert")
+    assert passed == ["robert"]
+    assert "overtaken" in notice
+
+
+def test_several_tasks_before_a_sink_or_a_table_get_a_warning(cluster):
+    running = submit(cluster, [("ann", 1)], lambda rows: rows.map(call, parallelism=2))
+    running.wait_drained(10)
+    (notice,) = running.errors()
+    assert "in the sink 'store'. If keys repeat, give 'call' parallelism=1" in notice.error
+
+    builder = StreamBuilder("prices", {"topology.workers": 2})
+    prices = builder.source(["a"]).map(str, parallelism=2, name="table").key_by(str)
+    builder.source(["a"]).map(str, parallelism=2).key_by(str).latest_join(prices, name="priced")
+    (warning,) = [text for text in builder.create_topology().warnings if "overtake" in text]
+    assert warning.startswith("'table' has 2 tasks")
+    assert "in the join 'priced'" in warning
