@@ -83,8 +83,9 @@ def evictions(statistics: Statistics) -> str:
 class FirstErrors:
     """Reports the first error of each component as soon as it is known, and every notice (a record with count 0)."""
 
-    def __init__(self, report: Callable[[str], None]) -> None:
+    def __init__(self, report: Callable[[str], None], warnings: tuple[str, ...] = ()) -> None:
         self.report = report
+        self.warnings = warnings  # which were printed at the start
         self.seen = (0, 0, 0)
         self.by_component: dict[str, ErrorRecord] = {}
         self.notices: set[ErrorRecord] = set()
@@ -98,7 +99,8 @@ class FirstErrors:
         for error in running.errors():
             if error.count == 0 and error not in self.notices:
                 self.notices.add(error)
-                self.report(describe_error(error, labels=statistics.labels))
+                if error.error not in self.warnings:
+                    self.report(describe_error(error, labels=statistics.labels))
             elif error.count and error.component not in self.by_component:
                 self.by_component[error.component] = error
                 self.report(describe_error(error, labels=statistics.labels))

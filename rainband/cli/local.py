@@ -139,7 +139,7 @@ def local_command(
             until = began + timeout_s
         note = print_nothing if as_json else print_note
         start = "" if state is None else describe_start(topology, Path(state))
-        first_errors = FirstErrors(note)
+        first_errors = FirstErrors(note, topology.warnings)
         interrupted, broken, was_drained = False, "", False
         try:
             running = cluster.submit(
@@ -252,7 +252,7 @@ def watch(
     while not statistics.drained:
         first_errors.update(running, statistics)
         now = clock.now()
-        stopped.update(statistics, first_errors.notices, now)
+        stopped.update(statistics, [*first_errors.notices, *first_errors.by_component.values()], now)
         if stopped.reason or statistics.failure or now >= until or never_ran(statistics, processes):
             return stopped.reason, False
         if now >= reported + every_s:

@@ -59,6 +59,10 @@ async def calls_async(rows):
     return [await call_async(row) for row in rows]
 
 
+def with_side(rows, **options):
+    return rows.map(lambda row, _: call(row), side=Latest(rows.builder.source([1])), **options)
+
+
 STEPS = {
     "map": lambda rows: rows.map(call),
     "blocking": lambda rows: rows.map(call, blocking=True),
@@ -67,10 +71,8 @@ STEPS = {
     "async batches": lambda rows: rows.map_batches(calls_async, size=4, wait_s=0.01),
     "two bolts": lambda rows: rows.map(call_async).map(call, rate=1000),
     "text": lambda rows: rows.map(repr).map(lambda text: call(literal_eval(text)), rate=1000),
-    "side": lambda rows: rows.map(lambda row, _: call(row), side=Latest(rows.builder.source([1]))),
-    "blocking side": lambda rows: rows.map(
-        lambda row, _: call(row), side=Latest(rows.builder.source([1])), blocking=True
-    ),
+    "side": with_side,
+    "blocking side": lambda rows: with_side(rows, blocking=True),
     "state": lambda rows: rows.map(call).key_by(lambda row: row[0]).aggregate(0, lambda _, row: row[1]),
 }
 
