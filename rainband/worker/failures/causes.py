@@ -37,7 +37,7 @@ class Failure(NamedTuple):
     """One failed try. Two errors are the same if they have the same `origin`: their class and the line that raised."""
 
     cause: Cause
-    origin: tuple[type, str, int]
+    origin: object
     text: str
 
     @property

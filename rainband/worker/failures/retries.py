@@ -94,7 +94,7 @@ class RetryQueue:
         history = self.history_of(callback)
         streak = history.failed(error)
         streak.add(NO_KEY, new_rows)
-        return not self.is_out(history, streak, Failure(Cause.UNKNOWN, (Exception, "", 0), error), now)
+        return not self.is_out(history, streak, Failure(Cause.UNKNOWN, None, error), now)
 
     @property
     def outage(self) -> str:
