@@ -93,10 +93,11 @@ def close_bench_workers():
 
 
 @pytest.fixture(autouse=True)
-def every_tree_finishes(request, monkeypatch):
+def every_tree_finishes(request):
     """Property tests and simulations must leave each job settled: see kit/settled.py."""
     names = vars(request.module) if request.module is not None else {}
     if not names.keys() & {"random", "Random", "given"} and "simulation" not in request.path.parts:
+        yield
         return
     close = rainband.LocalCluster.close
 
@@ -107,4 +108,7 @@ def every_tree_finishes(request, monkeypatch):
         finally:
             close(cluster, quiet, **options)
 
-    monkeypatch.setattr(rainband.LocalCluster, "close", checked_close)
+    # Not the fixture, which would then undo a test's own patches only after its other fixtures have ended.
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(rainband.LocalCluster, "close", checked_close)
+        yield

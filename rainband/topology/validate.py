@@ -34,6 +34,7 @@ from rainband.topology.plan import (
     TablePlan,
     key_groups,
 )
+from rainband.topology.row_order import order_warnings
 from rainband.topology.streams import DEAD_LETTERS, LATE, NAME_RULE, is_name, with_key_fields
 
 TASKS_MAX = 100_000
@@ -103,7 +104,7 @@ def warnings_of_risks(plan: Plan) -> list[str]:
             "topology.exclusive has no effect any more, so a task may run in two places for a while: "
             "make its writes conditional on context.fencing_token"
         )
-    return warnings
+    return warnings + list(order_warnings(plan).values())
 
 
 def warnings_of(declaration: Declaration, plan: Plan) -> list[str]:

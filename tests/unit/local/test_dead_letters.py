@@ -313,8 +313,9 @@ def test_a_local_run_ends_for_broken_code_but_waits_for_a_service(cluster, has_s
         def execute(self, tup):
             raise error
 
-    builder = TopologyBuilder("job")
-    builder.set_spout("rows", Rows(numbered(rows)))
+    builder, spout = TopologyBuilder("job"), Rows(numbered(rows))
+    spout.max_retries = 5
+    builder.set_spout("rows", spout)
     builder.set_bolt("work", Broken()).fields_grouping("rows", ["id"])
     running, stopped = cluster.submit(builder.create_topology()), StoppedLine()
     for _ in range(7):
