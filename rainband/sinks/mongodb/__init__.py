@@ -98,6 +98,9 @@ class MongoSink(TableSink):
         self.required_input_fields = (*self.required_input_fields, *needed)
         self._writer: DocumentWriter | None = None
 
+    def writes_to(self) -> Sequence[str]:
+        return self.collection, "MongoDB", self.address.url, self.address.secret
+
     def prepare(self, context: TopologyContext) -> None:
         self.address.check(context)
         self.context = context
