@@ -55,6 +55,7 @@ HOT = (
     "rainband/streams/links.py",
     "rainband/streams/operators.py",
     "rainband/streams/panes.py",
+    "rainband/streams/state_operator.py",
     "rainband/watermarks/progress.py",
     "rainband/worker/trees/due_trees.py",
     "rainband/worker/failures/history.py",

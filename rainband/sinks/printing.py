@@ -33,6 +33,9 @@ class PrintSink(Sink):
         self._header = b""
         self._printed: dict[str, int] = {}
 
+    def writes_to(self) -> Sequence[str]:
+        return ("print",)
+
     def _describe_table(self) -> tuple[str, bool, tuple[str, ...]]:
         """It keeps no rows that a restore could leave wrong."""
         return "", False, ()

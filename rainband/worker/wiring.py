@@ -37,6 +37,7 @@ from rainband.topology.plan import ACKER, ComponentPlan, InputPlan, Plan
 from rainband.topology.row_order import only_passes_rows, order_warnings, ordered_keys
 from rainband.topology.stateful import FAILS, FAILS_WITHOUT_STATE
 from rainband.topology.tuples import Source
+from rainband.topology.whole_rows import gets_whole_rows, taking_whole_rows
 from rainband.watermarks.progress import SpoutProgress
 from rainband.worker.failures.outage import Outages
 from rainband.worker.failures.output_order import OutputOrder
@@ -347,12 +348,15 @@ class Wiring:
         # Each task numbers its own batches, so the name of the writer contains the task.
         writer = f"{self.writer}-{local_task.component}-{local_task.task}"
         sink = local_task.instance
-        parts = emitter, sink.write, writer, runner, self.offloop.calls_in_flight, self.counts_every_try(sink)
+        write = taking_whole_rows(sink.write)
+        parts = emitter, write, writer, runner, self.offloop.calls_in_flight, self.counts_every_try(sink)
         stages = sink.publish_staged_s is not None
         task = StagingSinkTask(sink.publish_staged, sink.publish_staged_s, *parts) if stages else SinkTask(*parts)
         if is_at_least_once(self.plan, local_task.component):
             task.early = EarlyWrites(self.generation, sink._write_gap_s)
-        task.gathered.key = () if sink.needs_replaced_rows() else sink.key
+        # A newer whole row may lack columns that an older one of its key has.
+        needs_all = sink.needs_replaced_rows() or gets_whole_rows(self.plan, local_task.component)
+        task.gathered.key = () if needs_all else sink.key
         task.emit_letter = local_task.instance.emit
         return task
 
