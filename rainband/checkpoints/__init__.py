@@ -11,6 +11,7 @@ docs/running/stored-data.md describes the files. The protocol is in worker/check
     verification                 checks files before they are handed over
     parts, positions             read a worker's part of a checkpoint, and the positions of spouts
     salvage, losses              values that cannot be unpickled
+    converted_keys               what follows if a source now converts fields that were text
     class_changes, equal_keys    what follows if new code has changed a stored class
     mapping, identity            which component of a new topology takes over which state
     assignments                  which key groups go to which task, and so which files a worker needs

@@ -15,7 +15,7 @@ from rainband.streams.bolts import AsyncSteps, BatchSteps, PlainSteps, Steps
 from rainband.streams.combining import PARTIAL_FIELDS, partials_of
 from rainband.streams.converting import validated
 from rainband.streams.elements import PAIR, VALUE, fields_of, packed, plain
-from rainband.streams.functions import fields_read_by, is_async, name_of, signature_of
+from rainband.streams.functions import fields_read_by, is_async, name_of, names_mentioned_by, signature_of
 from rainband.streams.program import Inlet, Node, Outlet, Program
 from rainband.streams.remembering import AsyncKept, Kept
 from rainband.streams.sides import SideSteps
@@ -43,7 +43,7 @@ class Assembled:
     site: str
     title: str = ""
     config: dict[str, object] = field(default_factory=dict)
-    keyed_by: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    keyed_by: tuple[tuple[str, tuple[str, ...], tuple[str, ...]], ...] = ()
     rate: Rate | None = None
     cost: Cost | None = None
 
@@ -227,9 +227,9 @@ class Assembly:
         parallelism = 1 if stage.parallelism is None and stage in self.in_order else stage.parallelism
         return Assembled(stage.name, bolt, parallelism, inputs, key, first.site, title, config, keyed_by)
 
-    def element_key(self, key_by: Step) -> tuple[str, tuple[str, ...]]:
+    def element_key(self, key_by: Step) -> tuple[str, tuple[str, ...], tuple[str, ...]]:
         """The fields of an `ElementKey`, by which a deploy notices that a key has changed."""
-        return ", ".join(fields_read_by(key_by.function)), self.fields_of(key_by)
+        return ", ".join(fields_read_by(key_by.function)), self.fields_of(key_by), names_mentioned_by(key_by.function)
 
     def stages_before(self, step: Step) -> Iterator[Stage]:
         """The bolts without state through which the elements of a step come."""

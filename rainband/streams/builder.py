@@ -142,9 +142,11 @@ class StreamBuilder(TopologyBuilder):
         is_built_in = type(spout) is not SourceSpout and type(spout).__module__.startswith("rainband.")
         if converter is not None and converter.fields and not (converts_itself and is_built_in):
             read.converter = converter
+        self._note_converted(converter or self._converter(name, own_model), is_by_stream=converter is not None)
         return stream
 
     def _whole_items(self, name: str, shape: Shape, converter: ModelConverter | None) -> Stream[Any]:
+        self._note_converted(converter, is_by_stream=True)
         return self.add_step(Read(name, (), shape, address=(name, "default"), is_whole=True, converter=converter))
 
     def _converter(self, name: str, of: Any) -> ModelConverter | None:
@@ -156,6 +158,12 @@ class StreamBuilder(TopologyBuilder):
         except UsageError as error:
             self.warn(f"source '{name}' does not convert its values: {error}")
             return None
+
+    def _note_converted(self, converter: ModelConverter | None, is_by_stream: bool) -> None:
+        """Record what the last spout converts, so that a deploy notices if stored keys change their type."""
+        types = {} if converter is None else converter.types
+        # In the builder's own copy, from which the plan is made. The spout's pickle and its digest stay the same.
+        vars(self._components[-1].snapshot.original).update(__converts__=types, __has_model_of_stream__=is_by_stream)
 
     def sql(
         self,

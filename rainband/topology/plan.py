@@ -59,10 +59,13 @@ class InputPlan(msgspec.Struct, frozen=True):
 
 
 class ElementKey(msgspec.Struct, frozen=True):
-    """The `field` that `key_by` names, or "" for a function. The elements have the fields `among`, if that is known."""
+    """The `field` that `key_by` names, or "" for a function, whose code `mentions` some names. Several fields are
+    joined by ", ". The elements have the fields `among`, if that is known.
+    """
 
     field: str
     among: tuple[str, ...] = ()
+    mentions: tuple[str, ...] = ()
 
 
 class TablePlan(msgspec.Struct, frozen=True):
@@ -123,6 +126,8 @@ class ComponentPlan(msgspec.Struct, frozen=True):
     forgets_committed: bool = False  # a spout that seeks, but not to a position before the last one that it committed
     has_cheap_commits: bool = False  # see Sink.has_cheap_commits
     table: TablePlan | None = None
+    converts: dict[str, str] | None = None  # the types that a stream's source gives to fields, if that is known
+    has_model_of_stream: bool = False  # it converts them for `source(spout, of=)`, which it did not before 0.4.0
 
     @property
     def owners(self) -> list[int]:

@@ -15,6 +15,7 @@ from typing import Any
 
 from rainband.checkpoints.assignments import MAP, assignments_of, needed_files, selected
 from rainband.checkpoints.class_changes import may_merge_keys
+from rainband.checkpoints.converted_keys import ConvertedKeys
 from rainband.checkpoints.equal_keys import check_keys
 from rainband.checkpoints.files import (
     CAUGHT_UP,
@@ -128,7 +129,9 @@ def check_savepoint(
     try:
         saved = saved_records(savepoint, read, (), checked)
         records = (one for one in saved if not (is_early and one[1] in WHOLE))
+        converted_keys = ConvertedKeys(redistribution.mapping)
         for record in redistribution.mapped(records, losses):
+            converted_keys.check(record)
             if record[1] in WHOLE:  # finding the task of each key would take long, and cannot fail
                 list(redistribution.moved(record))
         losses.check()
