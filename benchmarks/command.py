@@ -43,6 +43,7 @@ COMPARISONS = {
     "moving-state": "benchmarks.moving_state",
     "many-keys": "benchmarks.many_keys",
     "intervals": "benchmarks.intervals",
+    "pace": "benchmarks.pace",
     "streamparse": "benchmarks.streamparse_job.measure",
     "scaling": "benchmarks.scaling",
     "peers": "benchmarks.compare",
