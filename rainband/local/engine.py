@@ -215,7 +215,6 @@ class Engine:
                 deadline = min(deadline, host.step(now))
                 if host.parts:
                     self._pass_parts(host, now, wall)
-                    deadline = now
                 if host.beats(now):
                     self._beat(host, now, wall)
                     self._tick_at = now

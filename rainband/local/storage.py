@@ -9,6 +9,7 @@
 
 from __future__ import annotations
 
+import fnmatch
 import hashlib
 import os
 import secrets
@@ -195,15 +196,21 @@ def has_run(directory: Path, plan: Plan) -> bool:
 def keep(checkpoint: Checkpoint, plan: Plan, run: Path) -> None:
     """Make this the checkpoint from which the next run continues, and delete earlier runs. Raises StoreError."""
     home = run.parent
-    parts = [replace(part, files=[os.path.relpath(name, home) for name in part.files]) for part in checkpoint.parts]
+    inside = f"{home}/"  # this runs up to ten times a second, and `relpath` is slow
+
+    def relative(name: str) -> str:
+        return name.removeprefix(inside) if name.startswith(inside) else os.path.relpath(name, home)
+
+    parts = [replace(part, files=list(map(relative, part.files))) for part in checkpoint.parts]
     record = replace(checkpoint, parts=parts, plan=plan.encode(), before=None)
     try:
         write_file(home / CHECKPOINT, msgspec.msgpack.encode(record))
         sync_directory(home)
     except OSError as error:
         raise StoreError(f"cannot write {home / CHECKPOINT}: {error.strerror}") from None
-    for earlier in set(home.glob(f"{RUN}-{'[0-9a-f]' * 8}")) - {run}:
-        shutil.rmtree(earlier, ignore_errors=True)
+    for name in fnmatch.filter(os.listdir(home), f"{RUN}-{'[0-9a-f]' * 8}"):
+        if name != run.name:
+            shutil.rmtree(home / name, ignore_errors=True)
 
 
 def uploaded(home: Path, control: Control) -> Checkpoint:

@@ -14,6 +14,7 @@ from servers.postgres import LogicalPostgres
 from kit.needs import started
 from kit.queries import cluster_to_kill_in, topology_of
 from rainband import Client, LocalCluster, Refused
+from rainband.sources.messages import Trickle
 from rainband.sources.postgres.pgoutput import Parser, Relation
 from rainband.sources.postgres.reader import ChangeReader
 from rainband.sources.postgres.spout import SharedSlot
@@ -72,6 +73,7 @@ class BankReader(ChangeReader):
 
     def __init__(self, source, position):
         self.source, self.snapshot, self.has_fetched, self.next = source, None, False, 0
+        self.trickle = Trickle()
         self.place = self.position = position or (0, 0)
         self.last_transaction = self.place[0] if self.place[1] else 0
         self.parser = Parser(self.place, None)
@@ -86,6 +88,9 @@ class BankReader(ChangeReader):
 
     def _note_position(self):
         self.position = self.place
+
+    def _has_read_all(self):
+        return False
 
     commit = close = lag = lambda *_: 0
 
