@@ -153,9 +153,6 @@ class ConvertedFields(Fields):
         super().__init__(of=of)
         self._own = Fields(of=of)
         typed = {field.name: field for field in self.read}
-        if self.is_pydantic:  # which would fill in its defaults itself
-            defaults = {one.name: _alone(one.default) for one in model_fields(of)}
-            typed = {name: field._replace(default=defaults[name]) for name, field in typed.items()}
         self.read = [typed.get(field.name, field) for field in given.read]
         self.types = {field.name: field.type for field in self.read}
         self.names = given.names

@@ -6,6 +6,8 @@ from collections.abc import KeysView, Mapping
 from functools import cached_property
 from typing import Any
 
+from msgspec import UNSET
+
 from rainband import Tuple
 from rainband.formats import Decoder, Fields
 
@@ -49,5 +51,5 @@ class ModelConverter:
 
 
 def validated(of: Any, keys: Mapping[str, str], /, **values: Any) -> Any:
-    """An instance of a pydantic model, which knows its fields by their aliases."""
-    return of.model_validate({keys[name]: value for name, value in values.items()})
+    """An instance of a pydantic model, which knows its fields by their aliases, and fills in its own defaults."""
+    return of.model_validate({keys[name]: value for name, value in values.items() if value is not UNSET})

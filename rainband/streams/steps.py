@@ -126,7 +126,7 @@ class Read(Step):
     is_whole: bool = False
     is_validated: bool = False  # by the spout, and validators may change a value each time
     holds_packed: bool = False  # they are the late or dead letters of a step whose elements travel packed
-    has_unchecked_model: bool = False  # `source(of=)` has made the spout convert, so the model is made by its aliases
+    has_unchecked_model: bool = False  # from `source(of=)`: the values are converted, but have not passed the model
     converter: ModelConverter | None = None
 
 
