@@ -13,7 +13,7 @@ from rainband import Bolt, InvalidTopology, Sink, Tuple
 from rainband.formats import Fields
 from rainband.streams.bolts import AsyncSteps, BatchSteps, PlainSteps, Steps
 from rainband.streams.combining import PARTIAL_FIELDS, partials_of
-from rainband.streams.converting import validated
+from rainband.streams.converting import remade, validated
 from rainband.streams.elements import PAIR, VALUE, fields_of, packed, plain
 from rainband.streams.functions import fields_read_by, is_async, name_of, names_mentioned_by, signature_of
 from rainband.streams.program import Inlet, Node, Outlet, Program
@@ -317,5 +317,8 @@ def inlet_of(step: Read, fields: tuple[str, ...]) -> Inlet:
             f"'{step.address[0]}' emits {list(fields)}, but {name_of(of)} needs {missing or 'others'} ({step.site})",
             "Pass a dataclass with the names of the fields as of=",
         )
+    if step.is_validated and (hasattr(of, "__post_init__") or hasattr(of, "__attrs_post_init__")):
+        if set(given) <= set(wanted):
+            return Inlet(partial(remade, of, given), tuple([name for name in wanted if name in fields]))
     positional = [one.name for one in named if one.kind is one.POSITIONAL_OR_KEYWORD]
     return Inlet(of, given, is_positional=positional[: len(fields)] == list(fields))

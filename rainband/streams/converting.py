@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import KeysView, Mapping
+from collections.abc import KeysView, Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
-from msgspec import UNSET
+import msgspec
 
 from rainband import Tuple
 from rainband.formats import Decoder, Fields
@@ -50,6 +50,18 @@ class ModelConverter:
         return made
 
 
+def remade(of: Any, parameters: Sequence[str], /, **values: Any) -> Any:
+    """An instance with these values, which have passed the model's own code in the spout.
+
+    That code runs again, because it may set other attributes. But it must not change a field a second time.
+    """
+    made = of(**{name: values[name] for name in parameters})
+    set_field = msgspec.structs.force_setattr if isinstance(made, msgspec.Struct) else object.__setattr__
+    for name, value in values.items():
+        set_field(made, name, value)
+    return made
+
+
 def validated(of: Any, keys: Mapping[str, str], /, **values: Any) -> Any:
     """An instance of a pydantic model, which knows its fields by their aliases, and fills in its own defaults."""
-    return of.model_validate({keys[name]: value for name, value in values.items() if value is not UNSET})
+    return of.model_validate({keys[name]: value for name, value in values.items() if value is not msgspec.UNSET})

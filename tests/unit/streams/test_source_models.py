@@ -80,9 +80,10 @@ class Price:
         self.cents *= 100
 
 
-def test_the_models_own_code_refuses_rows_and_takes_effect_once():
-    spout = IterableSpout([{"cents": "3"}, {"cents": "-1"}])
-    assert [price.cents for price in run_stream(StreamBuilder("shop").source(spout, of=Price))] == [300]
+@pytest.mark.parametrize(("own", "given"), [(None, Price), (Price, None), (Price, Price)])
+def test_the_models_own_code_refuses_rows_and_takes_effect_once(own, given):
+    spout = IterableSpout([{"cents": "3"}, {"cents": "-1"}], of=own)
+    assert [price.cents for price in run_stream(StreamBuilder("shop").source(spout, of=given))] == [300]
 
 
 class OwnSpout(ReliableSpout):
@@ -156,3 +157,27 @@ def test_a_deploy_is_refused_only_if_stored_text_would_change_its_type(tmp_path,
         running = cluster.submit(job(path, steps, converts=True), replace=True, drop_state=["count"] if problem else [])
         cluster.advance(5)
         assert len(list(running.scan("count"))) == (0 if problem else 1)
+
+
+@dataclass
+class OrderWithTextKey:
+    shop: str
+    cents: float
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("model", "key", "options"),
+    [(OrderWithTextKey, "shop", {}), (Order, lambda order: str(order.shop), {"rename_state": {"count": "count"}})],
+)
+def test_the_fixes_of_a_refusal_keep_the_state(tmp_path, model, key, options):
+    (path := tmp_path / CSV[0]).write_text(CSV[1])
+    builder = StreamBuilder("shop")
+    builder.source(FileSpout(path, follow=True), of=model, name="orders").key_by(key).count()
+    with LocalCluster(virtual_clock=True) as cluster:
+        cluster.submit(job(path, lambda orders: orders.key_by("shop").count(), converts=False))
+        cluster.advance(5)
+        running = cluster.submit(builder.create_topology(), replace=True, **options)
+        path.write_text(CSV[1] + "7,4,x\n")
+        cluster.advance(5)
+        assert running.state("count", "7") == {"value": 2}
