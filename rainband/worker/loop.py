@@ -15,6 +15,7 @@ from rainband.errors import WireError
 from rainband.groupings.choosers import Shuffle
 from rainband.messaging.frames import ACKS, CREDIT
 from rainband.worker.flow.outbox import HOLD_ROWS, HOLD_SHARE
+from rainband.worker.sleeping_sources import results_wait
 from rainband.worker.tasks.run_ready import has_long_queue, is_behind, run_ready
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.trees.pending_limit import PendingLimit
@@ -33,6 +34,7 @@ SKIPPED_S: Final = 0.01
 SPILL_S: Final = 0.025  # how long a spout waits for room here, before its shuffle takes tasks in other workers
 ROOM_LIMIT_MIN: Final = 512  # a spout with a smaller pending limit uses any room at once
 ROOM_S: Final = 0.05
+FOLLOW_S: Final = 0.005  # a pass that has taken longer has a backlog, and goes on as usual
 NEVER: Final = float("inf")
 
 
@@ -71,6 +73,7 @@ class WorkerLoop:
         self.flusher = worker.flusher
         self.stalls = worker.stalls
         self.has_state: bool = worker.plan.has_state
+        self.more_rounds: int = 0 if results_wait(worker.plan) else worker.plan.levels
         self.unread: deque[bytes] = deque()
         self.is_fenced = False
         self.read_tuples: i64 = READ_TUPLES
@@ -111,6 +114,8 @@ class WorkerLoop:
         # This comes before the spouts run, because each finished tree makes room under the pending limit.
         self.tracker.process_trees()
         more = self.spouts_wait(now) or self.run_spouts(now)
+        if self.more_rounds > 0:
+            self.follow_through(now)
         if received or run_queue.outboxes:
             self.note_work(now)
         partials_at = NEVER
@@ -137,6 +142,19 @@ class WorkerLoop:
         # Read the clock again, because the pass itself may have taken long, and that counts as a stall.
         self.stalls.paused(worker.clock.now(), deadline)
         return deadline
+
+    def follow_through(self, now: float) -> None:
+        """Take a few rows all the way to their sinks, because a pass for each bolt would cost more than they do."""
+        run_queue = self.run_queue
+        for _ in range(self.more_rounds):
+            at: float = self.worker.clock.now()
+            if run_queue.partials.rows > 0:
+                run_queue.partials.step(at, True)
+            if run_queue.ready_count == 0 or at > now + FOLLOW_S:
+                break
+            self.note_work(now)
+            self.timer_at = min(self.timer_at, run_ready(run_queue, at))
+        self.tracker.process_trees()
 
     def note_work(self, now: float) -> None:
         """Something has happened that the routine timers may have to follow."""
