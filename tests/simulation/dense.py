@@ -29,6 +29,7 @@ from rainband.worker.checkpointing import disk_chain, disk_state, disk_tables
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
+from simulation.at_least_once import EarlyLoad, EarlyOracle
 from simulation.options import Options
 from simulation.stateful import SimStateFiles, StatefulLoad, StateOracle
 from simulation.waiting import WaitingLoad, WaitingOracle
@@ -56,10 +57,13 @@ class DenseCluster:
     With an even seed, frames get lost and come twice, workers also die while others restart, and tasks move. With a
     `directory`, the state is on disk there, and a worker that dies may lose its database. With `waits`,
     the topology is that of waiting.py, and all workers restart some time after one has halted. With `paced`, they
-    are granted the fastest pace whatever they offer, and now and then none.
+    are granted the fastest pace whatever they offer, and now and then none. With `early`, the sink delivers at
+    least once.
     """
 
-    def __init__(self, seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False) -> None:
+    def __init__(
+        self, seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False, early: bool = False
+    ) -> None:
         self.directory = directory
         self.paced = paced
         self.random = rng = Random(f"dense {seed}")
@@ -75,10 +79,10 @@ class DenseCluster:
         self.violations: list[str] = []
         self.clock = VirtualClock(1000.0)
         self.hub = MemoryHub(self.fate, self.clock.now())
-        self.load = (WaitingLoad if waits else StatefulLoad)("t0", options, 0)
+        self.load = (WaitingLoad if waits else EarlyLoad if early else StatefulLoad)("t0", options, 0)
         config = {"topology.fail.on.dead.letter": waits, "topology.state.memory.mb": 1 if directory else None}
         self.plan = self.load.topology.with_config({name: value for name, value in config.items() if value}).plan
-        oracle = WaitingOracle if waits else StateOracle
+        oracle = WaitingOracle if waits else EarlyOracle if early else StateOracle
         self.oracle = oracle(self.load, options, lambda text: None, self.violations, self.clock.now)
         self.known = TopologyCheckpoints()
         self.assignment = Assignment("t0-1", 1, TopologyStatus.ACTIVE, self.place(1), {"h": "10.0.0.1"})
@@ -218,9 +222,11 @@ class DenseCluster:
         self.violations.append(f"C8: after {ROUNDS_MAX} passes, rows {self.oracle.unfinished()} are not stored")
 
 
-def run_dense(seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False) -> DenseOutcome:
+def run_dense(
+    seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False, early: bool = False
+) -> DenseOutcome:
     """One whole run."""
-    cluster = DenseCluster(seed, directory, waits, paced)
+    cluster = DenseCluster(seed, directory, waits, paced, early)
     cluster.play()
     for worker in cluster.workers.values():
         worker.keeper.close()

@@ -35,6 +35,7 @@ class Options:
     `stateful`: the topologies keep state, and are judged by other laws. `times`: so much longer than the seed says.
     `crowded`: workers treat a few tuples as they treat thousands, so frames wait for later passes, and spouts for room.
     `on_disk`: only a few rows of that state fit into memory. `paced`: they leave the checkpoint interval to rainband.
+    `at_least_once`: their sinks do not wait for checkpoints.
     `sleeps`: workers without tuples stop their routine timers, as they do in real time.
     """
 
@@ -72,6 +73,7 @@ class Options:
     stateful: bool = False
     on_disk: bool = False
     paced: bool = False
+    at_least_once: bool = False
     sleeps: bool = False
     times: int = 1
     crowded: bool = False
@@ -176,6 +178,7 @@ def with_state(options: Options, times: int = 10) -> Options:
         id_bits=62,
         stateful=True,
         paced=options.seed % 4 == 1,
+        at_least_once=options.seed % 4 >= 2 and options.seed % 3 == 0,
         times=times,
         faults=tuple(sorted({*options.faults, "kill_worker"})),
     )

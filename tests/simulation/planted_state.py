@@ -15,6 +15,7 @@ from rainband.worker.checkpointing.protocol import WorkerCheckpoints
 from rainband.worker.failures.retries import RetryQueue
 from rainband.worker.lifecycle import ComponentLifecycle
 from rainband.worker.offloop.bolts import OffLoopBoltTask
+from rainband.worker.offloop.early_writes import EarlyWrites
 from rainband.worker.offloop.sinks import SinkTask
 from rainband.worker.tasks.retrying import RetryingTask
 from rainband.worker.tasks.transactions import TransactionEmitter
@@ -152,6 +153,24 @@ def checkpoints_are_confirmed_before_their_manifest_is_at_the_url() -> None:
 @bug(STATE | {"roots": 1500})
 def workers_do_not_mark_a_gap_in_the_manifests() -> None:
     put(GapMarks, "is_stored", lambda self, mark: True)
+
+
+@bug(KILLS, at_least_once=True)
+def each_generation_numbers_its_batches_from_the_start() -> None:
+    real = EarlyWrites.__init__
+    put(EarlyWrites, "__init__", lambda self, generation, gap_s: real(self, 0, gap_s))
+
+
+@bug(STATE, at_least_once=True)
+def a_batch_that_is_being_written_is_not_saved() -> None:
+    real = SinkTask.take_snapshot
+
+    def take_snapshot(self: SinkTask, saved: Snapshot) -> None:
+        early = [batch for batch in self.batches if not batch.is_saved]
+        real(self, saved)
+        saved.records[:] = [record for record in saved.records if all(record is not one.record for one in early)]
+
+    put(SinkTask, "take_snapshot", take_snapshot)
 
 
 @bug(faulty("drain", every_s=2.0) | STATE)

@@ -180,7 +180,7 @@ class StatefulLoad(Load):
         before = "source"
         kinds: tuple[type[Bolt], ...] = (Through, Halves, Slow)
         self.steps = {f"b{index}": rng.choice(kinds)() for index in range(rng.choice((0, 1, 1, 2)))}
-        bolts = {**self.steps, "keep": self.keeper(), "store": Store()}
+        bolts = {**self.steps, "keep": self.keeper(), "store": self.sink()}
         for name, bolt in bolts.items():
             declarer = builder.set_bolt(name, bolt, rng.choice((1, 2, 3)))
             if name in self.steps and rng.random() < 0.5:
@@ -195,6 +195,9 @@ class StatefulLoad(Load):
 
     def keeper(self) -> Keep:
         return Keep()
+
+    def sink(self) -> Store:
+        return Store()
 
     def add_more(self, builder: TopologyBuilder) -> None:
         """A subclass may add bolts that no row has to pass."""
@@ -295,7 +298,7 @@ class StateOracle(Oracle):
         kept = Counter(row for rows in state.values() for row in rows)
         what = f"checkpoint {checkpoint.number}"
         self._compare(f"{what}: in state and under way", kept + to_state, wanted)
-        self._compare(f"{what}: stored and on the way there", to_store + (batches | self.stored), kept)
+        self.judge_store(what, to_store + (batches | self.stored), kept)
         self.covered = read
         self.committed = kept
         self.executions += kept.total()
@@ -311,6 +314,9 @@ class StateOracle(Oracle):
                 self.wrong("C6", f"checkpoint {last.number} shares {min(shared)} with its spare {spare.number}")
             if gone := spare.files - self.files.keys():
                 self.wrong("C6", f"{min(gone)} of the spare {spare.number} of checkpoint {last.number} is gone")
+
+    def judge_store(self, what: str, found: Counter[Row], kept: Counter[Row]) -> None:
+        self._compare(f"{what}: stored and on the way there", found, kept)
 
     def _compare(self, what: str, found: Counter[Row], wanted: Counter[Row]) -> None:
         if found != wanted:

@@ -29,6 +29,7 @@ from rainband.records.heartbeats import HeartbeatWanted, WorkerHeartbeat, Worker
 from rainband.records.placement import Slot, TopologyStatus
 from rainband.records.requests import Kill, Request, Submit
 from rainband.worker.worker import Worker
+from simulation.at_least_once import EarlyLoad, EarlyOracle
 from simulation.bounds import Bounds
 from simulation.client import Answer, Caller, Client
 from simulation.dense import little_memory
@@ -124,7 +125,7 @@ class World:
         self.damaged_files: dict[tuple[str, str], bytes] = {}  # what supervisors read, by topology id and name
         self.callers: dict[str, Caller] = {}
         self.loads = {
-            f"t{number}": (StatefulLoad if options.stateful else Load)(f"t{number}", options, number)
+            f"t{number}": kind_of_load(options)(f"t{number}", options, number)
             for number in range(options.topologies)
         }
         self.submitted_topologies: SubmittedTopologies = SubmittedTopologies(self)
@@ -467,6 +468,12 @@ class World:
         return "; ".join(parts)
 
 
+def kind_of_load(options: Options) -> type[Load]:
+    if not options.stateful:
+        return Load
+    return EarlyLoad if options.at_least_once else StatefulLoad
+
+
 class SubmittedTopologies(dict[str, SubmittedTopology]):
     """By topology id; made when the first worker of a topology begins."""
 
@@ -487,7 +494,8 @@ class SubmittedTopologies(dict[str, SubmittedTopology]):
     def oracle(self, load: Load) -> Oracle:
         world = self.world
         if isinstance(load, StatefulLoad):
-            return StateOracle(load, world.options, world.note, world.violations, world.now)
+            kind = EarlyOracle if isinstance(load, EarlyLoad) else StateOracle
+            return kind(load, world.options, world.note, world.violations, world.now)
         return Oracle(
             load, world.options, world.note, world.violations, lambda: not world.disturbed, world.deaths,
             lambda: world.faults.outages,
