@@ -468,6 +468,8 @@ class Engine:
                     yield WorkerAnswer(f"{ADDRESS}:{slot.port} pid {os.getpid()}", answer)
 
     def _collect(self) -> None:
+        if not self.run_options.raise_errors:
+            return
         for host in self.hosts:
             self.raised += host.take_raised()
 

@@ -202,6 +202,8 @@ class LocalSupervisor:
     def step(self, now: float) -> float:
         """Give each worker one pass. Returns when the next pass is due."""
         self.busy = False
+        if not self._used:
+            return self.beat_at
         self._send_death_notices(now)
         deadline = NEVER
         for port, local_slot in self._used.items():

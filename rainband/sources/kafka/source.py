@@ -61,7 +61,7 @@ class KafkaSource(Source):
         self.clusters: set[str] = set()  # in which its positions were taken
         self.has_fetched = self.was_cut_off = False  # both about the present consumer
         self.taken = 0  # batches, by any reader
-        self.emptied_at: float | None = None  # when the consumer last had only a few messages
+        self.emptied_at: float | None = None  # the turn in which the consumer last had only a few messages
         self.stops: dict[str, int] = {}  # in a bounded run, the offset at which each partition ends
 
     def reads_from(self) -> dict[str, str | list[str]]:
@@ -137,9 +137,6 @@ class KafkaSource(Source):
 
     def fetch(self, asking: KafkaReader, limit: int) -> None:
         """Hand out what has arrived, once all was read that came before. So no partition can fill the memory."""
-        now = self.context.now()
-        if now == self.emptied_at:  # in this turn. Otherwise each partition would ask, and again after each batch
-            return
         unread = [reader for reader in self.readers.values() if reader.messages and reader.is_assigned]
         if unread and asking.asked_at != self.taken:
             asking.asked_at = self.taken
@@ -147,7 +144,7 @@ class KafkaSource(Source):
         for reader in unread:  # they had their turn and were not read, so they are held back
             reader.unassign()
         messages, kind = self.waiter.take(min(max(limit, TAKEN_MIN), TAKEN_MAX)), self.kafka.Message
-        self.emptied_at = now if len(messages) < FEW else None
+        self.emptied_at = self.context.now() if len(messages) < FEW else None
         if self.was_cut_off:  # librdkafka goes on by itself, with whatever answers at that address now
             for reader in self.readers.values():
                 reader.await_look()
@@ -201,7 +198,9 @@ class KafkaReader(Reader):
 
     def read(self, limit: int) -> Block | tuple[()]:
         source = self.source
-        if not self.messages and self.check():
+        # Otherwise each partition would ask the consumer, and again after each batch.
+        has_asked = self.is_assigned and self.error is None and source.emptied_at == source.context.now()
+        if not self.messages and not has_asked and self.check():
             source.fetch(self, limit)
         if source.ends:
             self._stop_at(source.stops[self.name], limit)

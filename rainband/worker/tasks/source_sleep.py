@@ -19,10 +19,10 @@ from typing import Final
 
 from rainband.topology.feed import Wakeup
 
-GATHER_S: Final = 0.005
+GATHER_S: Final = 0.007
+ROW_S: Final = 50e-6  # each row of the last read adds this, up to twice as long, because the passes take longer too
 PACED_GATHER_S: Final = 0.035
 LEAD_S: Final = 0.006  # for the bolts to execute the rows of the last read before a checkpoint
-STEADY: Final = 1.5  # rows that follow each other within so many times `gather_s` are a steady flow
 MANY_ROWS: Final = 1024  # so many are worth a pass. To gather more would only slow down a backlog
 POLL_MAX_S: Final = 0.1
 POLL_SHARE: Final = 0.5  # of the time since the last row
@@ -69,12 +69,12 @@ class SourceSleep:
         rows, self.rows = self.rows, 0
         is_urgent, self.is_urgent = self.is_urgent, False
         if rows > 0:
-            gather_s, read_by = self.gather_s, inf
+            gather_s, read_by = max(self.gather_s, GATHER_S + min(GATHER_S, rows * ROW_S)), inf
             if pace is not None and self.follows_pace:
                 began_at, pace_s = pace
                 gather_s = max(gather_s, PACED_GATHER_S)
                 read_by = now + pace_s - (now + LEAD_S - began_at) % pace_s
-            is_steady = self.gather_until > 0.0 or now - self.rows_at < STEADY * gather_s
+            is_steady = self.gather_until > 0.0 or now - self.rows_at < gather_s
             self.rows_at = now
             self.gather_until = min(now + gather_s, read_by) if is_steady and rows < MANY_ROWS else 0.0
         if is_urgent or not self.can_wake or now >= self.gather_until:
