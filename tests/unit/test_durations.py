@@ -31,7 +31,8 @@ LIBRARIES = "aggregates drpc formats joins patterns sinks sources sql storm stre
 MINUTE = timedelta(minutes=1)
 # Their constructors are declared for type checkers only, and the test of the stored form covers them.
 WINDOWS = {"Tumbling", "Sliding", "Sessions"}
-MADE_BY_RAINBAND = {"WindowedStream.__init__", "WindowOperator.add_to_session"}
+# Only the engine and the libraries call these, with times that they have measured or converted.
+CALLED_BY_RAINBAND = {"WindowedStream.__init__", "WindowOperator.add_to_session", "Feed.note_collected"}
 
 
 def public_objects():
@@ -52,7 +53,7 @@ def public_functions():
 def test_every_parameter_in_seconds_takes_a_timedelta():
     checked, wrong = 0, []
     for function in set(public_functions()):
-        if function.__qualname__ in MADE_BY_RAINBAND or function.__qualname__.partition(".")[0] in WINDOWS:
+        if function.__qualname__ in CALLED_BY_RAINBAND or function.__qualname__.partition(".")[0] in WINDOWS:
             continue
         for name, parameter in inspect.signature(function).parameters.items():
             if name.endswith("_s") or name == "seconds":
