@@ -17,7 +17,7 @@ from rainband.connectors.description import Connector, Option
 from rainband.connectors.registry import connector_named, usable_connectors
 from rainband.editor.fields import Field, FieldKind, Form
 from rainband.editor.wording import GROUPS, OF_CONNECTORS, OF_FORMATS, OFFERED, SHARED, plain_label
-from rainband.sql.connectors import FORMATS, FROM_COLUMNS, OWN_OPTIONS, arguments_of
+from rainband.sql.connectors import DELIVERIES, FORMATS, FROM_COLUMNS, OWN_OPTIONS, arguments_of
 
 OPTION = "option."  # begins the names of the fields that stand for options
 USUAL = ("url", "secret")  # of a connector that describes no options
@@ -124,6 +124,8 @@ def _options(name: str, kind: type, side: str) -> list[Field]:
     for option, (field_kind, role) in OF_SQL.items():
         if role in roles:
             fields.setdefault(option, Field(option, "", field_kind, placeholder=f"{OWN_OPTIONS.get(option, '')}"))
+    if side == "sink" and getattr(kind, "allows_at_least_once", False):
+        fields["delivery"] = Field("delivery", "", "choice", choices=("", *DELIVERIES), placeholder="exactly-once")
     if connector.named in fields:
         named = replace(fields[connector.named], is_required=False, placeholder="the name of this step")
         fields[connector.named] = named

@@ -34,6 +34,7 @@ SHARED = {
     "delete_if": Option("Mark of a deletion", "A row that has these values deletes the row with its key."),
     "op_field": Option("Column for the kind of change", "With a name such as `op`, a result that changes is written "
                        "as a log of `insert` and `delete`."),
+    "delivery": Option("Delivery", "With `at-least-once`, rows are written sooner, but may repeat after a crash."),
     "parallelism": Option("Tasks", "How many run at the same time."),
     "state_name": Option("Name of its state", "A running flow keeps its state and positions under this name."),
 }
