@@ -6,6 +6,8 @@ from collections.abc import Callable, Mapping, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
 
+from rainband.durations import Seconds
+
 if TYPE_CHECKING:
     from rainband.topology.context import TopologyContext
 
@@ -90,7 +92,7 @@ class Feed(Protocol):
     def hurry(self) -> None:
         """Ask for a checkpoint before its interval is over, because the source waits for what was sent to be safe."""
 
-    def note_collected(self, seconds: float) -> None:
+    def note_collected(self, seconds: Seconds) -> None:
         """Say for how long the source has held the oldest row that it sends next. It counts in the delay of sinks."""
 
     def drain(self) -> None:

@@ -12,6 +12,7 @@ from functools import partial
 from math import inf
 from typing import Any, Final, Literal
 
+from rainband.durations import Seconds, in_seconds
 from rainband.errors import describe_error
 from rainband.topology.context import TopologyContext
 from rainband.topology.delivery import is_at_least_once
@@ -127,8 +128,8 @@ class SpoutFeed:
             sleep.is_urgent = True
         self.task.on_loop(self._want_checkpoint)
 
-    def note_collected(self, seconds: float) -> None:
-        self.task.on_loop(partial(self._note_collected, seconds))
+    def note_collected(self, seconds: Seconds) -> None:
+        self.task.on_loop(partial(self._note_collected, float(in_seconds(seconds))))
 
     def _note_collected(self, seconds: float) -> None:
         emitter = self.spout.emitter
