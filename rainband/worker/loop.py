@@ -15,7 +15,6 @@ from rainband.errors import WireError
 from rainband.groupings.choosers import Shuffle
 from rainband.messaging.frames import ACKS, CREDIT
 from rainband.worker.flow.outbox import HOLD_ROWS, HOLD_SHARE
-from rainband.worker.sleeping_sources import results_wait
 from rainband.worker.tasks.run_ready import has_long_queue, is_behind, run_ready
 from rainband.worker.tasks.spouts import SpoutTask
 from rainband.worker.trees.pending_limit import PendingLimit
@@ -73,7 +72,8 @@ class WorkerLoop:
         self.flusher = worker.flusher
         self.stalls = worker.stalls
         self.has_state: bool = worker.plan.has_state
-        self.more_rounds: int = 0 if results_wait(worker.plan) else worker.plan.levels
+        self.more_rounds: int = worker.plan.levels if worker.may_sleep else 0
+        self.spouts_rest = False  # after their last turn, none was held back
         self.unread: deque[bytes] = deque()
         self.is_fenced = False
         self.read_tuples: i64 = READ_TUPLES
@@ -114,8 +114,10 @@ class WorkerLoop:
         # This comes before the spouts run, because each finished tree makes room under the pending limit.
         self.tracker.process_trees()
         more = self.spouts_wait(now) or self.run_spouts(now)
-        if self.more_rounds > 0:
-            self.follow_through(now)
+        owes_turn = False
+        if self.more_rounds > 0 and self.spouts_rest and not (more or received):
+            if run_queue.ready_count > 0 or run_queue.partials.rows > 0:
+                owes_turn = self.follow_through(now)
         if received or run_queue.outboxes:
             self.note_work(now)
         partials_at = NEVER
@@ -133,7 +135,7 @@ class WorkerLoop:
             self.timer_at = worker.run_timers(now)
         # A checkpoint may start here, because no call on the loop is half done between two passes.
         deadline = worker.save(now) if self.has_state else NEVER
-        if received or more or run_queue.ready_count > 0 or run_queue.outboxes:
+        if received or more or owes_turn or run_queue.ready_count > 0 or run_queue.outboxes:
             deadline = now
         elif deadline > now:
             deadline = min(min(deadline, self.timer_at), min(self.wake_at, links.next_at))
@@ -143,9 +145,14 @@ class WorkerLoop:
         self.stalls.paused(worker.clock.now(), deadline)
         return deadline
 
-    def follow_through(self, now: float) -> None:
-        """Take a few rows all the way to their sinks, because a pass for each bolt would cost more than they do."""
-        run_queue = self.run_queue
+    def follow_through(self, now: float) -> bool:
+        """Take a few rows all the way to their sinks, because a pass for each bolt would cost more than they do.
+
+        Returns whether a spout has to hear at once of the trees that have finished.
+        """
+        run_queue, spouts = self.run_queue, self.tracker.spouts
+        for spout in spouts.values():
+            spout.emitter.end_turn()
         for _ in range(self.more_rounds):
             at: float = self.worker.clock.now()
             if run_queue.partials.rows > 0:
@@ -155,6 +162,10 @@ class WorkerLoop:
             self.note_work(now)
             self.timer_at = min(self.timer_at, run_ready(run_queue, at))
         self.tracker.process_trees()
+        if any(spout.acked_ids or spout.failed_ids for spout in spouts.values()):
+            return True
+        feeds = [local_spout.feed for local_spout in self.worker.wiring.local_spouts.values()]
+        return any(feed is not None and feed.is_draining for feed in feeds)
 
     def note_work(self, now: float) -> None:
         """Something has happened that the routine timers may have to follow."""
@@ -213,11 +224,13 @@ class WorkerLoop:
             self.run_blocked_spouts(now)
         more = False
         wake_at = NEVER
+        self.spouts_rest = True
         calls_max = self.calls_max()
         for task, spout in self.tracker.spouts.items():
             calls, begun = spout.calls, spout.emitter.begun
             run_queue.current_task[0] = task
             if spout.idle_until <= now < spout.turn_end + SPILL_S and self.flusher.outboxes and would_spill(spout):
+                self.spouts_rest = False
                 spout.begin_turn(now)
                 spout.begin_blocked(now)
                 wake_at = min(wake_at, spout.turn_end + SPILL_S)
@@ -225,6 +238,8 @@ class WorkerLoop:
                 more = True
             elif spout.active and not spout.finished:
                 limit: PendingLimit = self.worker.wiring.local_spouts[task].limit
+                if spout.gate.blocked > 0 or spout.hit_pending_limit:
+                    self.spouts_rest = False
                 if spout.gate.blocked > 0:
                     # It could not make a single call, so it must wait in line with the bolts.
                     if spout.ticket == 0 and spout.calls == calls:

@@ -160,14 +160,14 @@ def start():
     clusters = []
     WORLD.descriptors = []
 
-    def start(source, bolt, seed=0, workers=1, partitions=1):
+    def start(source, bolt, seed=0, workers=1, partitions=1, config=None):
         clusters.append(cluster := LocalCluster(virtual_clock=True, seed=seed, check_values=False))
         rows = {str(number): [] for number in range(partitions)}
         vars(WORLD).update(rows=rows, readers={}, committed={}, delays=[], noted=[], failing=set(), reads=0, races=0)
         WORLD.clock, WORLD.random = cluster.clock, Random(seed)
         spout = SourceSpout(source, outputs=["number", "at"], event_time="at" if isinstance(bolt, Count) else None)
         spout.idle_s = 3
-        builder = TopologyBuilder("log", config={"topology.workers": workers})
+        builder = TopologyBuilder("log", config={"topology.workers": workers, **(config or {})})
         builder.set_spout("rows", spout, parallelism=workers)
         builder.set_bolt("bolt", bolt).global_grouping("rows")
         if isinstance(bolt, Count):
@@ -241,6 +241,18 @@ def test_a_single_row_is_read_and_committed_at_once(start):
     sleepers.run(0.004)
     assert WORLD.delays[0] < 0.001
     assert WORLD.committed == {"0": 1}
+
+
+@pytest.mark.parametrize("setting", ["topology.max.spout.pending", "topology.executor.receive.buffer.size"])
+@pytest.mark.parametrize("bolt", [Keep, Note])
+def test_a_spout_that_was_held_back_goes_on_as_soon_as_there_is_room(start, bolt, setting):
+    _, sleepers = start(Log("call"), bolt(), config={setting: 2})
+    for spout in sleepers.engine.running_workers()[0].tracker.spouts.values():
+        spout.pace_s = 0.0
+    for _ in range(20):
+        add_row("0")
+    sleepers.run(0.02)
+    assert len(WORLD.delays) == 20, "S1"
 
 
 def test_a_failed_row_is_replayed_when_it_is_due(start):
