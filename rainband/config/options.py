@@ -95,7 +95,8 @@ def _options() -> Iterator[Option]:
     yield Option("topology.debug", "bool", False, "log every tuple that is emitted or executed", COMPONENT)
     yield Option("topology.exclusive", "bool", False, "has no effect any more; use context.fencing_token")
     yield Option("topology.tap.mask", "strs", (), "fields whose values taps, letters, errors and statistics hide")
-    yield _milliseconds("topology.spout.wait.ms", 1.0, "how long to wait before asking an idle spout again")
+    idle = "how long to wait before asking an idle spout again; a source that wakes it gathers rows at least so long"
+    yield _milliseconds("topology.spout.wait.ms", 1.0, idle)
     throttle = "interval of topology.max.error.report.per.interval"
     yield _seconds("topology.error.throttle.interval.secs", 10.0, throttle)
     yield _whole("topology.max.error.report.per.interval", 5, 1, 10_000, "most errors per interval and component")

@@ -43,6 +43,8 @@ class SleepingSources:
 
     def descriptors(self) -> list[int]:
         """Those that must end the worker's wait, which follows this call."""
+        if self.look_at == 0.0:  # a worker that has halted does not look, and would be woken again and again
+            return []
         self.look_at = 0.0
         return [descriptor for sleep in self.sleeps for descriptor in sleep.descriptors]
 

@@ -134,12 +134,13 @@ class Sleepers:
         self.engine = cluster.do(lambda engine: engine)
         self.due_at = 0.0
         self.passes = 0
+        self.descriptors = []
 
     def run(self, seconds):
         clock, hub = WORLD.clock, self.engine.hub
         until = clock.now() + seconds
         while True:
-            if hub._is_woken or is_readable(self.engine.descriptors()):
+            if hub._is_woken or is_readable(self.descriptors):
                 self.due_at = clock.now()
             if self.due_at > until:
                 clock.time = max(clock.time, until)
@@ -148,6 +149,7 @@ class Sleepers:
             hub._is_woken = False
             self.passes += 1
             self.due_at = self.engine.step(clock.now())
+            self.descriptors = self.engine.descriptors()
 
     def flow(self, rows, gap_s):
         for _ in range(rows):
