@@ -194,8 +194,9 @@ def with_sessions(rows: Relation, window: Window, keys: Mapping[str, Node], need
     rows = rows.keep(needed - set(BOUNDS), {**keys, "__at": verbatim(window.micros)})
     names = [name for name in rows.columns if name != "__at"]
     rows = rows.keep(rows.columns, {GROUP: group_text(list(keys))})
-    in_order = f"OVER (PARTITION BY {GROUP} ORDER BY __at)"
-    whole = f"OVER (PARTITION BY {GROUP}, __start)"
+    group = listed(keys) or GROUP  # equal keys may differ as text
+    in_order = f"OVER (PARTITION BY {group} ORDER BY __at)"
+    whole = f"OVER (PARTITION BY {group}, __start)"
     bounds = [f"{sql} AS {name}" for name, sql in window.bounds(f"max(__at) {whole} + {gap}", "__start").items()]
 
     def with_starts(source: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 import numpy as np
@@ -10,8 +11,9 @@ import pyarrow.compute as pc
 
 from rainband import MapState
 from rainband.sql.plan import DUE, GROUP, WATERMARK
-from rainband.sql.running.hold import Hold, HoldOperator
-from rainband.sql.running.tables import Arrow
+from rainband.sql.running.groups import has_float_key, spellings, unsigned
+from rainband.sql.running.hold import Hold, HoldOperator, Piece
+from rainband.sql.running.tables import Arrow, with_column
 
 Spans = tuple[tuple[int, int], ...]
 """The start and end of each session of a group, in order."""
@@ -32,12 +34,44 @@ def extended(spans: Spans, start: int, end: int, watermark: int) -> Spans | None
     return (*spans[:first], (min(start, spans[first][0]), max(end, spans[last - 1][1])), *spans[last:])
 
 
+def united(spans: Iterable[tuple[int, int]]) -> Spans:
+    """The sessions that result if those of two groups belong to one."""
+    found: list[tuple[int, int]] = []
+    for start, end in sorted(spans):
+        if found and start < found[-1][1]:
+            found[-1] = (found[-1][0], max(found[-1][1], end))
+        else:
+            found.append((start, end))
+    return tuple(found)
+
+
 class SessionOperator(HoldOperator):
     """A session that is over is remembered for one more gap, so that a row that is late for it starts no new one."""
 
+    def __init__(self, bolt: HoldSessions) -> None:
+        super().__init__(bolt)
+        self.has_float_key = has_float_key(self.holding.sides[0])
+
+    def read(self, number: int, piece: Piece) -> Arrow:
+        return self._unsigned(super().read(number, piece))
+
+    def _unsigned(self, table: Arrow) -> Arrow:
+        """With one text for the keys 0.0 and -0.0."""
+        if not self.has_float_key or not pc.any(pc.match_substring(table[GROUP], "-0.0")).as_py():
+            return table
+        return with_column(table, GROUP, pa.array(map(unsigned, table[GROUP].to_pylist()), table[GROUP].type))
+
+    def _unite_signed(self, groups: Iterable[str]) -> None:
+        """Up to release 0.3.0, -0.0 had sessions of its own."""
+        spans = self.bolt.spans
+        for group in [group for group in groups if unsigned(group) != group and group in spans]:
+            spans[unsigned(group)] = united([*spans.get(unsigned(group), ()), *spans.pop(group)])
+
     def late_among(self, table: Arrow, closed: int) -> Any:
         """Also adds the other rows to their sessions."""
-        groups = table[GROUP].to_pylist()
+        groups = self._unsigned(table)[GROUP].to_pylist()
+        if self.has_float_key:
+            self._unite_signed([text for group in set(groups) for text in spellings(group)])
         sessions = {group: self.bolt.spans.get(group, ()) for group in dict.fromkeys(groups)}
         watermarks = np.maximum(table[WATERMARK].fill_null(closed).to_numpy(), closed).tolist()
         is_late = np.zeros(len(table), bool)
@@ -57,6 +91,8 @@ class SessionOperator(HoldOperator):
 
     def on_timer(self, at: float, name: object) -> None:
         since, until = self.bolt.done, self.closed
+        if self.has_float_key:
+            self._unite_signed(list(self.bolt.spans))
         over = self._close(since, until)
         if not over:
             return

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from contextlib import suppress
 from decimal import Decimal
@@ -12,8 +13,9 @@ import pyarrow as pa
 
 from rainband import MapState, State, Tuple
 from rainband.sql.plan import DUE, GROUP, LAST
+from rainband.sql.running.groups import has_float_key, spellings, unsigned
 from rainband.sql.running.hold import StageBolt, StageOperator
-from rainband.sql.running.tables import EXACT, UNFIT, with_column
+from rainband.sql.running.tables import EXACT, UNFIT, Arrow, with_column
 
 
 def merged(merge: str, total: Any, value: Any) -> Any:
@@ -46,6 +48,7 @@ class TotalsOperator(StageOperator):
     def __init__(self, bolt: Totals) -> None:
         super().__init__(bolt)
         self.waits = False
+        self.has_float_key = has_float_key(self.holding.sides[0])
 
     def receive_batch(self, tups: list[Tuple]) -> None:
         """All buckets at once, so that the next step needs only one call of DuckDB for them."""
@@ -57,6 +60,8 @@ class TotalsOperator(StageOperator):
         table, older = tup.values[-1].select([*self.holding.sides[0].columns, LAST]), self.bolt.totals or None
         self.bolt.context.count_rows(executed=len(table) - 1)
         names = sorted(self.holding.merges)
+        if self.has_float_key:
+            table = self._as_stored(table)
         merges, rows = [self.holding.merges[name] for name in names], []
         for group, *values in zip(*[_values_of(table[name]) for name in (GROUP, *names)], strict=True):
             self.scope.enter(group)
@@ -68,8 +73,53 @@ class TotalsOperator(StageOperator):
         self.scope.enter(None)
         for name, column in zip(names, zip(*rows, strict=True), strict=True):
             table = with_column(table, name, _column_of(column, table[name].type))
+        if self.has_float_key:  # two rows may have been one group, whose total the last one has
+            table = table.take(list({group: place for place, group in enumerate(table[GROUP].to_pylist())}.values()))
         self.bolt.version += 1
         self.release(0, 0, [[with_column(table, DUE, np.full(len(table), self.bolt.version))]])
+
+    def _as_stored(self, table: Arrow) -> Arrow:
+        """The rows with each zero in their key signed as it was first stored, which is how the sink has it."""
+        given, chosen = table[GROUP].to_pylist(), dict[str, str]()
+        for group in given:
+            if "0.0" in group and unsigned(group) not in chosen:
+                chosen[unsigned(group)] = self._merge_spellings(group)
+        groups = [chosen.get(unsigned(group), group) for group in given] if chosen else given
+        if groups == given:
+            return table
+        for place, key in enumerate(self.holding.sides[0].keys):
+            if pa.types.is_floating(table[key].type):
+                values = table[key].to_pylist()
+                for index in [index for index, value in enumerate(values) if value == 0]:
+                    values[index] = json.loads(groups[index])[place]
+                table = with_column(table, key, pa.array(values, table[key].type))
+        return with_column(table, GROUP, pa.array(groups, table[GROUP].type))
+
+    def _merge_spellings(self, group: str) -> str:
+        """Returns the spelling that has the total. Up to release 0.3.0, each could have a total of its own."""
+        texts, totals, older = spellings(group), {}, self.bolt.totals or None
+        if len(texts) == 1:
+            return group
+        for text in texts:
+            self.scope.enter(text)
+            total = self.bolt.total
+            if total is None and older is not None:
+                total = older.get(text)
+            if total is not None:
+                totals[text] = total
+        first, *others = totals or [group]
+        merges = [merge for _, merge in sorted(self.holding.merges.items())]
+        for text in others:
+            totals[first] = tuple(map(merged, merges, totals[first], totals[text]))
+            self.scope.enter(text)
+            del self.bolt.total
+            if older is not None:
+                older.pop(text, None)
+        if others:
+            self.scope.enter(first)
+            self.bolt.total = totals[first]
+        self.scope.enter(None)
+        return first
 
 
 class Totals(StageBolt, operator=TotalsOperator):
