@@ -58,7 +58,9 @@ def spout_of(table: Table) -> Any:
         raise UsageError(f"the connector '{table.connector}' cannot be read", "Use this table after INSERT INTO")
     columns = {name: own for name, own in table.stored.items() if name not in table.options.get("metadata", ())}
     # As in DuckDB, any value of JSON can be read as text.
-    untyped = ("JSON", "VARCHAR") if _format_class(table) is formats.Json else ("JSON",)
+    untyped: tuple[str, ...] = ("JSON", "VARCHAR") if _format_class(table) is formats.Json else ("JSON",)
+    if table.connector != "generated":
+        untyped += ("INTERVAL",)  # which may have months, unlike a timedelta
     model = model_of(columns, untyped, required=connector.has_schema) if columns else None
     options = {connector.named: table.name, **connector.defaults, **table.options, "of": model}
     if is_debezium(table):
@@ -181,7 +183,7 @@ def _accepted(kind: Any, options: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in options.items() if name in arguments_of(kind)}
 
 
-def model_of(columns: Columns, untyped: Collection[str] = ("JSON",), *, required: bool = False) -> Any:
+def model_of(columns: Columns, untyped: Collection[str] = ("JSON", "INTERVAL"), *, required: bool = False) -> Any:
     """For reading. Values for the types in `untyped` stay as they are."""
     types = {name: Any if kind in untyped else python_type(kind) for name, kind in columns.items()}
     return _model({name: Required[kind | None] for name, kind in types.items()} if required else types)

@@ -353,3 +353,13 @@ def test_a_transaction_defers_constraints_and_still_finds_the_row_that_breaks_on
     assert in_one_transaction(db, {"a": ("id b", [(1, 1), (2, None)]), "b": ("id a", [(1, 1)])}) == [2]
     assert in_one_transaction(db, {"a": ("id b", [(3, 1), (4, 9)]), "b": ("id a", [(3, 3)])}) == [4]
     assert db.run("SELECT id FROM {t}a UNION ALL SELECT id FROM {t}b ORDER BY 1") == [(1,), (1,), (3,), (3,)]
+
+
+@on("sqlite")
+def test_equal_keys_that_are_spelled_differently_get_one_notice(db):
+    notices, sink = [], db.sink(key=["id"])
+    with writing(sink) as write:
+        sink._SqlSink__context.report_notice = notices.append
+        for price in (2, 3.0, 2.0, 3):
+            write(["id", "n"], [(("tea", price), 1)])
+    assert ['["tea", 2] and ["tea", 2.0] are two rows' in notice for notice in notices] == [True]

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from rainband import Batch, FailTuple, TopologyContext, Tuple, UsageError
 from rainband.formats.fields import Fields
 from rainband.sinks.folders import warn_if_deleted_with_topology
-from rainband.sinks.keys import field_names
+from rainband.sinks.keys import SpellingWatch, field_names
 from rainband.sinks.table_sink import TableSink
 
 if TYPE_CHECKING:
@@ -61,6 +61,7 @@ class SqlSink(TableSink):
     __of: type | None = None
     __writer: TableWriter | None = None
     __context: TopologyContext | None = None
+    __spellings: SpellingWatch | None = None
     __vectors: Mapping[str, int] = {}
 
     def __init__(
@@ -105,6 +106,7 @@ class SqlSink(TableSink):
         if self.engine.dialect.name == "sqlite" and (file := self.engine.url.database) and ":" not in file:
             warn_if_deleted_with_topology(file, context)
         self.__context = context
+        self.__spellings = SpellingWatch(self.key)
         self._start_table(context)
 
     @property
@@ -143,6 +145,8 @@ class SqlSink(TableSink):
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
         with self._writing(batch, needs_table=True) as writer:
             writer.write(tups, Batch(batch))
+        if self.__context and self.__spellings and (notice := self.__spellings.notice(tups)):
+            self.__context.report_notice(notice)
 
     def read_back(self, fields: Sequence[str], rows_max: int) -> Sequence[Mapping[str, Any]] | None:
         from rainband.sinks.sql.reading import last_rows

@@ -21,7 +21,7 @@ from rainband.sql.plan import INPUT, NUMBER, TRUNCATE, WEIGHT, JsonForm, Table, 
 from rainband.sql.running.deletions import Changes
 from rainband.sql.running.new_fields import new_field
 from rainband.sql.running.steps import Step, as_table
-from rainband.sql.running.tables import UNFIT, Arrow, TableMaker
+from rainband.sql.running.tables import UNFIT, Arrow, TableMaker, is_rounded
 from rainband.sql.syntax import listed, marked, quote, spelling
 
 SPELLED_OTHERWISE = ("JSON", "BLOB", "INTERVAL")  # than pyarrow reads them in text
@@ -190,7 +190,11 @@ class TableDecoder:
         return pa.schema([one.with_type(pa.string()) if pa.types.is_temporal(one.type) else one for one in self.schema])
 
     def _cast(self, table: Arrow) -> Arrow:
-        return pa.table([_cast(table[field.name], field.type) for field in self.schema], schema=self.schema)
+        columns = [_cast(table[field.name], field.type) for field in self.schema]
+        for place, field in enumerate(self.schema):
+            if not self.maker.rounded and _has_rounded(table[field.name], columns[place]):
+                self.maker.note_rounded(place)
+        return pa.table(columns, schema=self.schema)
 
 
 def size_of(block: Block) -> int:
@@ -230,6 +234,19 @@ def _cast(values: Any, kind: Any) -> Any:
             zone = None
         values = values.cast(pa.timestamp(kind.unit, zone))
     return values.cast(kind)
+
+
+def _has_rounded(before: Any, after: Any) -> bool:
+    """Arrow refuses to round a decimal or a text, but rounds a float in silence."""
+    if "decimal" not in str(after.type) or before.type == after.type:
+        return False
+    if pa.types.is_nested(after.type):
+        return any(map(is_rounded, before.to_pylist(), after.to_pylist()))
+    if not pa.types.is_floating(before.type):
+        return False
+    precision = 1e-14 if pa.types.is_float64(before.type) else 1e-6
+    error = pc.abs(pc.subtract(after.cast(pa.float64()), before))
+    return bool(pc.any(pc.greater(error, pc.multiply(pc.abs(before), precision))).as_py())
 
 
 def _has_empty_row(table: Arrow) -> bool:

@@ -21,6 +21,7 @@ from rainband.formats.plain import EPOCH
 from rainband.sources import Block
 from rainband.sql.connectors import gives_changes, is_debezium, model_of
 from rainband.sql.plan import MAY_HIDE_KEY, TRUNCATE, Table, unchanged_bits
+from rainband.sql.running.key_order import KeyOwners
 from rainband.sql.running.tables import EXACT
 from rainband.sql.syntax import columns_in, parse, spelling
 
@@ -52,7 +53,7 @@ class Changes:
         self.table = table
         self.fields = list(fields)
         self.is_debezium = is_debezium(table)
-        self.decoder = Decoder(Fields(of=model_of(table.stored, ("JSON", "VARCHAR"))), Json())
+        self.decoder = Decoder(Fields(of=model_of(table.stored, ("JSON", "VARCHAR", "INTERVAL"))), Json())
         self.bits = unchanged_bits(table.shown, table.key)
         self.columns = {dict(table.renamed).get(name, name): name for name in table.stored}  # by field
         self.inputs = {
@@ -64,11 +65,15 @@ class Changes:
             needed |= inputs if name in needed else set()
         self.key_columns = [name for name in table.stored if name in needed]  # also those that a key is computed from
         self.dropped: set[str] = set()
+        self.owners = KeyOwners() if table.connector == "postgres-changes" else None
 
     def rows(self, block: Block) -> list[Any]:
         """For each record its row, a list of rows, its error, or None."""
         decoded = [None] * len(block) if self.is_debezium else block.decode()
         if gives_changes(self.table):
+            if owners := self.owners:
+                pairs = zip(decoded, block.records, strict=True)
+                decoded = [None if owners.is_outdated(change) else row for row, change in pairs]
             pairs = zip(decoded, block.records, strict=True)
             return [self._weighed(row, getattr(change, "may_hide_old_key", False)) for row, change in pairs]
         if not (self.is_debezium or self.table.connector == "kafka"):

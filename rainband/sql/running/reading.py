@@ -18,11 +18,12 @@ from rainband import Config, RainbandError, TopologyContext, Wakeup
 from rainband.formats import Decoder, Fields, Json
 from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
 from rainband.sources.contract import opened, wakeup_of
-from rainband.sql.connectors import gives_changes, is_debezium, model_of, own_option, poll_ms
+from rainband.sql.connectors import is_debezium, model_of, own_option, poll_ms
 from rainband.sql.database import Function
 from rainband.sql.plan import END, LARGEST_VALUE, SECOND, TIME, WATERMARK, Table
 from rainband.sql.running.batching import BatchTimer, no_later_than, stop_collecting
 from rainband.sql.running.decoding import TableDecoder, size_of
+from rainband.sql.running.key_order import PartitionWatch
 from rainband.sql.running.streams import BATCH
 from rainband.sql.running.tables import Arrow, with_column
 from rainband.sql.wording import error_in_sql
@@ -49,7 +50,8 @@ def with_watermarks(rows: Arrow, table: Table, newest: int, latest: int) -> tupl
 class TableReader(Reader):
     """Its position is that of the `inner` reader, and the newest time so far."""
 
-    def __init__(self, source: TableSource, inner: Reader, newest: int) -> None:
+    def __init__(self, source: TableSource, partition: str, inner: Reader, newest: int) -> None:
+        self.partition = partition
         self.source = source
         self.table = source.table
         self.inner = inner
@@ -132,6 +134,7 @@ class TableReader(Reader):
         table, bad = self.source.decoder.decode(self.blocks) if self.tidy is None else (self.tidy, [])
         self.source.report_left_out()
         self.source.report_changed_rows()
+        self.source.watch_keys(self.partition, table)
         records: list[Any] = [error_in_sql(error) for _, _, error in bad]
         has_good_rows = len(table) > (self.source.decoder.stand_ins if bad else 0)
         self.has_good_row |= has_good_rows
@@ -174,7 +177,9 @@ class TableSource(Source):
         self.functions = functions
         self.readers: set[TableReader] = set()
         self.decoded_at = self.reminded_at = -inf
-        self.has_reported = False
+        self.has_reported = self.has_reported_rounding = False
+        is_partitioned = table.replaces and table.connector == "kafka"  # a key is expected to recur in several files
+        self.partition_watch = PartitionWatch(table.name, table.key) if is_partitioned else None
         self.rows = self.size = 0  # that the current call of the spout has worked on
         self.was_full = False  # the last batch
         self.inner: Source = table.spout.source_to_read()
@@ -246,11 +251,16 @@ class TableSource(Source):
             self.context.task.report_error(RainbandError(problem, "List the columns in CREATE TABLE"))
 
     def report_changed_rows(self) -> None:
-        """A type may be meant to round the text of a file, but is expected to hold the numbers of a database."""
-        table = self.table
-        is_exact = table.is_database or table.connector == "sql" or gives_changes(table)
-        if reason := self.decoder.doubled or (self.decoder.maker.rounded if is_exact else ""):
+        rounded = self.decoder.maker.rounded
+        if rounded and self.ends and not self.has_reported_rounding:  # nobody asks for the health of a short run
+            self.has_reported_rounding = True
+            self.context.task.report_notice(rounded)
+        if reason := self.decoder.doubled or rounded:
             self.context.task.report_degraded(reason)
+
+    def watch_keys(self, partition: str, rows: Arrow) -> None:
+        if self.partition_watch and (notice := self.partition_watch.notice(partition, rows)):
+            self.context.task.report_notice(notice)
 
     def report_ahead(self, ahead_s: float) -> None:
         """All rows of a batch are that far in the future."""
@@ -295,7 +305,7 @@ class TableSource(Source):
 
     def open(self, partition: str, position: Any) -> Reader:
         inner, newest = position or (None, -END)
-        self.readers.add(reader := TableReader(self, opened(self.inner, partition, inner), newest))
+        self.readers.add(reader := TableReader(self, partition, opened(self.inner, partition, inner), newest))
         return reader
 
     def decode_again(self, raw: Any, state: Any) -> Any:

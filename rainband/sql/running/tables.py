@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from datetime import UTC, date, datetime, time
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import ROUND_HALF_UP, Context, Decimal
 from enum import Enum
+from functools import lru_cache
 from typing import Any
 
 import msgspec
@@ -17,18 +18,17 @@ import pyarrow as pa
 from rainband import stable_hash
 from rainband.formats import named_values, text_of
 from rainband.groupings.bucket_keys import BUCKETS, bucket_key
-from rainband.sql.database import Connection, empty
+from rainband.sql.database import QUERY_ERROR, Connection, connect, empty
 from rainband.sql.plan import Columns, JsonForm
+from rainband.sql.syntax import literal
 
 Arrow = Any  # pyarrow.Table, which has no types
 BUCKETS_MAX = BUCKETS
 SLICED_ROWS = 1000
 EXACT = Context(prec=80, rounding=ROUND_HALF_UP)
 UNFIT = (pa.ArrowException, ValueError, TypeError, ArithmeticError)
-ROUNDED = (
-    "values of the column {} have more decimals than its type {}, and were rounded. Give it a larger scale, or the "
-    "type TEXT"
-)
+LARGER_SCALE = "Give it a larger scale, or the type TEXT"
+ROUNDED = "values of the column {} have more decimals than its type {}, and were rounded. " + LARGER_SCALE
 
 
 def to_bytes(table: Arrow) -> bytes:
@@ -108,6 +108,9 @@ class TableMaker:
         table = pa.Table.from_arrays(arrays, schema=self.schema)
         return without(table, list(problems)), problems
 
+    def note_rounded(self, place: int) -> None:
+        self.rounded = ROUNDED.format(self.schema[place].name, self.kinds[place])
+
     def _array(self, values: Sequence[object], place: int, form: JsonForm, problems: dict[int, str]) -> Any:
         field, kind = self.schema[place], self.kinds[place]
         # Arrow would take a number for microseconds, and cut a fraction off.
@@ -121,8 +124,8 @@ class TableMaker:
             try:
                 plain.append(_plain(value, kind, form))
                 pa.scalar(plain[-1], field.type)
-                if not self.rounded and _is_rounded(value, plain[-1]):
-                    self.rounded = ROUNDED.format(field.name, kind)
+                if not self.rounded and is_rounded(value, plain[-1]):
+                    self.note_rounded(place)
             except UNFIT as error:
                 problems[index] = f"column '{field.name}': {value!r:.80} is no {kind} ({error})"
                 plain[index:] = [None]
@@ -133,10 +136,28 @@ def without(table: Arrow, indexes: Sequence[int]) -> Arrow:
     return table.take(np.delete(np.arange(len(table)), indexes)) if indexes else table
 
 
-def _is_rounded(value: object, plain: object) -> bool:
-    if isinstance(value, list) and isinstance(plain, list):
-        return any(map(_is_rounded, value, plain))
-    return isinstance(value, Decimal) and isinstance(plain, Decimal) and value != plain
+def is_rounded(value: object, plain: object) -> bool:
+    """Whether a number in `value` differs from its decimal in `plain`. A map is a list of pairs there."""
+    if isinstance(plain, Decimal):
+        return Decimal(str(value.value if isinstance(value, Enum) else value)) != plain
+    if isinstance(plain, dict) and (named := named_values(value)) is not None:
+        return any(is_rounded(named.get(name), part) for name, part in plain.items())
+    if isinstance(plain, list | tuple) and isinstance(value, Iterable):
+        return any(map(is_rounded, value.items() if isinstance(value, Mapping) else value, plain))
+    return False
+
+
+@lru_cache(maxsize=1024)
+def _interval(text: str) -> Any:
+    """Python has no months, so a database gives an interval such as '1 year 2 mons' as text."""
+    with suppress(msgspec.ValidationError):
+        return msgspec.convert(text, timedelta, strict=False)
+    try:
+        with connect() as connection:
+            cast = connection.sql(f"SELECT CAST({literal(text.replace('+', ''))} AS INTERVAL)")
+            return cast.to_arrow_table()[0][0].as_py()
+    except QUERY_ERROR:
+        raise ValueError("write it like '1 month 2 days 03:04:05' or 'P2DT3H'") from None
 
 
 def _plain(value: Any, kind: Any, form: JsonForm) -> Any:
@@ -165,6 +186,8 @@ def _plain(value: Any, kind: Any, form: JsonForm) -> Any:
         return EXACT.quantize(Decimal(str(value)), Decimal(1).scaleb(-dict(kind.children)["scale"]))
     if kind.id.startswith("timestamp") and not isinstance(value, datetime):
         return datetime.fromisoformat(value) if isinstance(value, str) else datetime.fromtimestamp(value, UTC)
+    if kind.id == "interval" and not isinstance(value, timedelta | pa.MonthDayNano):
+        return _interval(value) if isinstance(value, str) else msgspec.convert(value, timedelta, strict=False)
     if kind.id == "time" and isinstance(value, str):
         return time.fromisoformat(value)
     if kind.id == "date" and not isinstance(value, date):

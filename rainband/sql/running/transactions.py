@@ -193,6 +193,7 @@ class TransactionSource(Source):
             inner: Any = table.inner
             if blocks := [inner.block_of(by_name[name]) for name in inner.tables if name in by_name]:
                 rows, errors = table.decoder.decode(blocks)
+                table.report_changed_rows()
                 good += [(stream, rows)] if len(rows) else []
                 bad += errors
         records = [*[error_in_sql(error) for _, _, error in bad], *good]

@@ -61,6 +61,8 @@ def test_a_key_other_than_that_of_postgres_is_followed_or_reported(url):
             INSERT INTO whole VALUES (1, 'a'), (2, 'b'); INSERT INTO bare VALUES (3, 'x')""")
         running = cluster.submit(topology_of(script + "FROM whole UNION ALL FROM bare"))
         running.wait_until(lambda _: len(logged()) == 3, 90)
+        database.execute("UPDATE whole SET login = CASE login WHEN 'a' THEN 'b' ELSE 'a' END")
+        running.wait_until(lambda _: logged() == bag([(1, "b"), (2, "a"), (3, "x")]), 90)
         database.execute("UPDATE whole SET login = 'c' WHERE id = 1; DELETE FROM whole WHERE id = 2")
         running.wait_until(lambda _: logged() == bag([(1, "c"), (3, "x")]), 90)
         assert ["rows of bare" in each.error for each in running.errors()] == [True]
@@ -85,3 +87,16 @@ def test_tombstones_are_read_and_written(broker):
             producer.produce("sql_stock", None, key)
         assert producer.flush(30) == 0
         running.wait_until(lambda now: logged() == bag([("a", 1, 1)]) and now.dead_letters == 1, 90)
+
+
+def test_a_key_in_several_partitions_is_reported(broker):
+    broker.create_topic("sql_spread", 2)
+    producer = Producer({"bootstrap.servers": broker.servers})
+    for key, partition in ((1, 0), (2, 1), (2, 0)):
+        producer.produce("sql_spread", json.dumps({"id": key}), partition=partition)
+    producer.flush()
+    table = f"CREATE TABLE sql_spread (id INT PRIMARY KEY) WITH (connector = 'kafka', servers = '{broker.servers}');"
+    with LocalCluster() as cluster:
+        running = cluster.submit(topology_of(table + "FROM sql_spread"))
+        running.wait_until(lambda _: running.errors(), 90)
+        assert ["the key {'id': 2} of sql_spread" in each.error for each in running.errors()] == [True]
