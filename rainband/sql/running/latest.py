@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from itertools import groupby
 from math import inf
@@ -13,7 +13,7 @@ import pyarrow as pa
 
 from rainband import State, Tuple
 from rainband.groupings.bucket_keys import bucket_key
-from rainband.sql.plan import EXPIRES, HASH, MAY_HIDE_KEY, PASSING, SEQUENCE, TIME, WATERMARK, WEIGHT, unchanged_bits
+from rainband.sql.plan import EXPIRES, HASH, PASSING, SEQUENCE, TIME, WATERMARK, WEIGHT, unchanged_bits
 from rainband.sql.running.deletions import LEFT_OUT
 from rainband.sql.running.hashing import BUCKET_SHIFT, buckets_of, hashes_of, lowest_hash
 from rainband.sql.running.hold import FOREVER, closed_at, moment
@@ -29,6 +29,31 @@ NO_SUCH_ROW = (
     "an update names no known row, for example {}. If it has changed the PRIMARY KEY, the old row stays in the "
     "results. Declare the key that the table has in its database, or set REPLICA IDENTITY FULL there"
 )
+
+
+def is_upsert(weights: Any) -> Any:
+    """For one weight or an array of them, as are the next two. The package's docstring explains weights."""
+    return weights > 0
+
+
+def is_deletion(weights: Any) -> Any:
+    return weights < 0
+
+
+def needs_earlier_row(weights: Any) -> Any:
+    """Whether it is an update that leaves out unchanged values, or may hide a change of its key."""
+    return weights > 1
+
+
+def columns_left_out(weight: int, bits: Mapping[str, int]) -> list[str]:
+    """Those that a change may lack. A deletion may lack all of them."""
+    return [name for name, bit in bits.items() if is_deletion(weight) or weight & bit]
+
+
+def with_key_in_weight(rows: Arrow) -> Arrow:
+    """Each weight keeps its sign, and its absolute value becomes a hash of the key, which is at least 2."""
+    owners = (rows[HASH].to_numpy() >> np.uint64(2)).astype(np.int64) + 2
+    return with_column(rows, WEIGHT, rows[WEIGHT].to_numpy() * owners)
 
 
 class LatestOperator(SummaryOperator):
@@ -61,7 +86,9 @@ class LatestOperator(SummaryOperator):
 
     def completed(self, rows: Arrow, *, with_deletions: bool = False) -> Arrow:
         """The rows with the weight 1 or -1, and with the values that they lack from the last row of their key."""
-        lacks = (rows[WEIGHT].to_numpy() > 1) | (with_deletions & (rows[WEIGHT].to_numpy() < 0))
+        lacks = needs_earlier_row(rows[WEIGHT].to_numpy())
+        if with_deletions:
+            lacks |= is_deletion(rows[WEIGHT].to_numpy())
         if not (self.keys and lacks.any()):
             return rows
         old = self.summaries.net(self.summaries.get(distinct_hashes(rows.filter(lacks))))
@@ -73,14 +100,14 @@ class LatestOperator(SummaryOperator):
         unknown, incomplete = [], {}
         for at in (len(old) + np.flatnonzero(lacks)).tolist():
             weight, last = int(weights[at]), before[at]
-            names = [name for name, bit in self.bits.items() if weight & bit] if weight != 1 + MAY_HIDE_KEY else []
-            if last >= 0 and weights[last] > 0:
+            names = columns_left_out(weight, self.bits)
+            if last >= 0 and is_upsert(weights[last]):
                 for name in names:
-                    if weight > 0 or not both[name][at].is_valid:
+                    if is_upsert(weight) or not both[name][at].is_valid:
                         sources[name][at] = sources[name][last]
-            elif weight > 0 and names:
+            elif is_upsert(weight) and names:
                 weights[at], incomplete[at] = -1, LEFT_OUT.format(names[0])
-            elif weight > 0 and not self.waits:  # or else its row may have expired
+            elif is_upsert(weight) and not self.waits:  # or else its row may have expired
                 unknown.append(at)
         self.give_up_rows(
             with_column(both, WEIGHT, np.abs(weights)).take(np.array([*incomplete], int)), [*incomplete.values()]
@@ -156,15 +183,13 @@ class LatestOperator(SummaryOperator):
 class VersionsOperator(LatestOperator):
     """Passes every change on, with its watermark. The current rows make deletions whole, and are deleted at a TRUNCATE.
 
-    The size of a weight stands for the row's key. Unlike a column, it reaches an ASOF JOIN through any view.
+    It puts the row's key into the weight. Unlike a column, that reaches an ASOF JOIN through any view.
     """
 
     def revise(self, *sides: Arrow) -> Arrow:
         rows = self.completed(*sides, with_deletions=True)
         super().revise(rows)
-        owners = (rows[HASH].to_numpy() >> np.uint64(2)).astype(np.int64) + 2
-        rows = with_column(rows, WEIGHT, rows[WEIGHT].to_numpy() * owners)
-        return rows.rename_columns({kept: name for name, kept in PASSING.items()})
+        return with_key_in_weight(rows).rename_columns({kept: name for name, kept in PASSING.items()})
 
     def truncate(self, rows: Arrow, tup: Tuple) -> None:
         watermarks = pa.repeat(tup["arrow_rows"][PASSING[WATERMARK]][0], len(rows))
