@@ -27,6 +27,7 @@ LIKE = {"ListState": "State([])", "MapState": "State({})"}
 NO_STATE = "the savepoint has state, but this topology has none"
 WITHOUT_SAVEPOINT = "Start without it: submit without --from, kill the topology first, or use rollback --with-state"
 ADVICE = "advice"  # see `Operator.layout`
+OPTIONAL = "optional"
 
 
 class StateMapping:
@@ -81,6 +82,8 @@ class StateMapping:
             yield "", NO_STATE, WITHOUT_SAVEPOINT
         mapped: dict[Place, str] = {}
         for name, component in sorted(self.old.components.items()):
+            if OPTIONAL in component.layout and not self.component(name):
+                continue
             if (name, "") not in self.dropped and not keeps_nothing(component):
                 find = self._problems_of_spout if component.kind == "spout" else self._problems_of_bolt
                 yield from ((name, *found) for found in find(component, mapped))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from msgspec.structs import replace
 
@@ -12,9 +12,10 @@ from rainband.client.blobs import Control
 from rainband.client.deploys import rollback_target
 from rainband.client.running import Running
 from rainband.client.savepoints import Adjustments
-from rainband.errors import TopologyNotFound
+from rainband.errors import Refused, TopologyNotFound
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import Outcome
+from rainband.topology.graph import Topology
 from rainband.topology.plan import ComponentPlan, Plan
 
 
@@ -34,6 +35,18 @@ def expected_savepoint(control: Control, name: str) -> Checkpoint | None:
             return Checkpoint(0, 0, parts, plan=summary.plan)
         return replace(start, plan=start.plan or summary.plan)
     return None
+
+
+def fitting_form(topology: Topology, find: Callable[[], Checkpoint | None], adjustments: Adjustments) -> Topology:
+    """The topology, or the form that an earlier release gave it if only that can take the state that `find` returns."""
+    earlier = topology._earlier_form()
+    if earlier is None or (savepoint := find()) is None:
+        return topology
+    for candidate in (topology, earlier):
+        with contextlib.suppress(Refused):
+            StateMapping(adjustments.apply(savepoint), candidate.plan).check()
+            return candidate
+    return topology
 
 
 def outcomes(savepoint: Checkpoint | None, plan: Plan, adjustments: Adjustments) -> list[Outcome]:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from rainband.client.blobs import Control, RetryingControl, is_uploaded, upload
 from rainband.client.deploys import check_load, deploy
-from rainband.client.previews import expected_savepoint, outcomes
+from rainband.client.previews import expected_savepoint, fitting_form, outcomes
 from rainband.client.running import check_seconds, sleep
 from rainband.client.savepoints import POLL_MAX_S, UNCHANGED, Adjustments, upload_start_savepoint
 from rainband.errors import NotCopied, NotUploaded, Refused, TopologyExists
@@ -39,6 +39,8 @@ def submit(
 
     savepoint = upload_start_savepoint(control, start_from, replace)
     wait_s = check_seconds(wait_s)
+    name = topology.name
+    topology = fitting_form(topology, lambda: expected_savepoint(control, name) if replace else savepoint, adjustments)
     plan, bundle = pack(topology, Path(project) if project is not None else topology.project)
     request = Submit(
         topology.name, plan.encode(), active=active, token=secrets.token_hex(16), replace=replace, wait_s=wait_s,
@@ -57,6 +59,7 @@ def dry_run(
     if running is not None and not replace:
         raise TopologyExists(f"the name {topology.name} is in use", "Add --replace")
     saved = upload_start_savepoint(control, start_from, replace)
+    topology = fitting_form(topology, lambda: saved or running, adjustments)
     found = outcomes(saved or running, topology.plan, adjustments)
     if all(one.result != "refused" for one in found):
         plan, bundle = pack(topology, topology.project)

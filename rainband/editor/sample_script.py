@@ -24,7 +24,7 @@ from rainband.sql.plan import Table
 from rainband.sql.planning.keyed import as_source
 from rainband.sql.planning.lookups import as_looked_up
 from rainband.sql.planning.relations import Relation
-from rainband.sql.planning.script import Script, located
+from rainband.sql.planning.script import Script, in_own_words, located
 from rainband.sql.planning.size import SizeLimit
 from rainband.sql.syntax import Node, unique
 
@@ -75,15 +75,15 @@ class SampleScript(Script):
 
     def execute(self, node: Node) -> None:
         self.expansion.weight = 0
-        with located(node):
+        with in_own_words(self.trial.flow.text), located(node):
             self._statement(node)
 
     def rows_of(self, query: Node) -> Relation:
         self.expansion.weight = 0
-        with located(query):
+        with in_own_words(self.trial.flow.text), located(query):
             return self._plan(self._expanded(query), as_totals=False)
 
-    def _plan(self, query: Node, as_totals: bool) -> Relation:
+    def _plan(self, query: Node, as_totals: bool, may_change: bool = False) -> Relation:
         self.binder.checked(query)
         return StepPlanner(self.binder, self.expansion.tables, self.statics, as_totals).plan_statement(query)
 

@@ -22,7 +22,7 @@ from rainband.sql.database import Connection, connect, empty
 from rainband.sql.plan import LARGEST_VALUE, SECOND, TIME, WATERMARK, Columns, Table
 from rainband.sql.planning.planner import Planner
 from rainband.sql.planning.relations import Relation
-from rainband.sql.planning.script import Script
+from rainband.sql.planning.script import Output, Script
 from rainband.sql.planning.times import Time
 from rainband.sql.running.run import Results, Run, Stream
 from rainband.sql.running.statics import Statics
@@ -95,7 +95,7 @@ def _computed(connection: Connection, rows: Relation, script: Script, result: Re
 def _in_a_topology(rows: Relation, script: Script, result: Result) -> list[Arrow]:
     assembly = SampleAssembly(TopologyBuilder("preview", LARGEST_VALUE), script, 1)
     assembly.query = "step"
-    last = assembly._add_results("rows", rows)
+    last = assembly._add_results("rows", Output(rows))
     topology = assembly.builder.create_topology()
     done = complete_topology(topology, check_values=False, burst=1000, raise_errors=True)
     for name, component in topology.plan.components.items():

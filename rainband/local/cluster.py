@@ -11,6 +11,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, TypeGuard, TypeVar
 
 from rainband.client.deploys import deploy
+from rainband.client.previews import expected_savepoint, fitting_form
 from rainband.client.running import Running, check_seconds
 from rainband.client.savepoints import Adjustments, upload_start_savepoint
 from rainband.client.states import STATE_S
@@ -169,6 +170,8 @@ class LocalCluster:
             savepoint = upload_start_savepoint(self, start_from, replace)
             if savepoint is None and not replace:
                 savepoint = self.do(lambda engine: engine.storage.earlier_state(topology.plan, engine, adjustments))
+            saved = (lambda: expected_savepoint(self, running.name)) if replace else (lambda: savepoint)
+            topology = fitting_form(topology, saved, adjustments)
             request = Submit(
                 topology.name, topology.plan.encode(), active=active, replace=replace, wait_s=check_seconds(wait_s),
                 start_from=savepoint,

@@ -33,12 +33,14 @@ class Parts:
 
     `results` has the bolt that computes the rows of each output, and its sink. `stages` has the bolt that prepares the
     rows of each step with state, and the one that keeps them. `helpers` are labels, with the tables that they serve.
+    `failures` are the bolts that make the dead letters of an output.
     """
 
     spouts: dict[Table, str] = field(default_factory=dict)
     stages: dict[Stage | Revising, tuple[str, str]] = field(default_factory=dict)
     results: list[tuple[Output, str, str]] = field(default_factory=list)
     helpers: dict[str, tuple[str, Sequence[Table]]] = field(default_factory=dict)
+    failures: dict[str, Output] = field(default_factory=dict)
 
 
 def outline_of(script: Script, parts: Parts, result: str) -> Outline:
@@ -65,6 +67,10 @@ class _Outliner:
             self._runs(name, sink, is_counted=True)
             if output.table and (name not in self.changes or output.rows.changes):
                 self.changes[name] = _changes_of(output, output.table)
+        for component, output in parts.failures.items():
+            name = output.table.name if output.table else result
+            self.labels[component] = f"failed rows of {name}"
+            self._runs(name, component)
         for table, spout in parts.spouts.items():
             self._runs(table.name, spout, is_counted=self.kinds.get(table.name) == "source")
         for component, (label, tables) in parts.helpers.items():

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import Any, Literal
 
 Columns = Mapping[str, str]
@@ -28,7 +29,7 @@ VIEW = "view"  # in the `meta` of the subquery that stands for a view, this has 
 NUMBER = "__number"  # of the row in the input from which it stems
 WATERMARK = "__watermark"  # of that row; NULL if it does not come straight from a source with a watermark
 TIME = "__time"  # the event time that it has as a tuple; NULL for that of its batch
-WEIGHT = "__weight"  # 1 adds the row, and -1 takes it back. In a source with a key, -1 deletes that key
+WEIGHT = "__weight"  # 1 adds the row, and -1 takes it back. `running/__init__.py` has its other meanings
 TRUNCATE = 0  # the weight of the row by which a source deletes all others
 # Between a source with a key and the step that has its current rows, further bits of a positive weight have a meaning.
 MAY_HIDE_KEY = 2  # it is an update whose old key is not known, so a row with its key should exist
@@ -146,12 +147,14 @@ class Static:
 class Branch:
     """A statement without state, for each batch of `feed`. Without a feed it runs once, on one row.
 
-    `views` are those whose last part it computes, in their order. They are only shown.
+    `views` are those whose last part it computes, in their order. They are only shown. It `may_fail` for a
+    row if it does more than to choose columns and test them for NULL.
     """
 
     feed: Table | Stage | Revising | None
     sql: str
     views: tuple[str, ...] = field(default=(), compare=False)
+    may_fail: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True)
@@ -253,6 +256,16 @@ class Revising:
     inputs: tuple[tuple[Branch, ...], ...]
     columns: Columns
     deletes: bool
+
+    @cached_property
+    def has_interim_rows(self) -> bool:
+        """Whether it may emit a row that its query never has for any state of the tables, and then take it back.
+
+        That happens where rows come together by several ways, and before the first rows of an aggregate have come.
+        """
+        feeds = [branch.feed for side in self.inputs for branch in side]
+        is_below = any(isinstance(feed, Revising) and feed.has_interim_rows for feed in feeds)
+        return self.deletes and (is_below or len(feeds) > 1 or self.revision.answers_empty)
 
 
 def unchanged_bits(columns: Columns, key: Sequence[str]) -> dict[str, int]:

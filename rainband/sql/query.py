@@ -11,7 +11,7 @@ from rainband.sinks import PrintSink
 from rainband.sql.database import Function
 from rainband.sql.outline import outline_of
 from rainband.sql.plan import LARGEST_VALUE, Table
-from rainband.sql.planning.script import planned
+from rainband.sql.planning.script import Script, planned
 from rainband.sql.topology import Assembly, component_name
 from rainband.sql.transactions import TransactionAssembly
 from rainband.sql.types import columns_of, is_number, is_time
@@ -31,6 +31,7 @@ class Query:
     def __init__(self, text: str, *, functions: Functions = ()) -> None:
         self._text = text
         self._script = planned(text, (), _functions(functions))
+        self._earlier = _as_before(self._script, text, (), functions)
         outputs = self._script.outputs
         self.columns = next((dict(output.rows.columns) for output in outputs if output.table is None), {})
         self.changes = any(output.is_log for output in outputs if output.table is None)
@@ -40,19 +41,23 @@ class Query:
 
     def topology(self, name: str = "sql", *, show: Bolt | None = None, parallelism: int | None = None) -> Topology:
         """The rows of the SELECT come from the bolt `result-rows`, and go to `show`, by default a `PrintSink`."""
-        assembly = self._assembly(name, show, parallelism)
+        assembly = self._assembly(self._script, name, show, parallelism)
         assembly.builder.set_script(self._text, outline_of(self._script, assembly.parts, RESULT))
+        if self._earlier is not None:
+            earlier = self._assembly(self._earlier, name, show, parallelism)
+            earlier.builder.set_script(self._text, outline_of(self._earlier, earlier.parts, RESULT))
+            assembly.builder._note_earlier_form(assembly.described, earlier.builder)
         return assembly.builder.create_topology()
 
     def explain(self) -> dict[str, list[str]]:
         """For each component, lines that say what it does and what state it has."""
-        return self._assembly("sql", None, None).described
+        return self._assembly(self._script, "sql", None, None).described
 
-    def _assembly(self, name: str, show: Bolt | None, parallelism: int | None) -> Assembly:
-        settings = {**LARGEST_VALUE, **self._script.settings}
+    def _assembly(self, script: Script, name: str, show: Bolt | None, parallelism: int | None) -> Assembly:
+        settings = {**LARGEST_VALUE, **script.settings}
         tasks = settings.pop("parallelism", 1)
-        kind = TransactionAssembly if self._script.is_transactional else Assembly
-        assembly = kind(TopologyBuilder(component_name(name), settings), self._script, parallelism or tasks)
+        kind = TransactionAssembly if script.is_transactional else Assembly
+        assembly = kind(TopologyBuilder(component_name(name), settings), script, parallelism or tasks)
         assembly.add(RESULT, show or PrintSink())
         return assembly
 
@@ -85,7 +90,17 @@ def add_query(
     script = planned(text, tables, _functions(functions))
     if script.settings or script.is_transactional:
         raise UsageError("between bolts, only buckets can be SET", "Pass parallelism=, or config= to the builder")
-    Assembly(builder, script, parallelism, lateness_s or 0).add(name)
+    assembly = Assembly(builder, script, parallelism, lateness_s or 0)
+    assembly.add(name)
+    if (before := _as_before(script, text, tables, functions)) is not None:
+        earlier = TopologyBuilder("earlier")
+        Assembly(earlier, before, parallelism, lateness_s or 0).add(name)
+        builder._note_earlier_form(assembly.described, earlier)
+
+
+def _as_before(script: Script, text: str, inputs: Sequence[Table], functions: Functions) -> Script | None:
+    """The plan that release 0.3.0 had for the script, if its state does not fit the present one."""
+    return planned(text, inputs, _functions(functions), as_before=True) if script.differs_from_before else None
 
 
 def _functions(functions: Functions) -> list[Function]:

@@ -16,9 +16,9 @@ from rainband.sql.connectors import own_option, place_of, poll_ms, sink_config, 
 from rainband.sql.outline import Parts
 from rainband.sql.plan import TIME, Branch, Revising, Side, Stage, Static, Table
 from rainband.sql.planning.aliases import unescaped
-from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.script import Output, Script
 from rainband.sql.running.aging import KeepAging
+from rainband.sql.running.failures import KeepFailures
 from rainband.sql.running.hold import Hold, StageBolt
 from rainband.sql.running.keep import Distribute, Keep, KeepComputed, KeepJoined
 from rainband.sql.running.latest import KeepLatest, KeepVersions
@@ -27,7 +27,7 @@ from rainband.sql.running.reading import TableSpout
 from rainband.sql.running.run import Feed, Prepare, Results, Run, Stream
 from rainband.sql.running.sessions import HoldSessions
 from rainband.sql.running.statics import StaticLetters
-from rainband.sql.running.streams import MISSED
+from rainband.sql.running.streams import FAILED, MISSED
 from rainband.sql.running.totals import Totals
 from rainband.sql.syntax import listed, unique
 
@@ -52,6 +52,10 @@ COLLECTING = {"topology.batch.timeout.ms": 200}
 NOT_AGING = (
     "compares some rows with now() only when they pass, so these never age out. For that, compare the rows of an "
     "endless table with a PRIMARY KEY"
+)
+AS_BEFORE = (
+    "continues with state of release 0.3.0 or earlier, in which rows that only append never age out by now(). To "
+    "let them, start it from the beginning with --drop-state '*'"
 )
 CAST_NANOSECONDS = "To keep them, write it as VARCHAR or with epoch_ns()"
 NOW_AT_START = "has now() in a part that reads no stream, which is computed only when a task starts"
@@ -92,6 +96,7 @@ class Assembly:
         self.query = ""
         self.is_keyed = False
         self.may_miss: list[str] = []
+        self.may_fail: list[str] = []  # the bolts of the current query that have the stream FAILED
         self.loaded: dict[str, Static] = {}
 
     def add(self, name: str, show: Bolt | None = None) -> None:
@@ -102,15 +107,15 @@ class Assembly:
             self.query = name if table is None else component_name(table.state_name)
             self.is_keyed = bool(table and table.key)
             self.digest = self._digest_of(output)
-            if output.rows.now.compared and (self.is_keyed or output.rows.changes) and not output.rows.ends:
-                self.builder.warn(f"'{self.query}' {NOT_AGING}")
+            if notice := self._notice_of(output):
+                self.builder.warn(notice)
             for column, kind in output.rows.columns.items() if table else ():
                 if "TIMESTAMP_NS" in kind:  # a sink gets Python's datetimes, so it cannot refuse what was cut
                     self.builder.warn(f"'{self.query}' writes {column} without its nanoseconds. {CAST_NANOSECONDS}")
             if sink is None:
-                self._add_results(name, output.rows)
+                self._add_results(name, output)
                 continue
-            rows = self._add_results(f"{self.query}-rows", output.rows)
+            rows = self._add_results(f"{self.query}-rows", output)
             component = self._describe(self.query, f"writes {rows} with {type(sink).__name__}")
             self.parts.results.append((output, rows, component))
             if sharing := self._sharing_table(output):
@@ -133,6 +138,13 @@ class Assembly:
                 self.builder.require_exactly_once(component, RETRACTS)
         if self.loaded:
             self._add_static_letters(f"{name}-static")
+
+    def _notice_of(self, output: Output) -> str:
+        """Says so if rows stay in a result or in a join although their comparison with now() no longer holds."""
+        rows = output.rows
+        if rows.now.compared is None or rows.ends or not (self.is_keyed or rows.changes or rows.now.is_kept):
+            return ""
+        return f"'{self.query}' {AS_BEFORE if self.script.as_before else NOT_AGING}"
 
     def _digest_of(self, output: Output) -> str:
         """A deploy that changes it is refused."""
@@ -213,9 +225,9 @@ class Assembly:
         self.described[name] = list(lines)
         return name
 
-    def _add_results(self, name: str, rows: Relation) -> str:
-        self.may_miss = []
-        branches = [Branch(one.feed, f"SELECT {listed(rows.columns, TIME)} FROM ({one.sql})") for one in rows.branches]
+    def _add_results(self, name: str, output: Output) -> str:
+        rows, self.may_miss, self.may_fail = output.rows, [], []
+        branches = [replace(one, sql=f"SELECT {listed(rows.columns, TIME)} FROM ({one.sql})") for one in rows.branches]
         feeds = self._feeds([branches])
         for feed in feeds.values():  # in a sink with a key, an older window must not replace a newer one
             if feed.holding and feed.holding.order:
@@ -223,12 +235,32 @@ class Assembly:
                 feed.holding = replace(feed.holding, release=release)
         bolt = Results(feeds, self._statics(branches), self.script.functions, list(rows.columns))
         columns = ", ".join([f"{column} {kind}" for column, kind in rows.columns.items()])
-        return self._add_run(name, bolt, f"emits {columns}", self.may_miss)
+        bolt.notice = self._notice_of(output)
+        name = self._add_run(name, bolt, f"emits {columns}", self.may_miss)
+        if self.may_fail:
+            self._add_failures(output)
+        return name
+
+    def _add_failures(self, output: Output, commits: Stream | None = None) -> None:
+        does = "makes dead letters of the rows that fail and are not taken back"
+        name = self._describe(f"{self.query}-failures", f"reads {', '.join(self.may_fail)}", does)
+        self.parts.failures[name] = output
+        declarer = self.builder.set_bolt(name, KeepFailures(self.script.is_transactional))
+        for source in self.may_fail:
+            declarer.global_grouping(source, stream=FAILED)
+        if commits:
+            declarer.global_grouping(commits[0], stream=commits[1])
+
+    def _has_interim_rows(self, feed: Table | Stage | Revising | None) -> bool:
+        return isinstance(feed, Revising) and feed.revision.kind != "keys" and feed.has_interim_rows
 
     def _add_run(self, wanted: str, bolt: Run, does: str, missing: Sequence[str] = ()) -> str:
         loads = [f"loads {table.name} at its start" for static in bolt.statics for table in static.tables]
         loads += _asks(bolt.statics)
         name = self._describe(wanted, f"reads {', '.join([source for source, _ in bolt.feeds])}", *loads, does)
+        if any(feed.has_interim_rows for feed in bolt.feeds.values()):
+            bolt.add_failed_stream()
+            self.may_fail.append(name)
         collects = any(table.stream in bolt.feeds for table in self.script.tables.values())
         declarer = self.builder.set_bolt(name, bolt, self.parallelism, config=COLLECTING if collects else None)
         for (source, stream), feed in bolt.feeds.items():
@@ -249,6 +281,7 @@ class Assembly:
                 holding = branch.feed.holding if isinstance(branch.feed, Stage) else None
                 feed = feeds.setdefault(self._stream(branch.feed), Feed({}, holding))
                 feed.deletes = isinstance(branch.feed, Revising) and branch.feed.deletes
+                feed.has_interim_rows |= branch.may_fail and self._has_interim_rows(branch.feed)
                 feed.is_ordered = isinstance(branch.feed, Table) and branch.feed.replaces
                 feed.columns |= branch.feed.columns if branch.feed else {}
                 feed.statements.append(branch.sql)
@@ -333,6 +366,9 @@ class Assembly:
         statics, digest = self._statics([], revision.output), self.digest if step.deletes else "any"
         self.described[name][:0] = _asks(statics)
         keeper = KEEP_BOLTS.get(revision.kind, Keep)(revision, statics, script.functions, script.buckets, digest)
+        if revision.kind == "computed" and self._has_interim_rows(step):
+            keeper.add_failed_stream()
+            self.may_fail.append(name)
         declarer = self.builder.set_bolt(name, keeper, self.parallelism).fields_grouping(above, ["bucket"])
         if revision.answers_empty:
             declarer.fields_grouping(self._stream(None)[0], ["bucket"])

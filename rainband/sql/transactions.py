@@ -73,6 +73,13 @@ class TransactionAssembly(Assembly):
         if stream == "default":
             self.sinks[rows] = sink
 
+    def _add_failures(self, output: Output, commits: Stream | None = None) -> None:
+        super()._add_failures(output, (BY_TABLE, COMMIT))
+
+    def _has_interim_rows(self, feed: Table | Stage | Revising | None) -> bool:
+        """Also a table's own row is interim if its transaction changes it again."""
+        return isinstance(feed, Revising) and feed.revision.kind != "keys" and feed.deletes
+
     def _stream(self, feed: Table | Stage | Revising | None) -> Stream:
         if feed is None or isinstance(feed, Table):
             return BY_TABLE, START if feed is None else self.table_streams[feed]

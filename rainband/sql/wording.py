@@ -22,6 +22,22 @@ REWRITES = {
 # The first choice skips quoted values from the data, which must stay as they are.
 ARGUMENT = re.compile(r"""(?<!\w)'[^']*'|(?<= )([a-z_]+)=(True|False|URL|"[^"]*")""")
 VALUES = {"True": "true", "False": "false", "URL": "'URL'"}
+INTERNAL_NAME = re.compile(r"(?<![\w./-])__(?:table_)?(\w+)")
+OF_SUBQUERY = re.compile(r"(subquery|correlated|set)\d+")
+
+
+def without_internal_names(message: str, script: str) -> str:
+    """The planner's names begin with two underscores. Those for tables end in the name that the `script` uses."""
+    words = set(re.findall(r"\w+", script.lower()))
+
+    def shown(found: re.Match[str]) -> str:
+        if found[0].lower() in words:
+            return found[0]
+        if OF_SUBQUERY.fullmatch(found[1]):
+            return "(SELECT ...)"
+        return found[1] if found[1].lower() in words else "..."
+
+    return INTERNAL_NAME.sub(shown, message)
 
 
 def in_sql(message: str) -> str:

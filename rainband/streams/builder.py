@@ -281,7 +281,7 @@ class StreamBuilder(TopologyBuilder):
         largest = max([Config(made.config)["topology.batch.size"] for made in bolts], default=0)
         room = {BUFFER: largest} if largest > Config()[BUFFER] else {}  # or the batch would never fill
         builder = TopologyBuilder(self._name, {**room, **self._config})
-        builder._warnings_given = self._warnings_given
+        builder._warnings_given, builder._earlier_forms = self._warnings_given, self._earlier_forms
         builder._components += components
         for made in bolts:
             parallelism = self._parallelism if made.parallelism is None else made.parallelism

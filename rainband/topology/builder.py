@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
 from importlib import import_module
@@ -35,7 +35,7 @@ from rainband.topology.components import (
     operator_of,
     overrides,
 )
-from rainband.topology.declared import Declaration, DeclaredComponent, Snapshot, Subscription
+from rainband.topology.declared import Declaration, DeclaredComponent, EarlierForm, Snapshot, Subscription
 from rainband.topology.graph import Topology, log, with_name
 from rainband.topology.limits import CallLimits, Cost, Rate
 from rainband.topology.plan import StreamPlan
@@ -122,6 +122,7 @@ class TopologyBuilder:
     _warnings_given: tuple[str, ...] = ()
     _script = ""
     _outline: Outline | None = None
+    _earlier_forms: tuple[EarlierForm, ...] = ()
 
     def __init__(self, name: str, config: Mapping[str, object] | None = None) -> None:
         self._name = name
@@ -204,12 +205,16 @@ class TopologyBuilder:
         """Say from which SQL the components were made, so that people see its names. For `rainband.sql`."""
         self._script, self._outline = text, outline
 
+    def _note_earlier_form(self, names: Iterable[str], earlier: TopologyBuilder) -> None:
+        """Say what an earlier release made in place of the components `names`, so that its topologies can continue."""
+        self._earlier_forms += (EarlierForm(frozenset(names), tuple(earlier._components), earlier._outline),)
+
     def create_topology(self) -> Topology:
         """Build the topology. Raises InvalidTopology, whose `problems` lists everything that is wrong."""
         declaration = Declaration(
             self._name, self._config, tuple(self._components), self._warnings_given, self._script, self._outline
         )
-        topology = Topology(with_name(declaration))
+        topology = Topology(with_name(replace(declaration, earlier_forms=self._earlier_forms)))
         for warning in warnings_of_risks(topology.plan):
             log.warning("%s: %s", topology.name, warning)
         return topology

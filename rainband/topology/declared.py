@@ -64,6 +64,15 @@ class DeclaredComponent:
 
 
 @dataclass(frozen=True)
+class EarlierForm:
+    """The `components` that an earlier release made in place of those that it `replaces`. Its state fits only them."""
+
+    replaces: frozenset[str]
+    components: tuple[DeclaredComponent, ...]
+    outline: Outline | None
+
+
+@dataclass(frozen=True)
 class Declaration:
     """A whole topology as declared, in the order of the calls. `config` is checked, `name` is not."""
 
@@ -73,3 +82,4 @@ class Declaration:
     warnings: tuple[str, ...] = ()
     script: str = ""
     outline: Outline | None = None
+    earlier_forms: tuple[EarlierForm, ...] = ()

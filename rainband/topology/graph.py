@@ -147,6 +147,20 @@ class Topology:
             raise InvalidTopology(problems)
         return Topology(replace(self._declaration, components=tuple(components)), self.project)
 
+    def _earlier_form(self) -> Topology | None:
+        """This topology as an earlier release built it from the same code, if that differs. Its spouts stay."""
+        declaration = self._declaration
+        if not declaration.earlier_forms:
+            return None
+        components, outline = {declared.id: declared for declared in declaration.components}, declaration.outline
+        for form in declaration.earlier_forms:
+            removed = {name: components.pop(name) for name in form.replaces if name in components}
+            for declared in form.components:
+                components[declared.id] = removed.get(declared.id, declared) if declared.kind == "spout" else declared
+            outline = form.outline or outline
+        earlier = replace(declaration, components=tuple(components.values()), outline=outline, earlier_forms=())
+        return Topology(earlier, self.project)
+
     def _repr_svg_(self) -> str:
         return svg_of(self.plan)
 

@@ -154,7 +154,7 @@ def aggregates_in(*nodes: Node) -> list[Node]:
             if is_aggregate(part):
                 found.append(part)
             elif isinstance(part, exp.Select) and not part.args.get("from_"):
-                found += [call for call in aggregates_in(*part.expressions) if call.find(exp.Column)]
+                found += [call for call in aggregates_in(*part.iter_expressions()) if call.find(exp.Column)]
     return found
 
 

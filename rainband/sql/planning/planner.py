@@ -91,18 +91,19 @@ class Planner:
         self.flattening = Flattening(self.catalog)
         self.correlations = Correlations(self.catalog, self._join, self._domain)
 
-    def plan_statement(self, query: Node) -> Relation:
+    def plan_statement(self, query: Node, *, ages: bool = False) -> Relation:
         """The rows of a whole query. Raises QueryRefused.
 
-        Rows age out only in a query that has no meaning otherwise, so that all others still append.
+        Without `ages`, rows age out only in a query that has no meaning otherwise, so that all others still append.
         """
         query = query.copy()
         for part in list(query.find_all(*QUERIES, exp.Subquery)):
             if only_sorts(part) and not isinstance(part.parent, exp.Array) and not self.catalog.ends(part):
                 drop_sorting(part)
         self.has_groups = bool(query.find(exp.Group, exp.Window, exp.Distinct, exp.Join))
-        with suppress(NeedsClock):
-            return self.plan(query)
+        if not ages:
+            with suppress(NeedsClock):
+                return self.plan(query)
         self.ages, self.known = True, {}
         inline_current_time(query)
         return self.plan(query)

@@ -55,6 +55,7 @@ from rainband.sql.types import TIMESTAMPTZ, keeps_apart
 from rainband.sql.weights import netted, repeated, replacing, scan
 
 COMPANIONS = dict.fromkeys((NUMBER, WATERMARK, TIME, WEIGHT), "BIGINT")
+NEVER_FAIL = (exp.Column, exp.Identifier, exp.Paren, exp.Is, exp.Null, exp.Boolean, exp.Not, exp.And, exp.Or)
 IS_DUE = f"{DUE} > {SINCE} AND {DUE} <= {UNTIL}"
 
 
@@ -117,7 +118,10 @@ class Relation:
         rows = self.noting(values)
         if self.changes and any(self._may_answer_otherwise(part) for value in values for part in value.walk()):
             return rows._kept(before, after, columns)
-        return replace(rows, branches=self._around(before, after), columns=columns)
+        branches = self._around(before, after)
+        if not all(isinstance(part, NEVER_FAIL) for value in values for part in value.walk()):
+            branches = tuple([replace(branch, may_fail=True) for branch in branches])
+        return replace(rows, branches=branches, columns=columns)
 
     def _may_answer_otherwise(self, node: Node) -> bool:
         return function_name(node) in self.binder.functions or isinstance(node, exp.Table)
@@ -271,7 +275,8 @@ def revised(revision: Revision, above: Sequence[Relation], columns: Columns, del
     inputs = [rows._around(f"SELECT {listed(rows.columns, WEIGHT)} FROM", "") for rows in above]
     step = Revising(revision, tuple(inputs), columns, deletes)
     result = _below(Relation.of(above[0].binder, step, columns, all(rows.ends for rows in above)), above)
-    return replace(result, changes=deletes, recipe=result.recipe.union([revision.meaning] * deletes))
+    now = replace(result.now, is_kept=result.now.compared is not None)
+    return replace(result, now=now, changes=deletes, recipe=result.recipe.union([revision.meaning] * deletes))
 
 
 def _below(rows: Relation, above: Sequence[Relation]) -> Relation:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -39,7 +40,7 @@ from rainband.sql.planning.size import SizeLimit
 from rainband.sql.planning.writing import DELETE, as_log, by_key
 from rainband.sql.syntax import STATEMENTS, NeedsChanges, Node, QueryRefused, at, parse, spelling, unique, verbatim
 from rainband.sql.types import columns_of
-from rainband.sql.wording import in_sql
+from rainband.sql.wording import in_sql, without_internal_names
 
 BUCKETS = (1, 2, 4, 8, 16, 32, 64)
 KEY_OR_LOG = (
@@ -62,28 +63,43 @@ class Output:
     order: tuple[tuple[int, bool], ...] = ()
 
 
-def planned(text: str, inputs: Sequence[Table] = (), functions: Sequence[Function] = ()) -> Script:
-    """Raises QueryRefused."""
+def planned(
+    text: str, inputs: Sequence[Table] = (), functions: Sequence[Function] = (), *, as_before: bool = False
+) -> Script:
+    """With `as_before`, rows age out only where they did up to release 0.3.0. Raises QueryRefused."""
+    make = partial(Script, inputs, functions, as_before=as_before)
     escapes = suspect_names(parse(text)) if "__" in text else frozenset()
     if escapes:
         with suppress(QueryRefused):  # then it is refused again, in the user's own words
-            trial = _planned(text, inputs, functions, escapes)
+            trial = _planned(text, make, escapes)
             used = names_in_plan([branch for output in trial.outputs for branch in output.rows.branches])
             asked = {field for table in trial.tables.values() if table.is_looked_up for _, field in table.renamed}
-            return _planned(text, inputs, functions, escapes & used - asked)
-    return _planned(text, inputs, functions, frozenset())
+            return _planned(text, make, escapes & used - asked)
+    return _planned(text, make, frozenset())
 
 
-def _planned(text: str, inputs: Sequence[Table], functions: Sequence[Function], escapes: frozenset[str]) -> Script:
+def _planned(text: str, make: Callable[..., Script], escapes: frozenset[str]) -> Script:
     """One bad cell makes numbers look like text. If the query makes no sense then, such cells are bad rows."""
-    script = Script(inputs, functions)
+    script = make()
     try:
         return script.read(text, escapes)
     except QueryRefused:
         if not any(table.is_guessed for table in script.tables.values()):
             raise
     names = {name.name.lower() for statement in parse(text) for name in statement.find_all(exp.Column)}
-    return Script(inputs, functions, frozenset(names)).read(text, escapes)
+    return make(frozenset(names)).read(text, escapes)
+
+
+@contextmanager
+def in_own_words(text: str) -> Iterator[None]:
+    """A refusal of this script shows no name that the planner has made."""
+    try:
+        yield
+    except QueryRefused as error:
+        message, fix = [without_internal_names(part, text) for part in (error.message, error.fix)]
+        if (message, fix) == (error.message, error.fix):
+            raise
+        raise type(error)(message, fix) from None
 
 
 @contextmanager
@@ -148,11 +164,20 @@ def _keyed(table: Table, insert: exp.Insert, rows: Relation) -> tuple[Table, Rel
 
 
 class Script:
-    """The types of the columns `by_majority` are guessed from most of their values, not from all."""
+    """The types of the columns `by_majority` are guessed from most of their values, not from all.
+
+    If it `differs_from_before`, a topology of release 0.3.0 can continue only with the plan that `as_before` gives.
+    """
 
     def __init__(
-        self, inputs: Sequence[Table], functions: Sequence[Function], by_majority: frozenset[str] = frozenset()
+        self,
+        inputs: Sequence[Table],
+        functions: Sequence[Function],
+        by_majority: frozenset[str] = frozenset(),
+        as_before: bool = False,
     ) -> None:
+        self.as_before = as_before
+        self.differs_from_before = False
         self.binder = Binder()
         self.expansion = Expansion(self.binder, self._source)
         self.by_majority = by_majority
@@ -181,7 +206,7 @@ class Script:
             self.expansion.weight = 0
             if escapes:
                 escape(statement, escapes)
-            with located(statement):
+            with in_own_words(text), located(statement):
                 self._statement(statement)
         for inner in self.inner.values():
             if not inner.is_read:  # its rows would go nowhere
@@ -272,9 +297,19 @@ class Script:
             query = exp.select("*").from_(exp.Subquery(this=query), copy=False)
         return self.expansion.expand(query, self.views)
 
-    def _plan(self, query: Node, as_totals: bool) -> Relation:
+    def _plan(self, query: Node, as_totals: bool, may_change: bool = False) -> Relation:
+        """Rows that a join keeps age out if the result changes anyway, or if its sink says that it `may_change`."""
         self.binder.checked(query)
-        return Planner(self.binder, self.expansion.tables, self.statics, as_totals).plan_statement(query)
+        planner = partial(Planner, self.binder, self.expansion.tables, self.statics, as_totals)
+        rows = planner().plan_statement(query)
+        if self.as_before or rows.ends or rows.now.compared is None or rows.now.ages:
+            return rows
+        if rows.changes or (may_change and rows.now.is_kept):
+            with suppress(QueryRefused):  # then it runs with a warning
+                if (aging := planner().plan_statement(query, ages=True)).now.ages:
+                    self.differs_from_before = True
+                    return aging
+        return rows
 
     def _insert(self, insert: exp.Insert) -> None:
         target, query = insert.this.find(exp.Table), insert.expression
@@ -292,9 +327,12 @@ class Script:
             self.inner[table].insert(query, list(_filled(table, insert, self.binder.checked(query))), target)
             return
         self.written_queries.append((table, query))
+        is_log = "op_field" in table.options
+        filled = [spelling(name.name, table.columns) for name in insert.this.expressions] or table.key
+        may_change = is_log or (takes_deletions(table) and set(table.key) <= set(filled))
         with suppress(NeedsChanges):
-            return self._write(table, insert, self._plan(query, as_totals="op_field" not in table.options))
-        self._write(table, insert, self._plan(query, as_totals=False))
+            return self._write(table, insert, self._plan(query, not is_log, may_change))
+        self._write(table, insert, self._plan(query, False, may_change))
 
     def _write(self, table: Table, insert: exp.Insert, rows: Relation) -> None:
         op_field = table.options.get("op_field")

@@ -42,12 +42,14 @@ def is_now(node: Node) -> bool:
 class Now:
     """The `columns` that were computed from the current time, and the first place where it was `compared`.
 
-    With `ages`, a step above inserts and deletes rows as real time passes.
+    If it `is_kept`, a step above keeps the compared rows for good. With `ages`, a step above inserts and deletes
+    rows as real time passes.
     """
 
     columns: frozenset[str] = frozenset()
     compared: Node | None = None
     ages: bool = False
+    is_kept: bool = False
 
     def is_in(self, value: Node) -> bool:
         return has_now(value) or not self.columns.isdisjoint(columns_in(value))
@@ -70,5 +72,6 @@ class Now:
     def of_all(cls, parts: Iterable[Now]) -> Now:
         found = cls()
         for part in parts:
-            found = cls(found.columns | part.columns, found.compared or part.compared, found.ages or part.ages)
+            compared, ages = found.compared or part.compared, found.ages or part.ages
+            found = cls(found.columns | part.columns, compared, ages, found.is_kept or part.is_kept)
         return found

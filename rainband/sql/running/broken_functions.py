@@ -9,6 +9,7 @@ from rainband.sql.database import Function
 from rainband.sql.running.refused_calls import RefusedCalls
 
 BROKEN_ROWS = 10
+ABOUT_VALUES = (ArithmeticError, LookupError, ValueError)
 
 
 class FunctionWatch:
@@ -16,9 +17,12 @@ class FunctionWatch:
 
     Not "since it last returned", as for a bolt: only a few batches are under way, so some seconds of bad rows would
     keep out the good row that ends the wait.
+
+    If it `gets_interim_rows`, the first ones may all have a count of 0, and the rows that correct them would wait
+    behind them for ever. Then errors about values do not count.
     """
 
-    def __init__(self, function: Function) -> None:
+    def __init__(self, function: Function, gets_interim_rows: bool = False) -> None:
         self.has_returned = False
         self.error: Exception | None = None
         self.raises = self.rows = 0
@@ -33,7 +37,7 @@ class FunctionWatch:
                     return result
                 result = function.call(*values)
             except Exception as error:
-                if calls.is_refusal(values, error):
+                if calls.is_refusal(values, error) or (gets_interim_rows and isinstance(error, ABOUT_VALUES)):
                     raise
                 self.error = error
                 self.raises += 1

@@ -275,12 +275,27 @@ class ComputedOperator(KeepOperator):
         if bad:
             for watch in self.bolt.watches:
                 watch.check(len(bad))
+        old = self.summaries.get(hashes)
+        if self.bolt.holds_failures:
+            self._hold_failures(rows, live, bad, old)
+        elif bad:
             self.give_up_rows(live.take(list(bad)), list(bad.values()))
         results = with_column(results, HASH, live[HASH].take(results[NUMBER]))
-        changed = self.run(self.revision.fold, {SUMMARY: self.summaries.get(hashes), CHANGED: results})
+        changed = self.run(self.revision.fold, {SUMMARY: old, CHANGED: results})
         self.kept[0].add(rows)
         self.summaries.add(changed)
         return changed
+
+    def _hold_failures(self, rows: Arrow, live: Arrow, bad: dict[int, str], old: Arrow) -> None:
+        """A deleted row is not computed again. It may have failed if there is no `old` result for it."""
+        changes = self.kept[0].net(rows)
+        is_deletion = changes[WEIGHT].to_numpy() < 0
+        deleted = among(changes.filter(is_deletion), distinct_hashes(self.summaries.net(old)), invert=True)
+        reasons = dict(zip(live[HASH].take(np.array(list(bad), int)).to_pylist(), bad.values(), strict=True))
+        added = among(changes.filter(~is_deletion), np.array(list(reasons), np.uint64))
+        if len(added) or len(deleted):
+            why = [reasons[one] for one in added[HASH].to_pylist()] + [""] * len(deleted)
+            self.bolt.hold_failures(self.bolt.context.component, combined([added, deleted]), why)
 
 
 class Keep(Run, operator=SummaryOperator):

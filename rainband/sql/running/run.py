@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import compress
-from typing import Any
+from typing import Any, cast
 
 import numpy as np
 import pyarrow as pa
@@ -34,14 +34,26 @@ from rainband.sql.running.broken_functions import FunctionWatch
 from rainband.sql.running.lookups import LookupTable
 from rainband.sql.running.statics import Statics
 from rainband.sql.running.steps import Release, Result, Step, as_rows, as_table
-from rainband.sql.running.streams import BATCH, CHANGES, MISSED, MISSED_FIELDS, PIECE, RELEASE, visible
-from rainband.sql.running.tables import Arrow, TableMaker, by_bucket, combined, with_column
+from rainband.sql.running.streams import (
+    BATCH,
+    CHANGES,
+    FAILED,
+    FAILED_FIELDS,
+    MISSED,
+    MISSED_FIELDS,
+    PIECE,
+    REASON,
+    RELEASE,
+    visible,
+)
+from rainband.sql.running.tables import LARGER_SCALE, Arrow, TableMaker, by_bucket, combined, with_column
 from rainband.tables import TableUnavailable
 
 Stream = tuple[str, str]
 TOGETHER_ROWS = 50_000
 TOGETHER_BYTES = 32 << 20  # of a source's batches. They wait in memory anyway, and few calls on more rows cost less
 ENDLESS_RETRIES = 10**9
+ROUND_BEFORE = "Round them before the query, or give the field the type str"
 
 
 @dataclass
@@ -49,6 +61,7 @@ class Feed:
     """A stream that a bolt reads: the `statements` for its rows, and the side of the next stage that each one fills.
 
     If it `deletes`, a row may take an earlier one back. If it `is_ordered`, one task must get all its rows.
+    If it `has_interim_rows`, a row that fails may be about to be taken back.
     """
 
     columns: dict[str, str]
@@ -57,6 +70,7 @@ class Feed:
     sides: list[int] = field(default_factory=list)
     deletes: bool = False
     is_ordered: bool = False
+    has_interim_rows: bool = False
 
 
 Feeds = Mapping[Stream, Feed]
@@ -109,6 +123,8 @@ class Run(StatefulBolt, operator=RunOperator):
 
     waits_out = (TableUnavailable,)
     _keeps_rows = False
+    holds_failures = False  # whether it has the stream FAILED
+    notice = ""
     now: Callable[[], float]
 
     def __init__(self, feeds: Feeds, statics: Sequence[Static], functions: Sequence[Function]) -> None:
@@ -119,9 +135,15 @@ class Run(StatefulBolt, operator=RunOperator):
         if functions:  # batches wait for corrected code
             self.max_retries = ENDLESS_RETRIES
 
+    def add_failed_stream(self) -> None:
+        self.holds_failures = True
+        self.outputs = {"default": cast(Sequence[str], self.outputs), FAILED: FAILED_FIELDS}
+
     def prepare(self, context: TopologyContext) -> None:
         self.context = context
-        self.watches = [FunctionWatch(function) for function in self.functions]
+        if self.notice and context.task_index == 0:
+            context.report_notice(self.notice)
+        self.watches = [FunctionWatch(function, self.holds_failures) for function in self.functions]
         self.connection = connect([watch.function for watch in self.watches])
         Statics(self.connection, self.functions, context).load([one for one in self.statics if not one.lookup])
         self.lookups = [
@@ -178,6 +200,9 @@ class Run(StatefulBolt, operator=RunOperator):
     def give_up(self, stream: Stream, table: Arrow, reasons: Sequence[str]) -> None:
         for watch in self.watches:
             watch.check(len(table))
+        if self.feeds[stream].has_interim_rows:
+            self.hold_failures(stream[0], table, reasons)
+            return
         if self.feeds[stream].deletes:  # a row that is taken back has had its letter
             is_new = table[WEIGHT].to_numpy() > 0
             table, reasons = table.filter(is_new), list(compress(reasons, is_new))
@@ -185,6 +210,10 @@ class Run(StatefulBolt, operator=RunOperator):
         where: dict[str, Any] = {"component": stream[0], "stream": stream[1], "fields": tuple(rows.column_names)}
         for row, reason in zip(rows.to_pylist(), reasons, strict=True):
             self.context.dead_letter(tuple(row.values()), reason, state=where, **where)
+
+    def hold_failures(self, source: str, table: Arrow, reasons: Sequence[str]) -> None:
+        rows = table.select([*visible(table).column_names, WEIGHT])
+        self.emit([source, with_column(rows, REASON, pa.array(reasons, pa.string()))], stream=FAILED)
 
     def rows_of_letter(self, values: Sequence[object], state: Mapping[str, Any]) -> list[Sequence[object]]:
         """The tuple that brings the row of a dead letter here again."""
@@ -214,6 +243,8 @@ class Run(StatefulBolt, operator=RunOperator):
         if not names:
             return pa.table({TIME: pa.nulls(len(tups), pa.int64())})
         table, problems = self.makers[stream].table([[tup[name] for name in names] for tup in tups])
+        if rounded := self.makers[stream].rounded:
+            self.context.report_degraded(rounded.replace(LARGER_SCALE, ROUND_BEFORE))
         for index, reason in problems.items():
             tup = tups[index]
             self.context.dead_letter(tup.values, reason, fields=tup.fields, component=tup.component, stream=tup.stream)

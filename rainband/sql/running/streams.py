@@ -19,6 +19,10 @@ CHANGES = ("bucket", "arrow_rows")
 MISSED, MISSED_FIELDS = "missed", ("source", "arrow_rows", "late_by_s")
 """Late rows go to the last bolt of their query, so that users find them under its name."""
 
+FAILED, FAILED_FIELDS = "failed", ("source", "arrow_rows")
+"""To `KeepFailures`: rows that could not be computed, and deletions of such rows, with their weight and REASON."""
+REASON = "__reason"
+
 
 def visible(table: Arrow) -> Arrow:
     """The columns that users know."""

@@ -166,3 +166,17 @@ def test_two_results_which_change_are_merged_before_their_table():
     insert = "INSERT INTO totals SELECT k, sum(v) FROM a GROUP BY k HAVING sum(v) {} 5;"
     assert "totals-merge" in Query(TABLES + insert.format("<") + insert.format(">=")).explain()["totals"][-1]
     assert len(Query(TABLES + insert.format("<")).explain()["totals"]) == 1
+
+
+@pytest.mark.parametrize(
+    ("query", "shown"),
+    [
+        ("SELECT z.k FROM TUMBLE(a, t, INTERVAL 1 MINUTE)", 'Candidate tables: "a"'),
+        ("SELECT count(*) FROM a WHERE hour(now()) = (SELECT max(v) FROM a)", "hour(now()) = (SELECT ...) changes"),
+        ("SELECT (SELECT sum(a.v) FROM unnest([1])) FROM a", "cannot be split into steps. Compute"),
+    ],
+)
+def test_a_refusal_shows_no_internal_name(query, shown):
+    with pytest.raises(QueryRefused) as refusal:
+        Query(TABLES + query)
+    assert (shown in str(refusal.value), "__" in str(refusal.value)) == (True, False)
