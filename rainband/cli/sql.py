@@ -74,6 +74,8 @@ def sql_command(
     show = Lines() if as_json else LiveTable(query.columns, query.sorted_by) if is_live else Table(query.columns)
     topology = query.topology(show=show, parallelism=parallelism)
     topology = topology.with_config(topology_settings(config_file, settings, None))
+    for warning in query.warnings:
+        print_note(f"warning: {warning}")
     log_to_stderr(verbose=False)
     clock, deadline = SystemClock(), ExitDeadline(as_json)
     with stopped_by_signals(lambda: deadline.due(0.0, 130, "the interrupt")), deadline:

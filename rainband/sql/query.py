@@ -36,6 +36,7 @@ class Query:
         self.columns = next((dict(output.rows.columns) for output in outputs if output.table is None), {})
         self.changes = any(output.is_log for output in outputs if output.table is None)
         self.sorted_by = next((output.order for output in outputs if output.table is None), ())
+        self.warnings = tuple(self._script.warnings)
         self.ages = any(output.rows.now.ages for output in outputs)
         self.ends = all(output.rows.ends for output in outputs)
 

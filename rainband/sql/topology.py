@@ -102,6 +102,8 @@ class Assembly:
     def add(self, name: str, show: Bolt | None = None) -> None:
         """The rows of the script's SELECT come from the bolt `name`, or go to `show`, which then has that name."""
         merged: list[tuple[Output, str, str]] = []
+        for warning in self.script.warnings:
+            self.builder.warn(warning)
         for output in self.script.outputs:
             sink, table = output.sink or show, output.table
             self.query = name if table is None else component_name(table.state_name)

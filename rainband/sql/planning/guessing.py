@@ -15,6 +15,7 @@ from rainband.formats import NULLS, Spelling
 from rainband.sql.connectors import spout_of
 from rainband.sql.database import Connection
 from rainband.sql.plan import Table
+from rainband.sql.planning.text_numbers import TextColumn, text_columns
 from rainband.sql.syntax import quote
 from rainband.sql.types import NO_VALUES, SQL_TYPES, TIMESTAMPTZ
 
@@ -25,23 +26,31 @@ SHAPE = str.maketrans("23456789", "11111111")
 LENIENT = Spelling(groups=True)  # what is ambiguous has a type all the same, and reading it says what settles it
 
 
-def guessed_columns(table: Table, connection: Connection, by_majority: Collection[str]) -> dict[str, str]:
-    """The columns `by_majority` get the type of most of their values. Raises UsageError."""
+def guessed_columns(
+    table: Table, connection: Connection, by_majority: Collection[str]
+) -> tuple[dict[str, str], list[TextColumn]]:
+    """The types of the columns, and those that are text although they mostly have numbers.
+
+    The columns `by_majority` get the type of most of their values. Raises UsageError.
+    """
     spout = spout_of(table)
     block = spout.sample(SAMPLE_ROWS)
     if block is None:
         if not spout.make_source().ends:
             raise UsageError(f"{table.name} has no rows yet that show its types", "List its columns in CREATE TABLE")
-        return dict.fromkeys(spout.outputs, NO_VALUES)
+        return dict.fromkeys(spout.outputs, NO_VALUES), []
     if isinstance(block.records, pa.RecordBatch):
         relation = connection.from_arrow(block.records)
-        return dict(zip(relation.columns, map(str, relation.types), strict=True))
-    rows = [row for row in block.decode() if isinstance(row, tuple)]
+        return dict(zip(relation.columns, map(str, relation.types), strict=True)), []
+    rows = [(at, row) for at, row in enumerate(block.decode()) if isinstance(row, tuple)]
     guesser = Guesser(bool(block.columns), table.options.get("time_format"))
-    return {
-        name: guesser.type_of([row[place] for row in rows], name.lower() in by_majority)
-        for place, name in enumerate(spout.outputs)
-    }
+    types: dict[str, str] = {}
+    as_text: list[TextColumn] = []
+    for place, name in enumerate(spout.outputs):
+        types[name] = guesser.type_of([row[place] for _, row in rows], name.lower() in by_majority)
+        if "VARCHAR" in types[name] or "JSON" in types[name]:
+            as_text += text_columns(name, [(at, row[place]) for at, row in rows], guesser.type_of, block.origin)
+    return types, as_text
 
 
 def check_header(table: Table) -> None:

@@ -37,6 +37,7 @@ from rainband.sql.planning.ordering import check_unordered, only_sorts
 from rainband.sql.planning.planner import Planner, fitted
 from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.size import SizeLimit
+from rainband.sql.planning.text_numbers import TextColumn, warnings_of
 from rainband.sql.planning.writing import DELETE, as_log, by_key
 from rainband.sql.syntax import STATEMENTS, NeedsChanges, Node, QueryRefused, at, parse, spelling, unique, verbatim
 from rainband.sql.types import columns_of
@@ -181,6 +182,8 @@ class Script:
         self.binder = Binder()
         self.expansion = Expansion(self.binder, self._source)
         self.by_majority = by_majority
+        self.text_columns: list[TextColumn] = []  # guessed, and mostly numbers
+        self.warnings: list[str] = []
         self.tables = {table.name.lower(): table for table in inputs}
         self.views: dict[str, exp.Subquery] = {}
         self.inner: dict[Table, InnerTable] = {}
@@ -214,6 +217,7 @@ class Script:
         if not self.outputs:
             raise QueryRefused(at(None, "there is nothing to run"), "Add a SELECT, or INSERT INTO table SELECT ...")
         self.check_consistency(statements)
+        self.warnings += warnings_of(self.text_columns, parse(text)) if self.text_columns else []
         return self
 
     def check_consistency(self, statements: Sequence[Node]) -> None:
@@ -414,7 +418,9 @@ class Script:
             return
         if table.connector != "file":
             raise UsageError(f"the columns of {table.name} cannot be guessed", "List them in CREATE TABLE")
-        for field, kind in guessed_columns(table, self.binder.connection, self.by_majority).items():
+        columns, text_columns = guessed_columns(table, self.binder.connection, self.by_majority)
+        self.text_columns += text_columns
+        for field, kind in columns.items():
             name = unique(field, table.columns)  # SQL cannot tell t from T
             table.columns[name] = kind
             table.renamed += ((name, field),) if name != field else ()
