@@ -184,8 +184,10 @@ class StateMapping:
         if self.renamed.get((old.id, "")) == (old.id, ""):  # the user says that the key only has another name
             return
         for was, now in zip(old.keyed_by, new.keyed_by, strict=False):
-            if was.field and now.field and is_other_key([was.field], [now.field], now.among or [was.field]):
-                yield [was.field], [now.field]
+            had, has = was.field.split(", "), now.field.split(", ")
+            is_other = len(had) != len(has) or is_other_key(had, has, now.among or had)
+            if was.field and now.field and is_other:
+                yield had, has
         keys = {(self.component(each.component), each.stream): each.fields for each in old.inputs}
         inputs = {(each.component, each.stream): each.fields for each in new.inputs}
         # An input that is new stands for those that are gone, as when a bolt was inserted or renamed above.

@@ -137,7 +137,7 @@ class StreamBuilder(TopologyBuilder):
         self.set_spout(name, spout.converting_to(of) if converts_itself else spout, parallelism)
         stream = self.stream(name, of=of or own_model)
         read: Any = stream.steps[0]
-        read.has_unchecked_model = converts_itself
+        read.has_unchecked_model = converter is not None
         # A user's subclass or source may decode its records by itself.
         is_built_in = type(spout) is not SourceSpout and type(spout).__module__.startswith("rainband.")
         if converter is not None and converter.fields and not (converts_itself and is_built_in):
@@ -162,8 +162,7 @@ class StreamBuilder(TopologyBuilder):
     def _note_converted(self, converter: ModelConverter | None, is_by_stream: bool) -> None:
         """Record what the last spout converts, so that a deploy notices if stored keys change their type."""
         types = {} if converter is None else converter.types
-        # In the builder's own copy, from which the plan is made. The spout's pickle and its digest stay the same.
-        vars(self._components[-1].snapshot.original).update(__converts__=types, __has_model_of_stream__=is_by_stream)
+        self._components[-1] = replace(self._components[-1], converts=types, has_model_of_stream=is_by_stream)
 
     def sql(
         self,

@@ -289,8 +289,8 @@ def _component(declared: DeclaredComponent, config: Config, known: Mapping[str, 
         reads=input_of(component),
         has_automatic_name=declared.has_automatic_name,
         keyed_by=tuple([ElementKey(*key) for key in declared.keyed_by]),
-        converts=getattr(component, "__converts__", None),
-        has_model_of_stream=getattr(component, "__has_model_of_stream__", False),
+        converts=declared.converts,
+        has_model_of_stream=declared.has_model_of_stream,
     )
 
 

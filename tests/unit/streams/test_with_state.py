@@ -159,3 +159,18 @@ def test_first_and_last_of_sessions_that_merge_and_of_equal_times():
     rows = [{"at": 20, "n": 1}, {"at": 0, "n": None}, {"at": 10, "n": 3}, {"at": 0, "n": 4}, {"at": 20, "n": 5}]
     windows = StreamBuilder("rows").source(rows, event_time="at").window(Sessions(15), lateness_s=60)
     assert [one.value for step in (windows.first("n"), windows.last("n")) for one in run_stream(step)] == [None, 5]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("key", [["shop"], ["item", "shop"], ["shop", "item", "cents"]])
+def test_a_deploy_that_changes_the_fields_of_a_key_is_refused(key):
+    def counts(fields):
+        builder = StreamBuilder("shop")
+        builder.source(ORDERS, of=Order).key_by(fields).count()
+        return builder.create_topology()
+
+    with LocalCluster(virtual_clock=True) as cluster:
+        cluster.submit(counts(["shop", "item"]))
+        cluster.advance(5)
+        with pytest.raises(Refused, match=r"the key of 'count' was \['shop', 'item'\]"):
+            cluster.submit(counts(key), replace=True)
