@@ -13,51 +13,60 @@ import click
 from rainband.cli.output import print_error, print_note
 from rainband.errors import RainbandError, UsageError, did_you_mean
 
-# name -> (module, description). `--help` lists the commands in this order.
-COMMANDS = {
-    "demo": ("demo", "Count the words of Python's standard library on a new cluster, and check the result."),
-    "local": ("local", "Run a topology in this process, until it is drained or you press Ctrl-C."),
-    "sql": ("sql", "Run a SQL query over files or streams in this process, and print its rows."),
-    "up": ("daemons", "Start a whole cluster on this machine; Ctrl-C stops it."),
-    "submit": ("submit", "Run a topology on the cluster."),
-    "export": ("export", "Pack a topology without state for a Storm cluster."),
-    "versions": ("versions", "Show the versions of a topology that are kept."),
-    "rollback": ("versions", "Undo a deploy: run an earlier version of a topology again."),
-    "list": ("topologies", "Show the topologies of the cluster."),
-    "health": ("health", "Say whether a topology is healthy, degraded or failing, also as the exit code."),
-    "monitor": ("monitor", "Show every second what a topology does."),
-    "top": ("top", "Show a topology live in the terminal."),
-    "ui": ("ui", "Serve the web page and the REST API of the cluster."),
-    "edit": ("edit", "Draw SQL flows in the browser, see their rows at each step, and deploy them."),
-    "errors": ("monitor", "Show the errors of a topology's components."),
-    "dead-letters": ("dead_letters", "List the rows that a topology has given up, or replay them."),
-    "logs": ("logs", "Show the output of a topology's workers on this machine."),
-    "tap": ("tap", "Show the tuples of a component, live."),
-    "trace": ("trace", "Show the rows that have been pending the longest, and what they wait for."),
-    "probe": ("probe", "Send a marker through a topology: the latency of each path, or where it is stuck."),
-    "profile": ("profile", "Show on which lines the components of a topology spend their time."),
-    "stacks": ("monitor", "Show where the workers of a topology are in their code."),
-    "loglevel": ("loglevel", "Let a topology's workers log more, or less, for a limited time."),
-    "activate": ("topologies", "Let the spouts of a topology continue."),
-    "deactivate": ("topologies", "Pause the spouts of a topology."),
-    "rebalance": ("topologies", "Change the workers or executors of a running topology."),
-    "chaos": ("chaos", "Kill workers of a running topology on purpose, and watch it recover."),
-    "state": ("state", "Show the state that a bolt has for a key, or for all keys."),
-    "checkpoints": ("savepoints", "Show the latest checkpoints of a topology."),
-    "savepoint": ("savepoints", "Write the whole state of a topology to a file."),
-    "backup": ("backups", "Write all topologies of the cluster, with their code and state, to a file."),
-    "restore": ("backups", "Start the topologies of a backup on a new cluster."),
-    "kill": ("topologies", "Stop a topology and remove it."),
-    "drpc": ("drpc", "Serve the functions that topologies compute, over HTTP."),
-    "drpc-client": ("drpc", "Call such a function, and print its result."),
-    "nimbus": ("daemons", "Run the master of a cluster."),
-    "supervisor": ("daemons", "Run this machine's workers for a cluster."),
-    "drain": ("drain", "Move all tasks and their state away from a supervisor, so that it can leave."),
-    "keygen": ("keygen", "Create the key that a cluster of several machines needs."),
-    "token": ("token", "Create the tokens that open the web page from other machines."),
-    "config": ("config", "Show every setting, its default and its meaning."),
-    "doctor": ("doctor", "Check this machine: versions, ports, disk, the build."),
+# The sections of `--help`. Each maps the name of a command to its module and its description.
+SECTIONS = {
+    "Develop": {
+        "demo": ("demo", "Count the words of Python's standard library on a new cluster, and check the result."),
+        "local": ("local", "Run a topology in this process, until it has finished or you press Ctrl-C."),
+        "sql": ("sql", "Run a SQL query over files or streams in this process, and print its rows."),
+        "edit": ("edit", "Build SQL flows in the browser, preview each step, and deploy them."),
+        "up": ("daemons", "Start a whole cluster on this machine; Ctrl-C stops it."),
+    },
+    "Deploy": {
+        "submit": ("submit", "Run a topology on the cluster."),
+        "versions": ("versions", "List the versions of a topology that you can roll back to."),
+        "rollback": ("versions", "Undo a deploy: run an earlier version of a topology again."),
+        "rebalance": ("topologies", "Change the workers or executors of a running topology."),
+        "activate": ("topologies", "Resume a topology's spouts."),
+        "deactivate": ("topologies", "Pause a topology's spouts."),
+        "kill": ("topologies", "Stop a topology and remove it."),
+        "export": ("export", "Pack a topology without state for a Storm cluster."),
+    },
+    "Inspect": {
+        "list": ("topologies", "List the topologies on the cluster."),
+        "health": ("health", "Check whether a topology is healthy, degraded or failing. Sets the exit code."),
+        "monitor": ("monitor", "Print a topology's rates and latencies every second."),
+        "top": ("top", "Show a topology live in the terminal."),
+        "ui": ("ui", "Serve the cluster's web UI and REST API."),
+        "errors": ("monitor", "Show the errors of a topology's components."),
+        "dead-letters": ("dead_letters", "List or replay a topology's dead letters and late rows."),
+        "logs": ("logs", "Show the output of a topology's workers on this machine."),
+        "state": ("state", "Show a bolt's state for one key, or for all keys."),
+        "checkpoints": ("savepoints", "Show the latest checkpoints of a topology."),
+        "tap": ("tap", "Show the tuples of a component, live."),
+        "trace": ("trace", "Show the oldest pending rows, and what they are waiting for."),
+        "probe": ("probe", "Send a marker through a topology, to time each path or find where it is stuck."),
+        "profile": ("profile", "Show which lines of a topology's code take the most time."),
+        "stacks": ("monitor", "Print the Python stacks of a topology's workers."),
+        "loglevel": ("loglevel", "Change the log level of a topology's workers for a limited time."),
+        "drpc-client": ("drpc", "Call a DRPC function, and print its result."),
+    },
+    "Administer": {
+        "nimbus": ("daemons", "Run Nimbus, the master of a cluster."),
+        "supervisor": ("daemons", "Run a supervisor, which manages this machine's workers."),
+        "drpc": ("drpc", "Serve topologies as functions over HTTP."),
+        "drain": ("drain", "Move all tasks and their state off a supervisor."),
+        "savepoint": ("savepoints", "Write the whole state of a topology to a file."),
+        "backup": ("backups", "Write all topologies of the cluster, with their code and state, to a file."),
+        "restore": ("backups", "Start the topologies of a backup on a new cluster."),
+        "keygen": ("keygen", "Create the key that a cluster of several machines needs."),
+        "token": ("token", "Manage the access tokens of the web UI and the REST API."),
+        "chaos": ("chaos", "Kill workers of a running topology on purpose, and watch it recover."),
+        "config": ("config", "List all settings, with their defaults and meanings."),
+        "doctor": ("doctor", "Check this machine: versions, ports, disk, the build."),
+    },
 }
+COMMANDS = {name: command for section in SECTIONS.values() for name, command in section.items()}
 
 FIRST_STEPS = """\
 rainband {version} ({built}). To begin, type one of these:
@@ -110,8 +119,10 @@ class Commands(click.Group):
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, text) for name, (_, text) in COMMANDS.items()])
+        width = max(map(len, COMMANDS))
+        for title, section in SECTIONS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(width), text) for name, (_, text) in section.items()])
 
 
 @click.group(cls=Commands, invoke_without_command=True, context_settings={"help_option_names": ["-h", "--help"]})

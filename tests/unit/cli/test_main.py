@@ -24,8 +24,9 @@ def test_bare_command_says_what_to_type_first(capsys: pytest.CaptureFixture[str]
 
 def test_help_names_every_command_in_order(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["--help"]) == 0
-    lines = capsys.readouterr().out.partition("Commands:\n")[2].splitlines()
-    assert [line.split()[0] for line in lines if line[2:3].strip()] == list(COMMANDS)
+    lines = capsys.readouterr().out.partition("Develop:\n")[2].splitlines()
+    assert [line.split()[0] for line in lines if line.startswith("  ") and line[2] != " "] == list(COMMANDS)
+    assert [line for line in lines if line[:1].strip()] == ["Deploy:", "Inspect:", "Administer:"]
 
 
 @pytest.mark.parametrize("command", list(COMMANDS))
