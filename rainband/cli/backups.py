@@ -28,11 +28,11 @@ def backup_command(
     settings: tuple[str, ...],
     as_json: bool,
     verbose: bool,
-) -> None:
+) -> int:
     """Write all topologies of the running cluster to FILE, with their code, settings, versions, positions and state.
 
     Each topology with state pauses for a savepoint. If one of these fails, FILE stays as it is, and the rest is written
-    to FILE.incomplete.
+    to FILE.incomplete. If Nimbus has lost an earlier version, FILE is written without it, and the exit code is not 0.
     """
     from rainband.client.backups import write_backup
     from rainband.client.blobs import RetryingControl, expect
@@ -41,6 +41,12 @@ def backup_command(
     from rainband.records.requests import ListTopologies
     from rainband.records.statistics import Topologies
 
+    lost_versions: dict[str, list[int]] = {}
+
+    def note_lost(name: str, number: int) -> None:
+        lost_versions.setdefault(name, []).append(number)
+        print_note(f"the backup lacks the earlier version {number} of {name}, because Nimbus has lost its files")
+
     incomplete = check_path(file, "backup").with_name(f"{file.name}.incomplete")
     config = Config.layer(options.load_settings(config_file, settings))
     with contextlib.closing(options.control_of(config, seeds)) as control:
@@ -48,7 +54,7 @@ def backup_command(
         names = [one.name for one in listed.topologies]
         if not names and file.exists():  # after a disaster, a timer may run this before anybody has restored
             raise Refused(f"the cluster has no topologies, so {file} is not replaced", "Name a new file")
-        problems = write_backup(incomplete, names, RetryingControl(control), not without_state, print_note)
+        problems = write_backup(incomplete, names, RetryingControl(control), not without_state, note_lost)
     problems |= {name: f"the stored row of {name} cannot be read" for name in listed.unreadable}
     if any(problems.values()):
         why = "; ".join(filter(None, problems.values()))
@@ -56,9 +62,11 @@ def backup_command(
     size = incomplete.replace(file).stat().st_size
     sync_directory(file.parent)
     if as_json:
-        print_json({"done": "backed up", "file": str(file), "bytes": size, "topologies": list(problems)})
+        written = {"done": "backed up", "file": str(file), "bytes": size, "topologies": list(problems)}
+        print_json({**written, "lost_versions": lost_versions})
     else:
         print_text(f"{', '.join(problems) or 'no topology'} backed up: {file}, {size / 1e3:,.0f} kB")
+    return Refused.exit_code if lost_versions else 0
 
 
 @click.command("restore")

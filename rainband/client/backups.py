@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import secrets
 import tempfile
-import warnings
 import zipfile
 import zlib
 from collections.abc import Callable, Iterator, Sequence
@@ -97,9 +96,12 @@ def write_scheduled(path: Path, topology: TopologyBackup, control: Control) -> N
 
 
 def write_backup(
-    path: Path, names: Sequence[str], control: Control, with_state: bool, warn: Callable[[str], None] = warnings.warn
+    path: Path, names: Sequence[str], control: Control, with_state: bool, on_lost: Callable[[str, int], None]
 ) -> dict[str, str]:
-    """Returns, for each topology in the backup, why it lacks the state that was asked for, or ''."""
+    """Returns, for each topology in the backup, why it lacks the state that was asked for, or ''.
+
+    `on_lost` gets the name and the number of each earlier version that is left out, because Nimbus has lost its files.
+    """
     topologies, problems = [], {}
     with new_archive(path, "backup") as archive:
         for name in names:
@@ -109,7 +111,7 @@ def write_backup(
                 continue
             whole = [kept for kept in found.earlier if all(is_uploaded(control, digest) for digest in kept.blobs)]
             for number in [kept.version.number for kept in found.earlier if kept not in whole]:
-                warn(f"the backup lacks the earlier version {number} of {name}, because Nimbus has lost its files")
+                on_lost(name, number)
             topologies.append(replace(found, earlier=tuple(whole)))
             download_blobs(archive, topologies[-1], control)
         archive.writestr(TOPOLOGIES, msgspec.msgpack.encode(topologies))

@@ -58,7 +58,7 @@ def test_a_topology_without_state_keeps_its_positions_versions_and_status(tmp_pa
     old.submit(word_count())
     topology_id = old.submit(word_count(), b"new code", replace=True, wait_s=0.0, active=False)
     old.call(heartbeat("a", beat(topology_id, positions={5: b"\x07"})))
-    assert write_backup(path, ["wc", "gone"], old, True) == {"wc": ""}
+    assert write_backup(path, ["wc", "gone"], old, True, pytest.fail) == {"wc": ""}
     Restorer(new, path, pytest.fail).restore(read_backup(path)[0][0])
     summary, versions = new.call(GetTopology("wc")), new.call(GetVersions("wc"))
     assert (summary.status, summary.assignment.positions) == ("INACTIVE", {5: b"\x07"})
@@ -67,19 +67,19 @@ def test_a_topology_without_state_keeps_its_positions_versions_and_status(tmp_pa
 
 
 def test_a_backup_names_the_versions_that_it_lacks(tmp_path):
-    nimbus, path, warnings = Nimbus(), tmp_path / "backup", []
+    nimbus, path, lost = Nimbus(), tmp_path / "backup", []
     nimbus.submit(word_count())
     nimbus.submit(word_count(), b"new code", replace=True, wait_s=0.0)
     nimbus.blobs.delete(hashlib.sha256(b"code").hexdigest())
-    write_backup(path, ["wc"], nimbus, True, warnings.append)
-    assert warnings == ["the backup lacks the earlier version 1 of wc, because Nimbus has lost its files"]
+    write_backup(path, ["wc"], nimbus, True, lambda *version: lost.append(version))
+    assert lost == [("wc", 1)]
     assert read_backup(path)[0][0].earlier == ()
 
 
 def test_a_topology_whose_state_is_nowhere_starts_only_on_request(tmp_path):
     old, new, path, warnings = Nimbus(), Nimbus(), tmp_path / "backup", []
     old.submit(counting(str(tmp_path)))
-    write_backup(path, ["wc"], old, False)
+    write_backup(path, ["wc"], old, False, pytest.fail)
     restorer, topology = Restorer(new, path, warnings.append), read_backup(path)[0][0]
     with pytest.raises(Refused, match="lacks the state of wc"):
         restorer.restore(topology)
@@ -138,7 +138,7 @@ def test_backups_and_savepoints_are_private(tmp_path):
     nimbus, backup = Nimbus(), tmp_path / "backup"
     nimbus.submit(word_count())
     (tmp_path / "backup.part").touch(0o666)
-    write_backup(backup, ["wc"], nimbus, True)
+    write_backup(backup, ["wc"], nimbus, True, pytest.fail)
     for url in (f"{tmp_path}/plain", f"file://{tmp_path}/url"):
         SavepointFolder(url, "wc").put(backup, WALL)
     modes = [path.stat().st_mode & 0o777 for path in tmp_path.rglob("*") if path.is_file()]

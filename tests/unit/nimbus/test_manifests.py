@@ -135,7 +135,7 @@ def new(tmp_path):
 
 @pytest.fixture
 def backup(old, tmp_path):
-    write_backup(tmp_path / "backup", ["wc"], old, False)
+    write_backup(tmp_path / "backup", ["wc"], old, False, pytest.fail)
     return tmp_path / "backup"
 
 
