@@ -31,7 +31,7 @@ def backup_command(
 ) -> int:
     """Write all topologies of the running cluster to FILE, with their code, settings, versions, positions and state.
 
-    Each topology with state pauses for a savepoint. If one of these fails, FILE stays as it is, and the rest is written
+    Each stateful topology pauses for a savepoint. If one of these fails, FILE stays as it is, and the rest is written
     to FILE.incomplete. If Nimbus has lost an earlier version, FILE is written without it, and the exit code is not 0.
     """
     from rainband.client.backups import write_backup

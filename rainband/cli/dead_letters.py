@@ -26,7 +26,7 @@ SHOWN = 100
 @click.command("dead-letters")
 @click.argument("name")
 @click.option("--late", is_flag=True, help="List the late rows instead.")
-@click.option("--component", metavar="NAME", help="Only those that this component has given up.")
+@click.option("--component", metavar="NAME", help="Only the dead letters of this component.")
 @click.option("--limit", type=click.IntRange(0), help=f"List only the oldest (default: {SHOWN}, with --json all).")
 @click.option("--replay", is_flag=True, help="Give the dead letters to their component again, once.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask before a replay into a keyed sink or a window.")
@@ -52,7 +52,7 @@ def dead_letters_command(
     if replay and late:
         raise UsageError("late rows cannot be replayed, because their time has passed", "Export them with --json")
     if replay and limit is not None:
-        raise UsageError("--limit is only for listing", "To replay fewer letters, use --component")
+        raise UsageError("--limit is only for listing", "To replay fewer dead letters, use --component")
     running = client.topology(name)
     if replay:
         return replay_letters(running, component, yes, as_json)
@@ -126,7 +126,7 @@ def lines(found: StoredLetters, name: str, late: bool, replayed_to: Container[st
         parts.append(f"once the code is corrected: rainband dead-letters {name} --replay")
     yield "; ".join(parts)
     for worker in found.silent:
-        yield f"{worker} does not answer, so its letters are missing"
+        yield f"{worker} does not answer, so its dead letters are missing"
 
 
 def pairs(values: Mapping[str, object]) -> str:

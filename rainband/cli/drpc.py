@@ -28,7 +28,7 @@ def drpc_command(
     as_json: bool,
     verbose: bool,
 ) -> None:
-    """Pass requests to /drpc/FUNCTION[/ARGS] on to topologies, until Ctrl-C. It takes the tokens of the web page."""
+    """Pass requests to /drpc/FUNCTION[/ARGS] on to topologies, until Ctrl-C. It accepts the tokens of the web UI."""
     from rainband.cli.daemons import daemon_config, log_to_stderr, stopped_by_signals
     from rainband.drpc.server import DRPCServer
 

@@ -29,7 +29,7 @@ NO_NIMBUS = (
 
 @click.command("edit")
 @click.argument("folder", type=click.Path(file_okay=False), default=".")
-@click.option("--port", type=click.IntRange(0, 65535), help="Port of the page (ui.port; 0: any free port).")
+@click.option("--port", type=click.IntRange(0, 65535), help="Port of the web UI (ui.port; 0: any free port).")
 @click.option(
     "--state", type=click.Path(), metavar="DIRECTORY", help="Where a new cluster keeps its state (state.dir)."
 )

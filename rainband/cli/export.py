@@ -39,7 +39,7 @@ def export_command(
     verbose: bool,
     storm: StormTarget | None,
 ) -> None:
-    """Write a topology without state as topology.yaml (Flux) and topology.jar (its code), which Storm 2 can run."""
+    """Write a stateless topology as topology.yaml (Flux) and topology.jar (its code), which Storm 2 can run."""
     from rainband.storm.export.package import FLUX, JAR, export_storm
 
     with silence_user_code(as_json):

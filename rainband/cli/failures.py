@@ -64,7 +64,7 @@ def group_errors(errors: Iterable[ErrorRecord], statistics: Statistics) -> list[
 
 def rows_lost(statistics: Statistics) -> str:
     """Format the rows that were not processed, as '10 rows given up, 3 rows lost'. '' if there are none."""
-    counts = (statistics.dead_letters, "given up"), (statistics.lost, "lost")
+    counts = (statistics.dead_letters, "dead-lettered"), (statistics.lost, "lost")
     return ", ".join([f"{count:,} row{'s' if count != 1 else ''} {what}" for count, what in counts if count])
 
 

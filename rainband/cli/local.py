@@ -86,7 +86,7 @@ def local_command(
 ) -> int:
     """Run the topology NAME (default: topology) of FILE here, until every spout has finished and nothing is pending.
 
-    FILE may be a module, such as myapp.web. Ctrl-C stops it earlier. The exit code is 1 if rows were given up, or if
+    FILE may be a module, such as myapp.web. Ctrl-C stops it earlier. The exit code is 1 after dead letters, or if
     there were errors and the rows are not tracked. It is 6 if the topology was not drained in time.
 
     ARGS are passed to a function, such as `def topology(path)`. They are not in sys.argv.

@@ -58,7 +58,7 @@ def summary(now: Statistics, width: int) -> tuple[str, str]:
         "retrying": number(now.retrying),
         "lag": number(now.lag or 0),
         "failed": number(now.failed),
-        "given up": number(now.dead_letters),
+        "dead": number(now.dead_letters),
         "late": number(now.late),
         "lost": number(now.lost),
         "errors": number(now.errors),
@@ -77,7 +77,7 @@ def summary(now: Statistics, width: int) -> tuple[str, str]:
 
 def past(points: Sequence[HistoryPoint]) -> str:
     """A line for each point of the history, with the local time at its end."""
-    names = ("until", "emitted/s", "acked/s", "p50", "p99", "pending", "failed", "given up", "late", "lost", "errors")
+    names = ("until", "emitted/s", "acked/s", "p50", "p99", "pending", "failed", "dead", "late", "lost", "errors")
     rows = []
     for point in points:
         seconds = point.seconds or 1.0
@@ -100,7 +100,7 @@ def past(points: Sequence[HistoryPoint]) -> str:
 def components(now: Statistics, width: int) -> str:
     """A line for each component, in the order of the flow."""
     rows = []
-    more = ("given up", "late") if any(one.dead_letters or one.late for one in now.components.values()) else ()
+    more = ("dead", "late") if any(one.dead_letters or one.late for one in now.components.values()) else ()
     for name in in_order(now):
         component = now.components[name]
         given_up = (number(component.dead_letters), number(component.late)) if more else ()

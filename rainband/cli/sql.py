@@ -62,7 +62,7 @@ def sql_command(
     A result that changes is a table that updates in a terminal, and otherwise a log of insertions and deletions.
 
     For example: rainband sql "SELECT zone, avg(fare) FROM 'trips.csv' GROUP BY zone". The exit code is 2 if the query
-    is refused, and 1 if rows were given up.
+    is refused, and 1 if there were dead letters.
     """
     from rainband import LocalCluster
 

@@ -47,7 +47,7 @@ WITH_STATE = {
 }
 REPEATS = "without position() it starts over whenever autoscaling changes the size"
 WRITES_EARLY = "each row is written at least once, without waiting for a checkpoint; rows may repeat after a crash"
-UNREAD = "a row that keeps failing is set aside, and reported as an error"
+UNREAD = "a row that keeps failing becomes a dead letter, and is reported as an error"
 
 
 def load_target(

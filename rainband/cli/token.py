@@ -34,7 +34,7 @@ def token_command(
     as_json: bool,
     verbose: bool,
 ) -> None:
-    """Create, list or revoke tokens for the web page and the REST API. Other machines need one to use them.
+    """Create, list or revoke tokens for the web UI and the REST API. Other machines need one to use them.
 
     A new token is printed only once, because only its hash is stored, in ui.tokens.file.
     """

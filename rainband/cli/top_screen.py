@@ -39,7 +39,7 @@ class TopScreen:
         rows = components(now)
         room = max(height - len(lines) - 1, 1)
         if len(rows) > room + 1:
-            rows = [*rows[:room], Text(f"... and {len(rows) - room} more: use the web page or a larger window", QUIET)]
+            rows = [*rows[:room], Text(f"... and {len(rows) - room} more: use the web UI or a larger window", QUIET)]
         return Text("\n").join([*lines, *rows])
 
     def _charts(self, now: Statistics, width: int) -> list[Text]:
@@ -79,7 +79,7 @@ def ledger(now: Statistics) -> Text:
         (f"{now.failed:,} failed", BAD if now.failed else ""),
         " + ",
         (f"{now.lost:,} lost", BAD if now.lost else ""),
-        f"   {now.replayed:,} replayed, {now.dead_letters:,} given up",
+        f"   {now.replayed:,} replayed, {now.dead_letters:,} dead-lettered",
         (f", {now.late:,} late" if now.late else "", BAD),
     )
 

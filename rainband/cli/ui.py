@@ -37,7 +37,7 @@ def ui_command(
     as_json: bool,
     verbose: bool,
 ) -> None:
-    """Serve the web page and the REST API of the cluster until Ctrl-C. Stopping it does not affect topologies."""
+    """Serve the web UI and the REST API of the cluster until Ctrl-C. Stopping it does not affect topologies."""
     from rainband.cli.daemons import log_to_stderr, stopped_by_signals
     from rainband.cli.edit import editor_for
     from rainband.config.settings import Config
@@ -64,7 +64,7 @@ def ui_command(
 
 @contextlib.contextmanager
 def served_page(cluster: EmbeddedCluster, config: Config) -> Iterator[str]:
-    """Serve the web page of a cluster that this process runs, inside this block. Yields its address.
+    """Serve the web UI of a cluster that this process runs, inside this block. Yields its address.
 
     If that fails, for example because the port is in use, it prints the reason and yields ''. The cluster runs anyway.
     """
@@ -77,5 +77,5 @@ def served_page(cluster: EmbeddedCluster, config: Config) -> Iterator[str]:
             address = stack.enter_context(PageServer(control, config, cluster.state)).address
         except RainbandError as error:
             address = ""
-            print_note(f"there is no web page: {error}")
+            print_note(f"there is no web UI: {error}")
         yield address

@@ -65,7 +65,7 @@ class LetterClient:
         kept, began_in = self._kept(pages), self.generation()
         risks = []
         if started_over_at and any(one.at < started_over_at for one in self.stored(False, 1).letters):
-            risks.append(f"some rows were given up before {name} read its sources again, so they may count twice")
+            risks.append(f"some rows were dead-lettered before {name} read its sources again, so they may count twice")
         if sinks := keyed_sinks_below(self.plan, kept):
             risks.append(f"replayed rows may replace newer rows of the same key in {', '.join(map(repr, sinks))}")
         if risks and not force:
@@ -93,7 +93,7 @@ class LetterClient:
             if before < 0 or waiting < before or not is_settled:
                 until = now() + STUCK_S + float(str(self.plan.config.get("topology.checkpoint.interval.secs", 0)))
             elif now() > until:
-                fix = f"No letter is lost or replayed twice if you try again. See: rainband errors {name}"
+                fix = f"No dead letter is lost or replayed twice if you try again. See: rainband errors {name}"
                 raise NotReached(f"{name}: the replay makes no progress", fix)
 
     def generation(self) -> tuple[str, int]:
@@ -106,7 +106,7 @@ class LetterClient:
         if not answers:
             name = self.plan.name
             fix = f"They are not lost. Wait until the workers run, or see: rainband errors {name}"
-            raise NotReached(f"{name}: its workers keep the letters, but none has answered", fix)
+            raise NotReached(f"{name}: its workers keep the dead letters, but none has answered", fix)
         heard = {worker.split(" ")[0] for worker in answers}
         self.silent |= {f"{worker.host}:{worker.port}" for worker in self.statistics().workers} - heard
         return [answer for answer in answers.values() if isinstance(answer, LettersFound)]

@@ -94,7 +94,7 @@ def _options() -> Iterator[Option]:
     yield Option("topology.resources.required", "bool", True, "false: run even if its resources do not fit")
     yield Option("topology.debug", "bool", False, "log every tuple that is emitted or executed", COMPONENT)
     yield Option("topology.exclusive", "bool", False, "has no effect any more; use context.fencing_token")
-    yield Option("topology.tap.mask", "strs", (), "fields whose values taps, letters, errors and statistics hide")
+    yield Option("topology.tap.mask", "strs", (), "fields that are hidden in taps, dead letters, errors and statistics")
     idle = "how long to wait before asking an idle spout again; a source that wakes it gathers rows at least so long"
     yield _milliseconds("topology.spout.wait.ms", 1.0, idle)
     throttle = "interval of topology.max.error.report.per.interval"
@@ -183,9 +183,9 @@ def _daemon_options() -> Iterator[Option]:
     yield Option("logviewer.cleanup.age.mins", "float", 10080.0, logs, DAEMON, "minutes", 0, LONGEST_S / 60)
     heartbeats = "time between two heartbeats of an idle worker; a busy one sends five times as many"
     yield _seconds("worker.heartbeat.frequency.secs", 1.0, heartbeats, DAEMON)
-    yield Option("ui.host", "str", "127.0.0.1", "address that the web page listens on", DAEMON)
-    yield _whole("ui.port", 6680, 0, 65535, "port of the web page; 0: any free port", scope=DAEMON)
-    tokens = "file with hashes of the tokens for the web page, which requires one except on loopback"
+    yield Option("ui.host", "str", "127.0.0.1", "address that the web UI listens on", DAEMON)
+    yield _whole("ui.port", 6680, 0, 65535, "port of the web UI; 0: any free port", scope=DAEMON)
+    tokens = "file with hashes of the tokens for the web UI, which requires one except on loopback"
     yield Option("ui.tokens.file", "str", "~/.rainband/tokens.json", tokens, DAEMON)
 
 

@@ -458,7 +458,7 @@ KINDS = {kind.form.kind: kind for kind in (
         Form("join", "Join", "Pairs the rows of two streams that have the same key.", (
             INPUT, Field("other", "Other input", "input"), KEYS, TAKE,
             Field("keeps", "Keep", "choice", choices=tuple(JOINS)),
-            Field("within", "At most this far apart", "duration", "Without a limit, the join keeps all rows for good."),
+            Field("within", "At most this far apart", "duration", "Without a limit, the join never drops a row."),
             Field("time", "Time in the input", "column", family="time", when={"within": ()}),
             Field("other_time", "Time in the other input", "column", family="time", of="other", when={"within": ()}),
         )),

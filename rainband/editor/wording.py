@@ -25,7 +25,7 @@ SHARED = {
     "secret": Option("Secret", "The name of a file in the folder of `--secrets`. Passwords never go into the flow."),
     "format": Option("Format"),
     "tls": Option("TLS files", "Paths on the workers' hosts, as lines of `ca=`, `cert=` and `key=`."),
-    "cache_s": Option("Ask for single keys, and cache for (seconds)", "For a table that changes, or is large."),
+    "cache_s": Option("Ask for single keys, and cache for (seconds)", "For a large or updating table."),
     "cache_rows": Option("Maximum answers in the cache"),
     "batch_s": Option("Collect rows for (seconds)", "Shorter gives results sooner, and costs more CPU."),
     "batch_rows": Option("Maximum rows in a batch"),

@@ -111,7 +111,7 @@ class JoinOperator(Operator):
     def receive(self, tup: Tuple) -> None:
         scope, time = self.scope, tup.time
         if time < scope.clock:
-            scope.send_late(tup, f"the clock is already at {scope.clock:.15g}")
+            scope.send_late(tup, f"the watermark is already at {scope.clock:.15g}")
             return
         if self.skips_none and has_none(self.bolt.key):
             if self.is_outer:

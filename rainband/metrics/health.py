@@ -209,7 +209,7 @@ def given_up(topology: str, component: ComponentStatistics, trend: Trend) -> Ite
     name, see = component.component, f"See: rainband dead-letters {topology}"
     most = max(MANY_ROWS, FAILS * (trend.emitted if component.kind == "spout" else trend.executed))
     if trend.dead_letters:
-        text = f"`{name}` has given up {rows(trend.dead_letters)} in the last minute."
+        text = f"`{name}` has dead-lettered {rows(trend.dead_letters)} in the last minute."
         yield (failing if trend.dead_letters >= most else degraded)("dead_letters", text, see, name)
     if trend.gaps and component.kind == "spout":
         text = f"`{name}` has found in the last minute that it has missed rows of its source."
@@ -224,7 +224,7 @@ def given_up_before(now: Statistics, lately: Lately) -> Iterator[Finding]:
     """Never failing, because the new version is not to blame. A rollback with state has taken its letters back."""
     for name, count in lately.given_up_before.items():
         if name in now.components and (count := min(count, now.components[name].dead_letters)):
-            text = f"`{name}` gave up {rows(count)} just before the last deploy or rollback."
+            text = f"`{name}` dead-lettered {rows(count)} just before the last deploy or rollback."
             yield degraded("dead_letters", text, f"See: rainband dead-letters {now.name}", name)
 
 

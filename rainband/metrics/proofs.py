@@ -67,7 +67,7 @@ def of_rows(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Finding]:
             yield (failing if trend.only_fails else degraded)("trees_fail", text, cure, name)
         elif is_spout and is_overdue(now, component, terms):
             found = degraded if component.latency.count else failing
-            yield found("old_rows", f"A row of `{name}` has been under way for {age_s:.0f} s.", see_trace, name)
+            yield found("old_rows", f"A row of `{name}` has been in flight for {age_s:.0f} s.", see_trace, name)
         elif not is_spout and not component.call_s and age_s > LATELY_S + 2 * terms.checkpoint_interval_s:
             yield failing("old_rows", f"Rows have waited {age_s:.0f} s for `{name}` to write them.", see_errors, name)
 

@@ -278,7 +278,7 @@ class NimbusService:
             return
         log.info("nimbus %s leads, epoch %d", self.address, self._nimbus.epoch)
         for key, reason in self._nimbus.damaged.items():
-            log.error("the stored %s cannot be read, so it is set aside: %s", key, reason)
+            log.error("the stored %s cannot be read, so it is ignored: %s", key, reason)
         self._troubles = {}
 
     def _step_down(self, reason: str) -> None:

@@ -140,7 +140,7 @@ class PatternOperator(Operator):
         return attempts
 
     def give_up_first(self, attempt: Any) -> Any:
-        problem = "the attempt that it begins is given up, because its key has too many open ones"
+        problem = "the match that it begins is dropped, because its key has too many partial matches"
         self.scope.send_dead_letter(first_tuple(attempt), f"{problem}. Shorten within_s, or raise max_attempts")
         return without_first(attempt)
 

@@ -13,7 +13,7 @@ from rainband.records.probes import Probe
 from rainband.records.record import Record
 
 NOT_REBALANCED = "was not rebalanced"  # how `Statistics.scaling` begins if Nimbus has given up a rebalance
-CUT_SHORT = "the wait ended while tuples were under way, and those that no spout replays are lost"  # or how it ends
+CUT_SHORT = "the wait ended while tuples were in flight, and those that no spout replays are lost"  # or how it ends
 
 
 class TopologySummary(Record, frozen=True, tag="topology"):

@@ -17,7 +17,7 @@ EARLIER_ROWS = (
     "key. To delete them, submit it as a new topology with the option owns_table set to true. If they belong there, "
     "set it to false"
 )
-REFILL = "Start from a savepoint that is no newer than the backup, or fill the table anew with a new topology"
+REFILL = "Start from a savepoint that is no newer than the backup, or reload the table with a new topology"
 
 
 class Deletions(NamedTuple):

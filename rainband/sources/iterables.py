@@ -62,7 +62,7 @@ class IterableSpout(SourceSpout[Model]):
 def _sequence_of(items: Any) -> Sequence[Any]:
     if isinstance(items, Iterator | AsyncIterable):
         fix = "Pass the function that makes it, without calling it, or a list"
-        raise UsageError("IterableSpout got an iterator, which cannot travel to a worker or start again", fix)
+        raise UsageError("IterableSpout got an iterator, which cannot be serialized for a worker or restarted", fix)
     if hasattr(items, "columns"):  # Polars, Arrow or pandas
         rows = getattr(items, "to_dicts", None) or getattr(items, "to_pylist", None)
         return list(rows() if rows else missing_as_none(items).to_dict("records"))

@@ -222,14 +222,14 @@ class StreamReader(Reader):
         if missed > 0:
             report(f"{self.stream}: {missed:,} entries were trimmed or deleted unread", missed)
         elif missed < 0:
-            report(f"{self.stream} was made anew or restored: what it had behind {self.position[0]} is lost")
+            report(f"{self.stream} was recreated or restored: what it had behind {self.position[0]} is lost")
 
     def _follow(self, change: Kinship, extent: Extent) -> None:
         """Report that the stream is no longer the one that was read, and find a position in what it is now."""
         context, last = self.source.context, self.position[0]
         if change is Kinship.ANEW:
             lost = f"what it had behind {last} is lost, and it is read from its beginning"
-            context.report_gap(f"{self.stream} was made anew: {lost}")
+            context.report_gap(f"{self.stream} was recreated: {lost}")
             self.position = (BEGINNING, extent.added and extent.added - extent.length)
             return
         end = min(last, extent.last, key=order)

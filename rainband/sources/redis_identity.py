@@ -56,7 +56,7 @@ class Kinship(Enum):
     SAME = "it has all that was read, except what was trimmed or deleted"
     RESTORED = "it is an earlier state of the stream, which may have grown in another way since"
     ANEW = "it has nothing in common with what was read"
-    UNKNOWN = "it was restored or made anew, but has lost the entries that would tell which"
+    UNKNOWN = "it was restored or recreated, but has lost the entries that would tell which"
 
 
 def kinship(known: Marks, found: Marks, last: str, extent: Extent) -> Kinship:

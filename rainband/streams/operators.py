@@ -171,7 +171,7 @@ class LookupOperator(Operator):
 
     def wait_or_be_late(self, tup: Tuple) -> None:
         if tup.time < self.scope.clock:
-            self.scope.send_late(tup, f"the clock is already at {self.scope.clock:.15g}")
+            self.scope.send_late(tup, f"the watermark is already at {self.scope.clock:.15g}")
             return
         position = bisect_right(self.waiting.read(), order_of(tup), key=order_of)
         self.waiting.replace(position, position, [tup])

@@ -129,7 +129,7 @@ class PaneOperator(Operator):
         return panes.window_start > self.start or clock == inf
 
     def send_late(self, tup: Tuple) -> None:
-        self.scope.send_late(tup, f"its window has ended, and the clock is already at {self.scope.clock:.15g}")
+        self.scope.send_late(tup, f"its window has ended, and the watermark is already at {self.scope.clock:.15g}")
 
     def add(self, partial: Any) -> None:
         panes, start = self.arriving, self.start

@@ -119,7 +119,7 @@ class EnrichOperator(Operator):
         context.dead_letter(tup.values, error, fields=tup.fields, component=tup.component, stream=tup.stream)
         if not self.has_told:
             self.has_told = True
-            context.report_notice(f"rows are given up. The first reason: {error}")
+            context.report_notice(f"rows are being dead-lettered. The first reason: {error}")
 
 
 class EnrichBolt(StatefulBolt, operator=EnrichOperator):

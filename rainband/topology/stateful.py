@@ -25,7 +25,7 @@ from rainband.topology.streams import DEAD_LETTERS, DEFAULT, LATE
 
 LETTER_FIELDS = ("component", "stream", "values", "retries", "reason")
 LETTERS = StreamPlan(LETTER_FIELDS)
-"""The fields of the streams `late` and `dead_letters`, which every bolt has in a topology with state."""
+"""The fields of the streams `late` and `dead_letters`, which every bolt has in a stateful topology."""
 FAILS = "topology.fail.on.dead.letter"
 FAILS_WITHOUT_STATE = f"{FAILS} needs a checkpoint to return to: add a StatefulBolt or a sink, or remove the setting"
 OTHER_TIMERS = ("on_real_timer", "on_input_timer", "on_checkpoint")
@@ -123,7 +123,7 @@ def problems_of_bolt(bolt: StatefulBolt) -> Iterator[str]:
     lateness_s = bolt.lateness_s
     if lateness_s is None:
         if waits_for_clock(bolt) and (operator is None or operator.needs_lateness):
-            yield "it waits for its clock: set lateness_s to the disorder to wait for (0 if the source is in order)"
+            yield "it waits for its watermark: set lateness_s to the disorder to wait for (0 if the source is in order)"
     elif not is_duration(lateness_s):
         yield f"lateness_s is {lateness_s!r:.40}: write a number of seconds of at least 0"
     if operator is not None:
@@ -156,7 +156,7 @@ def problems_of_topology(declaration: Declaration) -> Iterator[str]:
         for stream in (LATE, DEAD_LETTERS):
             if stream in declared.streams and (stream == LATE or not isinstance(component, ReliableSpout)):
                 yield (
-                    f"'{declared.id}' declares the stream '{stream}', which every bolt has in a topology with state: "
+                    f"'{declared.id}' declares the stream '{stream}', which every bolt has in a stateful topology: "
                     f"give it another name{where}"
                 )
     for declared in stateful:
@@ -290,6 +290,6 @@ def _problems_of_dates(
             spouts.setdefault(is_dated(known[name].snapshot.original), name)
     if len(spouts) > 1:
         yield (
-            f"bolt '{declared.id}' waits for its clock, but of its spouts '{spouts[True]}' has event_time and "
+            f"bolt '{declared.id}' waits for its watermark, but of its spouts '{spouts[True]}' has event_time and "
             f"'{spouts[False]}' has none: give it to both{where}"
         )

@@ -127,7 +127,7 @@ def check_site(headers: Mapping[str, str]) -> None:
     site = headers.get("sec-fetch-site", "none")
     origin = headers.get("origin")
     if site not in OWN_SITE or (origin is not None and urlsplit(origin).netloc != headers.get("host")):
-        raise NotAllowed(f"the request comes from another site: {(origin or site)[:80]}", "Open the page itself")
+        raise NotAllowed(f"the request comes from another site: {(origin or site)[:80]}", "Open the web UI directly")
 
 
 def check_path(caller: Caller, path: str) -> None:

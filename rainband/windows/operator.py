@@ -126,7 +126,7 @@ class WindowOperator(Operator):
             if end > clock:
                 self.add_to_window(tup, span, end, zone)
         if spans and end <= clock:
-            self.scope.send_late(tup, f"its window ended at {end:.15g}, but the clock is already at {clock:.15g}")
+            self.scope.send_late(tup, f"its window ended at {end:.15g}, but the watermark is already at {clock:.15g}")
 
     def add_to_window(self, tup: Tuple, span: object, end: float, zone: str) -> None:
         scope = self.scope
@@ -159,7 +159,7 @@ class WindowOperator(Operator):
         # A key forgets its last session a gap after its end. So a tuple that is later than that may lie inside one.
         is_inside = len(joined) > 0 and time >= joined[0][0]
         if not is_inside and (time < bolt._last_closed or end <= scope.clock):
-            scope.send_late(tup, f"its session has ended, and the clock is already at {scope.clock:.15g}")
+            scope.send_late(tup, f"its session has ended, and the watermark is already at {scope.clock:.15g}")
             return
         if joined:
             record, start, end = joined[0][2], min(start, joined[0][0]), max(end, joined[-1][1])

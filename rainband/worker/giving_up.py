@@ -29,8 +29,8 @@ def give_up_in_spout(local_task: LocalSpout, message_id: object = None, **given:
             letters.emitter.check_caller()
             letters.give_up(letter, message_id)
     else:
-        fix = "Only a ReliableSpout can give up rows, and only as dead letters"
-        raise EmitRefused(f"the spout '{local_task.component}' gave up a row", fix)
+        fix = "Only a ReliableSpout can send rows to the dead letters"
+        raise EmitRefused(f"the spout '{local_task.component}' dead-lettered a row", fix)
 
 
 def give_up_on_loop(letters: DeadLetters, letter: Letter, message_id: object) -> None:

@@ -349,7 +349,7 @@ class Worker:
         if task in self.tracker.spouts:
             what = f"no row of '{component}' gets through: {OUTAGE_ROWS} different ones have failed since its last ack"
         last = f", the last one at {self.user_errors.mask.text(last_error)}" if last_error else ""
-        fix = "Check the services that it needs. Rows are retried, and none is given up for an hour"
+        fix = "Check the services that it needs. Rows are retried, and none is dead-lettered for an hour"
         self.errors.tell(component, task, f"{what}{last}. {fix}", self.clock.wall())
 
     def value_refused(self, batch: TupleBatch, position: int, error: ValueRefused) -> None:

@@ -395,7 +395,7 @@ def test_a21_stored_topology_that_is_poison(case: Case) -> None:
         arena.start("nimbus")
         arena.wait_supervisors(1)
         assert [topology.name for topology in arena.client.topologies()] == [case.name]
-        assert arena.logged("nimbus", "set aside", topology_id)
+        assert arena.logged("nimbus", "so it is ignored", topology_id)
         case.wait_flowing()
         arena.kill("nimbus")
         with contextlib.closing(sqlite3.connect(arena.state("nimbus") / "nimbus" / "state.db")) as state, state:

@@ -151,7 +151,7 @@ def test_a_deploy_that_fails_after_a_reload_is_reported_with_its_text(shop):
     shop.type(shop.text)
     shop.hold("submitting")
     shop.browser.reload()
-    shop.browser.until_text("A deploy is under way")
+    shop.browser.until_text("A deploy is in progress")
     (shop.home / "submitting").write_text("no luck")
     shop.browser.until_text("no luck")
     (shop.home / "submitting").unlink()
@@ -175,7 +175,7 @@ def test_a_deploy_is_completed_or_not_begun_when_the_page_goes(shop, stage, how)
         shop.hold(stage)
         if how == "reload":
             shop.browser.reload()
-            shop.browser.until_text("Deploy" if stage == "checking" else "A deploy is under way")
+            shop.browser.until_text("Deploy" if stage == "checking" else "A deploy is in progress")
             (shop.home / stage).unlink()
             if stage != "checking":
                 shop.browser.until_text("It is the flow that you see")

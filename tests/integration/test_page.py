@@ -136,7 +136,7 @@ def test_rows_that_were_given_up_are_shown_and_replayed_on_a_phone(address, brow
     cluster.submit(mistaken.topology(30)).wait_until(lambda now: now.acked == 30, timeout_s=60)
     browser.resize(390, 844)
     browser.open(f"{address}#/topology/mistaken/")
-    for expected in ("degraded", "parse has given up 3 rows", "would have kept them"):
+    for expected in ("degraded", "parse has dead-lettered 3 rows", "would have kept them"):
         browser.until_text(expected)
     assert not browser.run(cut_off)
     running = cluster.submit(mistaken.topology(30, corrected=True), replace=True)

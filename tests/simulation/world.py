@@ -296,7 +296,7 @@ class World:
 
     def hear_errors(self, beat: WorkerHeartbeat) -> None:
         for error in beat.errors:
-            if error.count == 0 or error.error.startswith("gave up a row: "):
+            if error.count == 0 or error.error.startswith("dead-lettered a row: "):
                 continue  # whether it may be is for the oracle to say
             if any(f"the state file {name} is damaged or gone" in error.error for _, name in self.damaged_files):
                 continue

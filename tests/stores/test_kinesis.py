@@ -38,7 +38,7 @@ def test_an_expired_shard_and_a_new_stream_are_reported_once(kinesis):
         kinesis.send(kinesis.create(name=name), notes(6, 9))
         until(lambda: len(kept(running)) == 9, running.errors)
         # Each of the two old shards has its gap, and one that is still untold would come after the deploy.
-        until(lambda: sum([each.count for each in running.errors() if "made anew" in each.error]) == 2, running.errors)
+        until(lambda: sum([each.count for each in running.errors() if "recreated" in each.error]) == 2, running.errors)
         known = len(running.errors())
         running = cluster.submit(topology, replace=True)
         kinesis.send(name, notes(9, 12))

@@ -89,7 +89,7 @@ export class Running {
     const { page } = this;
     const last = this.found?.last_deploy;
     if (page.deploy.asked) return null;
-    if (page.deploy.isDeploying) return h("p", { key: "deploying", class: "running finding", role: "status" }, "A deploy is under way. The server completes it, even if you close this page.");
+    if (page.deploy.isDeploying) return h("p", { key: "deploying", class: "running finding", role: "status" }, "A deploy is in progress. The server completes it, even if you close this page.");
     if (!last?.problem || last.ended_at === this.dismissed || last.ended_at < this.version?.started_at) return null;
     return h("div", { key: "last" }, problem({ ...last.problem, message: `the deploy of ${dayAndClock(last.ended_at)} has failed: ${last.problem.message}` }),
       h("p", { class: "actions" }, last.text !== page.draft.text && button("Open its text", () => this.open(last.text)), button("Dismiss", () => { this.dismissed = last.ended_at; page.draw(); })));

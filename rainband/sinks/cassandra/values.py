@@ -63,7 +63,7 @@ def _fit_of(kind: Any) -> Fit:
     if kind.typename == "map":
         return fits.pairs(*parts)
     if kind.typename not in SIMPLE:
-        raise UsageError(f"rainband cannot write values of Cassandra's type {kind.typename}", "Use another type")
+        raise UsageError(f"rainband cannot write values of the Cassandra type {kind.typename}", "Use another type")
     return SIMPLE[kind.typename]
 
 

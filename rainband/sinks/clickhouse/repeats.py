@@ -7,7 +7,7 @@ never sent again. If that one is sent again, its note says whether ClickHouse ma
 A table that is not replicated stores the token before the rows. If its server dies in between, it drops the repeat of
 rows that it never had. So the note also says whether the server has started anew since the first try.
 
-A note has the id of its table, so the note of the batch before also shows that the table was restored or made anew.
+A note has the id of its table, so the note of the batch before also shows that the table was restored or recreated.
 """
 
 from __future__ import annotations

@@ -23,7 +23,7 @@ NO_CONTENT = 204
 RETRY_S = 0.5
 QUIET_MAX_S = 45.0  # then it may connect anew, because a proxy may have lost the connection behind it
 STRAYS_MAX = 10
-WITHOUT_IDS = "the spout connects anew, but the events have no ids, so some may be lost or come twice"
+WITHOUT_IDS = "the spout reconnects, but the events have no ids, so some may be lost or come twice"
 UNFINISHED = "its answer ends inside its first event. Each event must end with an empty line"
 
 

@@ -95,7 +95,7 @@ class ShardReader(Reader):
         try:
             is_listed = self.iterator is not None or source.is_listed(self.partition)
             if not self.partition.startswith(source.prefix):
-                self._end_with_gap(f"was deleted and made anew, so the rest of its old {self.shard} is lost")
+                self._end_with_gap(f"was deleted and recreated, so the rest of its old {self.shard} is lost")
                 return
             self.iterator = self.iterator or self._new_iterator()
             limit = max(PAGE_RECORDS_MIN, PAGES_RECORDS // max(1, len(source.unfinished)))

@@ -239,12 +239,12 @@ class ChangeReader(Reader):
         oids = {table.name: oid for oid, table in tables.items()}
         for name, oid, _, _, entry in known:
             if oids.get(name, oid) != oid:
-                problem = f"the table {name} was made anew, or another one has got its name: changes are gone"
+                problem = f"the table {name} was recreated, or another table has taken its name: changes are gone"
                 raise UsageError(problem, self.start_over)
             if oid in tables and oid not in entries:
                 raise UsageError(f"the table {name} is no longer published: changes are gone", self.start_over)
             if oid in tables and entry not in (None, entries[oid]):
-                self.context.report_gap(f"the table {name} was published anew. Changes in between are missing")
+                self.context.report_gap(f"the table {name} was published again. Changes in between are missing")
         if (left_out := self.publication.left_out()) != self.left_out and left_out:
             name, fix = self.publication.quoted, "SET (publish = 'insert, update, delete, truncate')"
             problem = f"the publication {name} sends no {' or '.join(left_out)}"

@@ -61,7 +61,7 @@ class PostgresChanges(MessageSpout[Model]):
     ) -> None:
         who, as_dict = "PostgresChanges", not (outputs or of or self.outputs)
         if not SLOT.fullmatch(slot):
-            raise UsageError(f"{who}: slot is {slot!r:.80}", "Write up to 63 small letters, digits and underscores")
+            raise UsageError(f"{who}: slot is {slot!r:.80}", "Write up to 63 lowercase letters, digits and underscores")
         source = ChangeSource(
             Address(who, POSTGRES, url, secret), checked_names(who, "table", table), slot, publication, op_field,
             snapshot=snapshot, fetch_unchanged=fetch_unchanged, as_dict=as_dict, exact_values=exact_values,

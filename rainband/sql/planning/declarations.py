@@ -131,7 +131,7 @@ def _add_column(table: Table, definition: Node, binder: Binder) -> None:
         try:
             table.columns |= binder.columns(empty({name: text(kind) if kind else ""}))
         except duckdb.Error:
-            fix = "Write a type of DuckDB, such as TEXT, BIGINT, DOUBLE or TIMESTAMPTZ"
+            fix = "Write a DuckDB type, such as TEXT, BIGINT, DOUBLE or TIMESTAMPTZ"
             raise QueryRefused(at(definition, f"the column {name} has no valid type"), fix) from None
     for constraint in definition.args.get("constraints") or ():
         if isinstance(constraint.kind, exp.PrimaryKeyColumnConstraint):

@@ -34,7 +34,7 @@ def load(exact: bool) -> SpoutHost | BoltHost:
     tasks = sorted(int(task) for task, component in given["task->component"].items() if component == name)
     task, token = plan.tasks[name][tasks.index(given["taskid"])], int(SystemClock().wall() * 1000)
     context = TopologyContext(plan, task, report_error=report, secrets=Secrets(env=os.environ), fencing_token=token)
-    context._give_up = lambda values, reason, **_: storm.reportError(f"gave up the row {values!r:.500}: {reason}")
+    context._give_up = lambda values, reason, **_: storm.reportError(f"dead-lettered the row {values!r:.500}: {reason}")
     component = load_component(Path(HOME), plan.components[name].digest, plan.python)
     return (SpoutHost if isinstance(component, Spout) else BoltHost)(component, context, exact)
 

@@ -92,7 +92,7 @@ class SpoutHost(Host):
         self.call("fail", self.rows.pop(number).message_id)
 
     def give_up(self, row: Row, reason: str) -> None:
-        storm.reportError(f"gave up the row {row.values!r:.500}: {reason}")
+        storm.reportError(f"dead-lettered the row {row.values!r:.500}: {reason}")
         self.send([row.message_id, row.stream, tuple(row.values), row.retries, reason], "dead_letters")
 
     def finish(self) -> None:

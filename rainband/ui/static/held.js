@@ -75,7 +75,7 @@ export class Held {
       found.problem ? h("p", { class: "finding degraded" }, `Its destination cannot be read now: ${found.problem}. These are only the ${last}`) :
         !isReadBack && note(`This kind of destination cannot be read back. These are the ${last}`),
       host && note(`Read on ${host}. If the sink writes to a local disk, the rows on its other hosts are missing here.`),
-      now.dead_letters > 0 && note([`This job has given up ${count(now.dead_letters, "row")} so far, so results may be missing. `, h("a", { href: lettersOf(now.name) }, "See why")]),
+      now.dead_letters > 0 && note([`This job has dead-lettered ${count(now.dead_letters, "row")} so far, so results may be missing. `, h("a", { href: lettersOf(now.name) }, "See why")]),
       this.results.view(extent) ?? h("p", { class: "none" }, isReadBack ? `The sink holds no rows${now.drained ? "" : " yet"}.` : "It has written no row since then."));
   }
 }

@@ -36,7 +36,7 @@ function nothing() {
 function row(one) {
   const worst = one.health?.findings[0];
   const facts = [["acked", rate(one.acked_per_s)], ["p99", latency(one.latency.p99_s)], ["in flight", number(one.pending)], ["failed", number(one.failed)], ["errors", number(one.errors)],
-    ["given up", number(one.dead_letters)], ["late", number(one.late)], ["workers", `${one.workers_running} of ${one.workers}`], ["up", duration(one.uptime_s)]];
+    ["dead letters", number(one.dead_letters)], ["late", number(one.late)], ["workers", `${one.workers_running} of ${one.workers}`], ["up", duration(one.uptime_s)]];
   return h("li", { key: one.topology_id },
     h("h2", null, h("a", { href: linkOf(one.name) }, one.name), one.health && verdict(one.health), status(one.status)),
     h("p", null, one.unreadable || (worst ? words(worst.text, null, null, one.labels) : words(one.diagnosis.text, one.diagnosis, null, one.labels))),

@@ -163,7 +163,7 @@ export class TopologyPage {
         h("a", { href: this.link(name), title: name }, labelOf(now.labels, name)), number(one.tasks), spout ? "–" : rate(one.executed_per_s), rate(one.emitted_per_s),
         latency(one.latency.p50_s), latency(one.latency.p99_s), spout ? "–" : number(one.queued), bar(busiest(now, name), "busy"), bar(one.blocked, "blocked"), number(one.errors), number(one.dead_letters), number(one.late)] };
     });
-    return table("Components", ["Component", ">Tasks", ">In", ">Out", ">p50", ">p99", ">Queued", "Busiest task", "Waits", ">Errors", ">Given up", ">Late"], rows);
+    return table("Components", ["Component", ">Tasks", ">In", ">Out", ">p50", ">p99", ">Queued", "Busiest task", "Waits", ">Errors", ">Dead letters", ">Late"], rows);
   }
 }
 
@@ -179,7 +179,7 @@ function ledger(now) {
   const sign = (text) => h("div", { class: "sign", "aria-hidden": "true" }, text);
   return h("dl", { class: "ledger" }, entry(now.emitted, "emitted"), sign("="), entry(now.acked, "acked"), sign("+"),
     entry(now.pending, "in flight"), sign("+"), entry(now.failed, "failed"), sign("+"), entry(now.lost, "lost", now.lost ? "bad" : ""),
-    h("div", { class: "apart" }), entry(queuedIn(now), "queued at bolts"), entry(now.replayed, "replayed"), kept(now.dead_letters, "given up", false), kept(now.late, "late", true),
+    h("div", { class: "apart" }), entry(queuedIn(now), "queued at bolts"), entry(now.replayed, "replayed"), kept(now.dead_letters, "dead letters", false), kept(now.late, "late", true),
     now.evicted > 0 && entry(now.evicted, "evicted", "bad"));
 }
 

@@ -29,7 +29,7 @@ export const sentence = (text) => (/^[\w-]*[._]\w/.test(text) ? text : text[0].t
 /** The pages of one topology. */
 export function tabs(name, current) {
   const link = (kind, text) => h("a", { href: `#/${kind}/${encodeURIComponent(name)}/`, "aria-current": kind === current && "page" }, text);
-  return h("nav", { class: "tabs", "aria-label": `Pages of ${name}` }, link("topology", "Live"), link("letters", "Given up"), link("logs", "Logs"), link("stacks", "Stacks"), link("settings", "Settings"), link("versions", "Versions"));
+  return h("nav", { class: "tabs", "aria-label": `Pages of ${name}` }, link("topology", "Live"), link("letters", "Dead letters"), link("logs", "Logs"), link("stacks", "Stacks"), link("settings", "Settings"), link("versions", "Versions"));
 }
 
 export function problem(error, more) {

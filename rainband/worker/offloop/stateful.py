@@ -312,7 +312,7 @@ class BlockingStatefulTask(SideInputTask):
 
     def replay_timer(self, letter: Letter) -> None:
         if self.open is not None:
-            raise Refused("it is in a call that blocks", "Deactivate the topology, and replay the letters again")
+            raise Refused("it is in a call that blocks", "Deactivate the topology, and replay the dead letters again")
         super().replay_timer(letter)
 
     def status(self) -> TaskStatus:

@@ -90,7 +90,7 @@ class UntilAckRunner:
         """Add an emit to the call of its anchor. Without one it joins the oldest call, if there is any."""
         tups = {anchors} if isinstance(anchors, Tuple) else set(anchors)
         if len(tups) > 1:
-            what = f"'{self.component}' anchored to {len(tups)} tuples, which a topology with state cannot undo singly"
+            what = f"'{self.component}' anchored to {len(tups)} tuples, which a stateful topology cannot undo singly"
             raise EmitRefused(what, "Combine tuples in a StatefulBolt or a WindowedBolt")
         if tups and not tups <= self.open.keys():
             raise EmitRefused(f"'{self.component}' anchored to a tuple that has ended", "Emit before you ack")
@@ -110,7 +110,7 @@ class UntilAckRunner:
     def advance(self) -> None:
         if self.results.clock() >= self.deadline():
             what = f"'{self.component}' has neither acked nor failed a tuple in {self.timeout_s:g} s"
-            error = TimeoutError(f"{what}. In a topology with state or sinks, a bolt cannot keep tuples")
+            error = TimeoutError(f"{what}. In a topology that has state or sinks, a bolt cannot keep tuples")
             began_before = self.oldest_since
             for tup in [tup for tup, call in self.open.items() if (call.began or 0.0) <= began_before]:
                 self.end(tup, error)

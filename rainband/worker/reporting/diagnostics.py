@@ -126,7 +126,7 @@ class GivenUpRows:
             self._told[local_task.task] = count
             if more > 0:
                 rows = "row was" if more == 1 else "rows were"
-                lines.append(f"component '{local_task.component}', task {local_task.task}: {more} {rows} given up")
+                lines.append(f"component '{local_task.component}', task {local_task.task}: {more} {rows} dead-lettered")
         return lines
 
 

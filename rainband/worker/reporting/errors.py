@@ -83,12 +83,12 @@ class ErrorReports:
         """Report a row that was given up. Each heartbeat has one record per reason, with the newest row and the count.
         """
         self.total[task] = self.total.get(task, 0) + 1
-        text = f"gave up a row: {reason}"[:2000]
+        text = f"dead-lettered a row: {reason}"[:2000]
         record = ErrorRecord(component, task, self.host, self.port, wall, text, tuple=row)
         # "gave up ...: failed ...: 'parse' task 3: ValueError", without the text of the error, which may name the row.
         cause = ": ".join(cause_in(record).split(": ")[:4])
         if (component, cause) not in self.given_up and len(self.given_up) >= REASONS_MAX:
-            cause = "gave up a row for yet another reason"
+            cause = "dead-lettered a row for yet another reason"
         record = msgspec.structs.replace(record, cause=cause)
         self.given_up[component, cause] = joined(self.given_up.get((component, cause)), record)
 

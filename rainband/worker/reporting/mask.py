@@ -22,7 +22,7 @@ DEPTH_MAX = 20
 BEGINNING = 16  # characters by which a long value is found, because messages cut it off
 QUOTED = re.compile(r"""(?<![\w'])b?'((?:[^'\\\n]|\\.)*)(?:'|$)|"[^"\n]*'[^"\n]*"|\d{6,}""", re.MULTILINE)
 BEFORE_PLACE = ("line ", "row ", "offset ", "position ")
-BEFORE_ROW = r"given up(?:, the first)?: "
+BEFORE_ROW = r"dead-lettered(?:, the first)?: "
 KEYED_ELEMENTS = (("key", "value"), ("key", "partial"))  # of the stream API, whose key may come from any field
 
 

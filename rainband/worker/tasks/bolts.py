@@ -481,7 +481,7 @@ class BoltTask(TaskRunner):
 
     def add_letter(self, letter: Letter) -> None:
         """Give up a row as part of the current call."""
-        raise EmitRefused(f"'{self.emitter.component}' gave up a row, but the topology has no state", "Raise FailTuple")
+        raise EmitRefused(f"'{self.emitter.component}' dead-lettered a row in a stateless topology", "Raise FailTuple")
 
     def replay_timer(self, letter: Letter) -> None:
         """Do the work of a timer or window that was given up. If that raises, nothing has changed."""

@@ -168,7 +168,7 @@ class DeadLetters:
         why = f"not emitted: {describe_error(reason)}"
         if isinstance(reason, RainbandError):
             count = len(unsent.rows)
-            given_up = "this row is given up" if count == 1 else f"{count} rows are given up, the first"
+            given_up = "this row is dead-lettered" if count == 1 else f"{count} rows are dead-lettered, the first"
             reason.message += f"; {given_up}: {unsent.rows[0]!r:.200}"
         for message_id, values in zip(unsent.message_ids, unsent.rows, strict=True):
             named = None if message_id is NOT_GIVEN else message_id

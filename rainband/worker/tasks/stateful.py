@@ -361,7 +361,7 @@ class StatefulTask(TransactionTask):
             TransactionTask.accept(self, tup)
         elif tup.time < self.input_watermark:
             self.call.time = tup.time
-            self.send_late(tup, f"the clock is already at {self.input_watermark:.15g}")
+            self.send_late(tup, f"the watermark is already at {self.input_watermark:.15g}")
             self.finish_tuple(tup)
         else:
             # Finish its tree now, since watermarks wait for open trees, and this tuple waits for the watermark. It is

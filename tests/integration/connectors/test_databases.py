@@ -321,7 +321,7 @@ def test_the_slot_follows_commits_only_and_an_older_position_is_refused(db):
     db.await_release()
     for statement, position, why in [
         ("SELECT", old, "is behind the slot rainband_reading_rows"),
-        ("DROP TABLE notes; CREATE TABLE notes (id int PRIMARY KEY)", reader.position, "notes was made anew"),
+        ("DROP TABLE notes; CREATE TABLE notes (id int PRIMARY KEY)", reader.position, "notes was recreated"),
         ("SELECT pg_drop_replication_slot('rainband_reading_rows')", reader.position, "slot .* is gone"),
     ]:
         db.run(statement)

@@ -111,9 +111,9 @@ def test_local_tells_each_error_once_with_its_line(tmp_path: Path, capsys: pytes
     first, given_up, summary, all_given_up = err.splitlines()
     assert first.startswith("parse: ValueError: invalid literal for int() with base 10: 'a' (")
     assert f"{file.name}:13, 3 times) on Tuple(line='c'" in summary
-    assert given_up.startswith("lines: gave up a row: failed after 0 replays: 'parse' task ")
+    assert given_up.startswith("lines: dead-lettered a row: failed after 0 replays: 'parse' task ")
     assert "(3 times)" in all_given_up
-    assert "; 3 rows given up; " in out
+    assert "; 3 rows dead-lettered; " in out
 
 
 REFUSED = FAILING.replace('iter("abc")', 'iter("121")').replace("int(tup", "return  # int(tup")
@@ -124,8 +124,8 @@ def test_a_row_whose_emit_is_refused_ends_local_with_1(tmp_path: Path, capsys: p
     file.write_text(REFUSED)
     assert run(["local", str(file)]) == 1
     out, err = capsys.readouterr()
-    assert "lines: EmitRefused: message id '1' is already pending; this row is given up: ['1']." in err
-    assert "; 1 row given up; " in out
+    assert "lines: EmitRefused: message id '1' is already pending; this row is dead-lettered: ['1']." in err
+    assert "; 1 row dead-lettered; " in out
 
 
 def test_an_outage_is_told_at_once_although_its_bolt_has_had_an_error_before() -> None:

@@ -71,11 +71,11 @@ def test_the_sentence_comes_first_and_again_when_it_has_changed() -> None:
         "'the'. More tasks will not help. Use partial_key_grouping, or a key that divides",
         "them better.",
         "",
-        "EMITTED/S  ACKED/S     P50     P99  PENDING  FAILED  GIVEN UP    LOST  ERRORS",
-        "    1,234    1,201  310 ms   2.4 s    4,096      12         3       0       7",
+        "EMITTED/S  ACKED/S     P50     P99  PENDING  FAILED    DEAD    LOST  ERRORS",
+        "    1,234    1,201  310 ms   2.4 s    4,096      12       3       0       7",
     ]
     assert screen.next(NOW).splitlines() == [
-        "    1,234    1,201  310 ms   2.4 s    4,096      12         3       0       7"
+        "    1,234    1,201  310 ms   2.4 s    4,096      12       3       0       7"
     ]
     found = Diagnosis(Cause.SLOW_SOURCE, "The source is the limit.", "", "lines")
     other = msgspec.structs.replace(NOW, diagnosis=found)
@@ -172,5 +172,5 @@ def test_numbers_are_short() -> None:
 def test_the_past_has_a_line_for_each_point() -> None:
     points = [HistoryPoint(1_700_000_000.0 + 60 * n, 60.0, emitted=6000, acked=6000, latency=SLOW) for n in range(2)]
     header, first, _ = past(points).splitlines()
-    assert header.split() == "UNTIL EMITTED/S ACKED/S P50 P99 PENDING FAILED GIVEN UP LATE LOST ERRORS".split()
+    assert header.split() == "UNTIL EMITTED/S ACKED/S P50 P99 PENDING FAILED DEAD LATE LOST ERRORS".split()
     assert first.split()[2:] == "100 100 310 ms 2.4 s 0 0 0 0 0 0".split()

@@ -38,7 +38,7 @@ NOW = Statistics(
 def test_components_follow_the_flow_and_show_their_busiest_task() -> None:
     lines = TopScreen().draw(NOW, 100, 40).plain.splitlines()
     assert lines[1:3] == ["`count` is the bottleneck.", "Give it more tasks."]
-    assert "120 emitted = 100 acked + 17 in flight + 2 failed + 1 lost   0 replayed, 0 given up" in lines
+    assert "120 emitted = 100 acked + 17 in flight + 2 failed + 1 lost   0 replayed, 0 dead-lettered" in lines
     spout, split, count = lines[-3:]
     assert spout.startswith("lines  ")
     assert "wwwwww......  50 %" in spout

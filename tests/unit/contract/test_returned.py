@@ -195,7 +195,7 @@ def test_a_spout_pauses_with_the_error(kind: Any, returns: str) -> None:
     spout = kind()
     spout.returns = returns
     said = errors_of(spout, Given() if returns == "ack" else Refuse())
-    said = [text for text in said if not text.startswith("gave up a row")]
+    said = [text for text in said if not text.startswith("dead-lettered a row")]
     assert said == [f"{returns}() of 'spout' returned a coroutine, which is never awaited"]
 
 

@@ -130,6 +130,6 @@ def test_health_and_errors_name_the_views():
         running = cluster.submit(Query(SHOP).topology("shop"))
         now = running.wait_until(lambda now: any(found.component for found in now.health.findings), 60)
     assert now.health.findings[0].component == "output-totals-input"
-    assert explanations(now)[0].startswith("`paid, Named → totals` has given up 1 row")
+    assert explanations(now)[0].startswith("`paid, Named → totals` has dead-lettered 1 row")
     error = ErrorRecord("output-rows", 1, "host", 6700, 0.0, "no")
     assert describe_error(error, labels=now.labels) == "totals → output: no"

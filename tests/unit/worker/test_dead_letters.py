@@ -69,7 +69,7 @@ def test_rows_given_up_are_not_acked_and_their_dead_letters_are_no_rows(letters:
         assert len(bench.instances("letters")[0].seen) == 10  # type: ignore[attr-defined]
         return
     assert sum(error.count for error in errors) == 10 == bench.total("rows", "errors")
-    assert all(error.error.startswith("gave up a row: failed after 5 replays: 'bolt' task ") for error in errors)
+    assert all(error.error.startswith("dead-lettered a row: failed after 5 replays: 'bolt' task ") for error in errors)
     assert all("message id" in error.tuple for error in errors)
 
 
@@ -156,7 +156,7 @@ def test_a_row_whose_emit_is_refused_becomes_a_dead_letter(
     assert why in found[4]
     assert counts(bench) == (2, 2, 0, 0, 1, 0, 0)
     (error,) = errors
-    assert "; this row is given up: " in error.error
+    assert "; this row is dead-lettered: " in error.error
 
 
 class Careful(Scripted):
@@ -201,4 +201,4 @@ def test_emit_many_gives_up_all_that_it_did_not_come_to(kind: type[Many]) -> Non
     bench, errors = run(kind(rows), Sink(), letters=True)
     letters = bench.instances("letters")[0].seen  # type: ignore[attr-defined]
     assert sorted(letter[:3] for letter in letters) == [(2, "default", ("b", "c")), (3, "default", ("d",))]
-    assert "2 rows are given up, the first: " in errors[0].error
+    assert "2 rows are dead-lettered, the first: " in errors[0].error
