@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from math import inf, nan
+from types import SimpleNamespace
 from uuid import UUID, uuid4
 
 import numpy as np
@@ -19,6 +20,7 @@ from kit.sinks import BATCHES, FAULTS_S, Colour, prepared, reads_back, write_val
 from rainband import Batch, FailTuple, Tuple, UsageError
 from rainband.sinks import SqlSink
 from rainband.sinks.sql.transactions import Target, TransactionWriter
+from rainband.sql.running.transactions import TransactionSink
 from rainband.testing import check_sink
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
@@ -363,3 +365,15 @@ def test_equal_keys_that_are_spelled_differently_get_one_notice(db):
         for price in (2, 3.0, 2.0, 3):
             write(["id", "n"], [(("tea", price), 1)])
     assert ['["tea", 2] and ["tea", 2.0] are two rows' in notice for notice in notices] == [True]
+
+
+@on("postgres")
+def test_owned_tables_of_a_transaction_are_emptied_children_first(db):
+    db.run(
+        "CREATE TABLE {t}c (id INT PRIMARY KEY); CREATE TABLE {t}o (id INT PRIMARY KEY REFERENCES {t}c)",
+        "INSERT INTO {t}c VALUES (1); INSERT INTO {t}o VALUES (1)",
+    )
+    sink = TransactionSink({name: SqlSink(db.table + name, url=db.url, key=["id"], owns_table=True) for name in "co"})
+    sink.prepare(SimpleNamespace(is_first_start=True, task_index=0, tasks=lambda: [1], fields=lambda name: ["id"]))
+    sink.cleanup()
+    assert db.run("SELECT id FROM {t}c UNION ALL SELECT id FROM {t}o") == []

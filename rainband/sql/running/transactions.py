@@ -257,10 +257,25 @@ class TransactionSink(Sink):
 
     def prepare(self, context: TopologyContext) -> None:
         self.context = context
-        for sink in self.sinks.values():
-            sink.prepare(context)
+        self._prepare_sinks(list(self.sinks.values()))
         if context.is_first_start:
             self._writer().forget_staged()
+
+    def _prepare_sinks(self, sinks: Sequence[SqlSink]) -> None:
+        """A sink with `owns_table` empties its table. For a parent, that succeeds only after its children."""
+        from sqlalchemy.exc import IntegrityError  # slow to import
+
+        refused = []
+        for sink in sinks:
+            try:
+                sink.prepare(self.context)
+            except IntegrityError:
+                sink.cleanup()
+                refused.append(sink)
+                if len(refused) == len(sinks):
+                    raise
+        if refused:
+            self._prepare_sinks(refused)
 
     def has_cheap_commits(self) -> bool:
         return all(sink.has_cheap_commits() for sink in self.sinks.values())
