@@ -196,10 +196,10 @@ class TableSource(Source):
     def start(self, context: SourceContext) -> None:
         super().start(context)
         context.task.count_rows()
-        assert context.feed is not None
-        self.timer = BatchTimer(context.feed, [self.table], self.ends)
-        if self.timer.is_prompt:
-            stop_collecting(self.table, self.inner)
+        if context.feed is not None:  # a bolt that loads a static table has none, and makes no batches
+            self.timer = BatchTimer(context.feed, [self.table], self.ends)
+            if self.timer.is_prompt:
+                stop_collecting(self.table, self.inner)
         self.decoder = TableDecoder(self.table, self.spout.outputs, self.functions)
         decoder = self.spout.source_context(context.task).decoder
         self.inner.context = replace(context, task=_for_single_records(context.task), decoder=decoder)
