@@ -220,6 +220,14 @@ def test_a_large_batch_continues_behind_the_parts_that_were_written(server, clie
     assert (client.keys("note:*"), client.hgetall("rainband:batches")) == ([last], {"w": "1"})
 
 
+def test_batch_numbers_are_compared_with_all_their_bits(server, client):
+    sink = prepared(RedisSink("note", url=server.url, key=["id"]))
+    for id_, number in enumerate([9, 10, 9, 2**62, 2**62 + 1, 2**62 + 1, 11]):
+        sink.write(tuples("id text", [[id_, "x"]]), Batch(f"w-{number}"))
+    sink.cleanup()
+    assert sorted(client.keys("note:*")) == ["note:0", "note:1", "note:3", "note:4"]
+
+
 def test_mistakes(server, client):
     add(client, notes(0, 1))
     check_failing(
