@@ -6,7 +6,7 @@ import pkgutil
 from importlib import import_module
 from typing import Any
 
-SHARED = ("cpu", "lakes", "memory")
+SHARED = ("ageing", "cpu", "lakes", "memory")
 
 
 def names() -> list[str]:

@@ -8,7 +8,7 @@ from typing import Any
 import pyarrow as arrow
 from deltalake import DeltaTable, write_deltalake
 
-from benchmarks.stores import lakes
+from benchmarks.stores import ageing, lakes
 from rainband.sinks import DeltaSink
 
 
@@ -21,4 +21,15 @@ def measure(rounds: int) -> dict[str, Any]:
         return dict(zip(added["path"].to_pylist(), added["num_records"].to_pylist(), strict=True))
 
     with TemporaryDirectory() as home:
-        return lakes.measure(lambda name, **options: DeltaSink(f"{home}/{name}", **options), append, files, rounds)
+        found = lakes.measure(lambda name, **options: DeltaSink(f"{home}/{name}", **options), append, files, rounds)
+    return found | {"ageing": measure_ageing()}
+
+
+def measure_ageing(commits: int = ageing.LATE) -> dict[str, float]:
+    def maintain(name: str) -> None:
+        table = DeltaTable(f"{home}/{name}")
+        table.optimize.compact()
+        table.vacuum(dry_run=False)
+
+    with TemporaryDirectory() as home:
+        return ageing.measure(lambda name, **options: DeltaSink(f"{home}/{name}", **options), maintain, commits)

@@ -8,7 +8,7 @@ from typing import Any
 
 from pyiceberg.catalog import load_catalog
 
-from benchmarks.stores import lakes
+from benchmarks.stores import ageing, lakes
 from rainband.sinks import IcebergSink
 
 
@@ -22,4 +22,15 @@ def measure(rounds: int) -> dict[str, Any]:
 
     with TemporaryDirectory() as home, load_catalog("default", uri=f"sqlite:///{home}/db", warehouse=home) as catalog:
         catalog.create_namespace("default")
-        return lakes.measure(partial(IcebergSink, url=f"sqlite:///{home}/db", warehouse=home), append, files, rounds)
+        sink = partial(IcebergSink, url=f"sqlite:///{home}/db", warehouse=home)
+        return lakes.measure(sink, append, files, rounds) | {"ageing": measure_ageing()}
+
+
+def measure_ageing(commits: int = ageing.LATE) -> dict[str, float]:
+    def maintain(name: str) -> None:
+        table = catalog.load_table(f"default.{name}")
+        older_than_an_hour = [snapshot.snapshot_id for snapshot in table.snapshots()[: -ageing.HOUR]]
+        table.maintenance.expire_snapshots().by_ids(older_than_an_hour).commit()
+
+    with TemporaryDirectory() as home, load_catalog("default", uri=f"sqlite:///{home}/db", warehouse=home) as catalog:
+        return ageing.measure(partial(IcebergSink, url=f"sqlite:///{home}/db", warehouse=home), maintain, commits)

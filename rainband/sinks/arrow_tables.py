@@ -55,12 +55,17 @@ def arrow_schema(tups: Sequence[Tuple], of: type | None = None, *, omitted: Coll
     """
     if find_spec("pyarrow") is None:
         raise missing_extra("arrow_schema", "pyarrow", "parquet")
+    return schema_of_columns(values_by_field(tups, omitted), of)
+
+
+def schema_of_columns(columns: Columns, of: type | None) -> Any:
+    """`arrow_schema` for values that are given by column."""
     import pyarrow
 
     from rainband.formats.arrow_columns import ColumnTypes
     from rainband.formats.arrow_types import lasting_type
 
-    columns, stated = values_by_field(tups, omitted), Fields(of=of).types
+    stated = Fields(of=of).types
     chosen = ColumnTypes(stated)
     chosen.choose(columns)
     return pyarrow.schema({name: lasting_type(stated.get(name), columns[name], chosen.types[name]) for name in columns})

@@ -9,4 +9,8 @@ When a key moves to another task, the engine lets that task write only after all
 a key therefore commits all that is staged before its first batch, and needs no other order among writers.
 
 Each staged batch names the one before it. If that is neither staged nor marked, the table has lost rows.
+
+A commit cannot refuse a row, so everything is checked before staging: the table by `LakeTable.check`, and the values by
+`rows.py`. `shaping.py` adds the columns and fields that new rows need. Staged rows keep the ids of Iceberg's fields,
+so a rename or a drop before their commit acts as if it came after it.
 """

@@ -6,14 +6,15 @@ refuses to if one of them has the same identifier.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Any
 
 import pyarrow as arrow
-from deltalake import CommitProperties, DeltaTable, Schema, Transaction, write_deltalake
-from deltalake.exceptions import CommitFailedError, TableNotFoundError
+from deltalake import CommitProperties, DeltaTable, Schema, TableFeatures, Transaction, write_deltalake
+from deltalake.exceptions import CommitFailedError, DeltaError, TableNotFoundError
 from deltalake.fs import DeltaStorageHandler
 from pyarrow import compute
 from pyarrow.fs import PyFileSystem
@@ -21,12 +22,15 @@ from pyarrow.fs import PyFileSystem
 from rainband import Batch, UsageError
 from rainband.sinks.folders import ArrowFolder, Folder, folder_at
 from rainband.sinks.lake.rows import DELETED, bounds_of, has_keys
-from rainband.sinks.lake.table import CREATED, FOLDER, Change, Conflict
+from rainband.sinks.lake.table import FOLDER, Change, Conflict, Unwritable
 from rainband.sinks.written_files import NO_VALUE
 
 OWN = "rainband"  # in the description of a commit
 HISTORY_MAX = 1000  # commits, each of which is a file to read
-PROPERTIES = {CREATED: "true", "delta.setTransactionRetentionDuration": "interval 365 days"}
+PROPERTIES = {
+    "delta.setTransactionRetentionDuration": "interval 365 days",
+    "delta.checkpointInterval": "10",  # as in Spark. Each commit reads the log since the last checkpoint
+}
 RULES = ("delta.invariants", "delta.generationExpression", "delta.identity.", "delta.constraints.")
 
 
@@ -40,6 +44,7 @@ class DeltaLakeTable:
         )
     )
     null_partitions: tuple[str, ...] = ("", NO_VALUE)
+    grows_in_maps = False  # the library could not read the older files any more
 
     def __init__(self, path: str, settings: Mapping[str, str], partition_by: Sequence[str]) -> None:
         self.name = path
@@ -48,29 +53,69 @@ class DeltaLakeTable:
         self.table: Any = None
         self.marks: dict[str, int] = {}
         self.searched: int | None = None  # the version up to which `was_rolled_back` has read the log
+        self.checked: object = None  # the protocol and the properties that `check` has accepted last
 
     def load(self) -> bool:
         try:  # anew, because an update would not notice that the table was deleted and written again
             self.table, self.marks = DeltaTable(self.name, storage_options=self.settings), {}
         except TableNotFoundError:
             return False
+        except DeltaError as error:
+            if "is not supported" not in str(error):
+                raise
+            raise self._unsupported(error) from None
+        return True
+
+    def _unsupported(self, error: Exception) -> Unwritable:
+        problem = f"the library deltalake cannot write the table '{self.name}': {error}"
+        return Unwritable(problem, "Write to a table without that feature, or drop the feature")
+
+    def check(self, removes_rows: bool) -> None:
         notes = [
             *self.table.metadata().configuration,
             *[key for one in self.table.schema().fields for key in one.metadata],
         ]
         if rule := next((note for note in notes if note.startswith(RULES)), None):
             problem = f"the table '{self.name}' has {rule}, so one bad row could block all that are staged with it"
-            raise UsageError(problem, "Write to a table without constraints and generated columns")
-        return True
+            raise Unwritable(problem, "Write to a table without constraints and generated columns")
+        is_append_only = self.properties().get("delta.appendOnly", "").lower() == "true"
+        if is_append_only and removes_rows:
+            problem = f"the table '{self.name}' has delta.appendOnly, but this sink replaces or deletes rows"
+            raise Unwritable(problem, "Set that property to false, or leave out key and owns_table")
+        protocol = self.table.protocol()
+        if protocol.min_writer_version > 2 and self.checked != (protocol, is_append_only):
+            self._try_to_write(is_append_only)
+            self.checked = protocol, is_append_only
 
-    def create(self, schema: Any) -> None:
+    def _try_to_write(self, is_append_only: bool) -> None:
+        """The library does not tell which features it supports. A deletion of no rows commits nothing."""
+        try:
+            if is_append_only:
+                write_deltalake(self.table, self.schema().empty_table(), mode="append")
+            else:
+                self.table.delete("false")
+        except DeltaError as error:
+            if "unsupported" not in str(error).lower():
+                raise
+            raise self._unsupported(error) from None
+
+    def repair(self) -> list[str]:
+        """Spark counts a required column as the feature `invariants`, and refuses a table that does not list it."""
+        protocol = self.table.protocol()
+        lists_features = protocol.min_writer_version >= 7
+        if lists_features and "invariants" not in (protocol.writer_features or ()):
+            with self._committing():
+                self.table.alter.add_feature(TableFeatures.Invariants, allow_protocol_versions_increase=True)
+        return []
+
+    def create(self, schema: Any, properties: Mapping[str, str]) -> None:
         if set(schema.names) <= set(self.partition_by):
             raise UsageError(f"all columns of the table '{self.name}' would be partitions", "Partition by fewer")
         DeltaTable.create(
             self.name,
             schema,
             partition_by=self.partition_by,
-            configuration=PROPERTIES,
+            configuration={**PROPERTIES, **properties},
             storage_options=self.settings,
             raise_if_key_not_exists=False,
             commit_properties=CommitProperties(max_commit_retries=0),
@@ -81,17 +126,28 @@ class DeltaLakeTable:
         with self._committing():
             self.table.alter.add_columns(Schema.from_arrow(schema).fields)
 
+    def identity(self) -> str:
+        return str(self.table.metadata().id)
+
     def schema(self) -> Any:
         return arrow.schema(self.table.schema().to_arrow())
 
-    def is_own(self) -> bool:
-        return CREATED in self.table.metadata().configuration
+    def schema_with_ids(self) -> Any:
+        return self.schema()
+
+    def former_names(self) -> Mapping[int, Sequence[str]]:
+        return {}
+
+    def properties(self) -> Mapping[str, str]:
+        return dict(self.table.metadata().configuration)
 
     def partition_columns(self) -> dict[str, int | None]:
         return dict.fromkeys(self.table.metadata().partition_columns)
 
     def folder(self) -> Folder:
-        name = FOLDER + self.table.metadata().id
+        return self._folder(FOLDER + self.identity())
+
+    def _folder(self, name: str) -> Folder:
         if self.name.partition("://")[0] in (self.name, "file", "hdfs", "viewfs"):  # a file must be renamed there
             return folder_at(f"{self.name}/{name}")
         return ArrowFolder(PyFileSystem(DeltaStorageHandler(self.name, self.settings)), f"{name}/")
@@ -115,9 +171,17 @@ class DeltaLakeTable:
                 break
             elif operation == "RESTORE":
                 kept = min(kept, int(details.get("version") or -1))
-            elif "REPLACE" in operation or (details.get("mode") == "Overwrite" and not details.get("predicate")):
+            elif "REPLACE" in operation:
                 kept = -1
+            elif details.get("mode") == "Overwrite" and not details.get("predicate"):
+                kept = -1 if self._changes_data(commit["version"]) else kept
         return False
+
+    def _changes_data(self, version: int) -> bool:
+        """Delta's manual recommends an overwrite without `dataChange` for compaction."""
+        lines = self._folder("_delta_log").read(f"{version:020}.json").splitlines()
+        actions = [action for line in lines if line.strip() for action in json.loads(line).values()]
+        return any(action.get("dataChange") for action in actions)
 
     def scan(self, keys: Any = None) -> Iterator[Any]:
         bounds = {} if keys is None else bounds_of(keys)

@@ -29,33 +29,28 @@ from pyiceberg.io.pyarrow import (
     _dataframe_to_data_files,
     schema_to_pyarrow,
 )
-from pyiceberg.table.snapshots import ancestors_of
+from pyiceberg.manifest import DataFileContent
+from pyiceberg.schema import index_by_id
+from pyiceberg.table.snapshots import Operation
 from pyiceberg.table.update import AssertTableUUID
 from sqlalchemy.exc import DBAPIError
 
 from rainband import Batch, UsageError
 from rainband.sinks.folders import ArrowFolder, Folder, folder_at
+from rainband.sinks.lake.iceberg_snapshots import CachingTransaction, Marks, Rewrite, has_lost_rows, order_of, rows_of
 from rainband.sinks.lake.rows import bounds_of, has_keys
 from rainband.sinks.lake.sinks import Partition
-from rainband.sinks.lake.table import CREATED, FOLDER, Change, Conflict
+from rainband.sinks.lake.table import FOLDER, Change, Conflict, Unwritable
 
 MARKS = "rainband.marks"
 METRICS = "write.metadata.metrics."
 WRITERS_MAX = 1000
 PROPERTIES = {
-    CREATED: "true",
     # Without these, each commit would make the next one slower, and leave a copy of all metadata.
     "commit.manifest-merge.enabled": "true",
     "write.metadata.delete-after-commit.enabled": "true",
+    "write.metadata.previous-versions-max": "20",
 }
-
-
-class Marks(msgspec.Struct):
-    """The last batch of each writer, with the newest last, and the snapshot of the last commit of any."""
-
-    writers: dict[str, int] = {}
-    snapshot: int | None = None
-    order: tuple[int, int] = (0, 0)
 
 
 def _keeping_values(project: Callable[..., Any]) -> Callable[..., Any]:
@@ -97,6 +92,7 @@ class IcebergTable:
         arrow.uuid(),
     )
     null_partitions: tuple[str, ...] = ()
+    grows_in_maps = True
 
     def __init__(
         self, name: str, catalog: str, settings: Mapping[str, str], partitions: Sequence[Partition], file_bytes: int
@@ -116,6 +112,7 @@ class IcebergTable:
             raise UsageError(f"the catalog of the table '{self.name}' cannot be opened: {error}", fix) from None
         self.table: Any = None
         self.marks = Marks()
+        self.renames: tuple[object, dict[int, list[str]]] = None, {}  # for one version of the schema
 
     def load(self) -> bool:
         try:
@@ -128,31 +125,96 @@ class IcebergTable:
         self.table = table
         self.marks = msgspec.json.decode(table.properties.get(MARKS, "{}"), type=Marks)
 
-    def create(self, schema: Any) -> None:
+    def check(self, removes_rows: bool) -> None:
+        table = self.table
+        if table.format_version > 2:
+            problem = f"the table '{self.name}' has format version {table.format_version}, which PyIceberg cannot write"
+            raise Unwritable(problem, "Write to a table with format-version 1 or 2")
+        if (files := table.properties.get("write.format.default", "parquet")).lower() != "parquet":
+            problem = f"the table '{self.name}' asks for {files} files, but PyIceberg writes only Parquet"
+            raise Unwritable(problem, "Set its property write.format.default to parquet")
+        for field in table.spec().fields:
+            if isinstance(field.transform, transforms.UnknownTransform):
+                problem = f"the table '{self.name}' has the partition '{field.name}', whose transform is unknown"
+                raise Unwritable(problem, "Remove that partition field")
+        if removes_rows and self._has_equality_deletes():
+            problem = f"the table '{self.name}' has equality deletes, which PyIceberg cannot read for an upsert"
+            raise Unwritable(problem, "Compact the table, and let no other writer add such deletes")
+
+    def _has_equality_deletes(self) -> bool:
+        snapshot, files = self.table.current_snapshot(), self.table.io
+        if snapshot is None or not int((snapshot.summary and snapshot.summary.get("total-equality-deletes")) or 0):
+            return False
+        entries = (entry for manifest in snapshot.manifests(files) for entry in manifest.fetch_manifest_entry(files))
+        return any(entry.data_file.content == DataFileContent.EQUALITY_DELETES for entry in entries)
+
+    def repair(self) -> list[str]:
+        """Release 0.3.0 added columns whose names differ only in case. Rows still find a column by its former name."""
+        schema, notices = self.table.schema(), []
+        paths = {number: schema.find_column_name(number) for number in sorted(index_by_id(schema))}
+        taken, seen = {path.lower() for path in paths.values()}, set()
+        for number, path in paths.items():
+            if path.lower() in seen:
+                name = schema.find_field(number).name
+                suffix = next(f"_{n}" for n in itertools.count(2) if f"{path}_{n}".lower() not in taken)
+                self._alter(self.table.update_schema().rename_column(path, name + suffix))
+                notices.append(
+                    f"The column '{path}' of '{self.name}' is now called '{path}{suffix}', because Spark cannot read "
+                    "a table with names that differ only in case"
+                )
+                return notices + self.repair()
+            seen.add(path.lower())
+        return notices
+
+    def create(self, schema: Any, properties: Mapping[str, str]) -> None:
         with suppress(Exception):  # it may exist although this user cannot create it. If not, the next call says so
             self.catalog.create_namespace_if_not_exists(self.name.rpartition(".")[0])
         try:
-            creation = self.catalog.create_table_transaction(self.name, schema, properties=PROPERTIES)
+            creation = self.catalog.create_table_transaction(self.name, schema, properties={**PROPERTIES, **properties})
             with creation, creation.update_spec() as spec:
                 for column, transform, width in self.partitions:
                     spec.add_field(column, transforms.parse_transform(f"{transform}[{width}]" if width else transform))
         except ValueError as error:
             problem = f"the table '{self.name}' cannot be created: {error}"
+            if "cannot transform" in str(error):
+                raise UsageError(
+                    problem, "State the type of that field with of=, such as datetime for text in ISO 8601"
+                ) from None
             raise UsageError(problem, "Check warehouse and partition_by") from None
         self.load()
 
     def add_columns(self, schema: Any) -> None:
+        self._alter(self.table.update_schema().union_by_name(schema))
+
+    def _alter(self, update: Any) -> None:
         try:
-            self.table.update_schema().union_by_name(schema).commit()
+            update.commit()
         except CommitFailedException:
             raise Conflict from None
         self._use(self.table)
 
+    def identity(self) -> str:
+        return str(self.table.metadata.table_uuid)
+
     def schema(self) -> Any:
         return schema_to_pyarrow(self.table.schema(), include_field_ids=False)
 
-    def is_own(self) -> bool:
-        return CREATED in self.table.properties
+    def schema_with_ids(self) -> Any:
+        return schema_to_pyarrow(self.table.schema())
+
+    def former_names(self) -> Mapping[int, Sequence[str]]:
+        version = self.identity(), self.table.metadata.current_schema_id
+        if self.renames[0] != version:
+            current, former = index_by_id(self.table.schema()), dict[int, list[str]]()
+            for schema in reversed(self.table.metadata.schemas):
+                for number, field in index_by_id(schema).items():
+                    if number in current and field.name != current[number].name:
+                        former.setdefault(number, []).append(field.name)
+            self.renames = version, former
+        return self.renames[1]
+
+    def properties(self) -> Mapping[str, str]:
+        return dict(self.table.properties)
 
     def partition_columns(self) -> dict[str, int | None]:
         return {
@@ -163,7 +225,7 @@ class IcebergTable:
 
     def folder(self) -> Folder:
         files = PyArrowFileIO(self.table.io.properties)
-        url = f"{self.table.location().rstrip('/')}/{FOLDER}{self.table.metadata.table_uuid}"
+        url = f"{self.table.location().rstrip('/')}/{FOLDER}{self.identity()}"
         scheme, host, path = files.parse_location(url, files.properties)
         if scheme in ("file", "hdfs", "viewfs"):  # there a file must be renamed to appear at once
             return folder_at(path if scheme == "file" else url)
@@ -173,12 +235,7 @@ class IcebergTable:
         return self.marks.writers.get(writer, -1)
 
     def was_rolled_back(self) -> bool:
-        if self.marks.snapshot is None:
-            return False
-        for snapshot in ancestors_of(self.table.current_snapshot(), self.table.metadata):
-            if snapshot.snapshot_id == self.marks.snapshot or _order_of(snapshot) < self.marks.order:
-                return bool(snapshot.snapshot_id != self.marks.snapshot)
-        return self.table.current_snapshot() is None  # or else the older ones have expired
+        return has_lost_rows(self.table.metadata, self.marks)
 
     def scan(self, keys: Any = None) -> Iterator[Any]:
         for task in self._files(keys):
@@ -260,8 +317,11 @@ class IcebergTable:
             return list(_dataframe_to_data_files(metadata, rows, self.table.io, uuid4()))
 
     def _offer(self, added: list[Any], deleted: list[Any], last: Batch | None) -> None:
-        transaction = self.table.transaction()
-        update = transaction.update_snapshot().overwrite() if deleted else transaction._append_snapshot_producer({})
+        transaction = CachingTransaction(self.table)
+        if deleted:
+            update = Rewrite(Operation.OVERWRITE, transaction, self.table.io)
+        else:
+            update = transaction._append_snapshot_producer({})
         with update:
             for file in deleted:
                 update.delete_data_file(file)
@@ -272,7 +332,8 @@ class IcebergTable:
             writers.pop(last.writer, None)
             writers[last.writer] = last.number
         snapshot = transaction.table_metadata.current_snapshot()
-        marks = Marks(dict(list(writers.items())[-WRITERS_MAX:]), snapshot.snapshot_id, _order_of(snapshot))
+        newest = dict(list(writers.items())[-WRITERS_MAX:])
+        marks = Marks(newest, snapshot.snapshot_id, order_of(snapshot), rows_of(snapshot))
         transaction.set_properties({MARKS: msgspec.json.encode(marks).decode()})
         same_table = AssertTableUUID(uuid=self.table.metadata.table_uuid)
         self.table._do_commit(transaction._updates, (*transaction._requirements, same_table))
@@ -280,11 +341,6 @@ class IcebergTable:
 
     def close(self) -> None:
         self.catalog.close()
-
-
-def _order_of(snapshot: Any) -> tuple[int, int]:
-    """Version 1 of the format has no sequence numbers."""
-    return snapshot.sequence_number or 0, snapshot.timestamp_ms
 
 
 def _version_of(task: Any) -> object:

@@ -18,12 +18,14 @@ from rainband.formats.arrow_columns import array_of
 from rainband.formats.plain import Columns, types_of
 from rainband.sinks.arrow_tables import values_by_field
 from rainband.sinks.files import NAME_BYTES_MAX
+from rainband.sinks.lake.columns import id_of, names_by_id, renamed
 from rainband.sinks.lake.table import Change, LakeTable
 from rainband.sinks.refusals import encode_batch
 from rainband.sinks.table_sink import Deletions
 
 DELETED = "rainband.deleted"
 UNSET_IN = "rainband.unset."
+DROPPED = "rainband.dropped."
 AT = "at"
 
 
@@ -32,18 +34,26 @@ def columns_to_stage(tups: Sequence[Tuple], key: Sequence[str], deletions: Delet
     return values_by_field(tups, deletions.delete_if, UNSET if key else None)
 
 
-def staged_rows(tups: Sequence[Tuple], whole: Columns, table: LakeTable, key: Sequence[str], rule: Deletions) -> Any:
+def staged_rows(
+    tups: Sequence[Tuple],
+    columns_of: Callable[[Sequence[Tuple]], Columns],
+    schema: Any,
+    table: LakeTable,
+    key: Sequence[str],
+    rule: Deletions,
+) -> Any:
     """Raises FailTuple with all rows that the table would change or refuse, because a commit cannot refuse any.
 
-    `whole` has the `columns_to_stage` of all tuples.
+    `schema` is the table's, with the names that these tuples use.
     """
-    schema, in_folders = table.schema(), table.partition_columns()
+    spelling = dict(zip(table.schema().names, schema.names, strict=True))
+    in_folders = {spelling.get(name): length for name, length in table.partition_columns().items()}
     for name in key:
         if name not in schema.names or arrow.types.is_nested(schema.field(name).type):
             raise UsageError(f"the key '{name}' is not a simple column of the table '{table.name}'", "Correct the key")
 
     def encode(some: Sequence[Tuple]) -> Any:
-        columns = whole if some is tups else columns_to_stage(some, key, rule)
+        columns = columns_of(some)
         deleted = rule.deleted(some)
         deletions = sum(deleted) if rule.delete_if else 0
         arrays = {DELETED: arrow.array(deleted, arrow.bool_())} if key else {}
@@ -67,7 +77,10 @@ def staged_rows(tups: Sequence[Tuple], whole: Columns, table: LakeTable, key: Se
                 arrays[UNSET_IN + name] = arrow.array([value is UNSET for value in values])
             if name in in_folders:
                 _check_partitions(name, array, in_folders[name], table.null_partitions)
-        return arrow.table(arrays or {schema.names[0]: arrow.nulls(len(some), schema.types[0])})
+        arrays = arrays or {schema.names[0]: arrow.nulls(len(some), schema.types[0])}
+        own = {field.name: field.with_nullable(True) for field in schema}  # with their ids
+        fields = [own[name] if name in own else arrow.field(name, array.type) for name, array in arrays.items()]
+        return arrow.table(list(arrays.values()), schema=arrow.schema(fields))
 
     return encode_batch(tups, encode)
 
@@ -84,6 +97,37 @@ def _check_partitions(name: str, array: Any, length: int | None, read_as_null: S
             raise ValueError(f"field '{name}': {value!r:.80} would not be read back from the name of a partition")
         if len(quote(name, safe="")) + len(quote(str(value)[:length], safe="")) >= NAME_BYTES_MAX:
             raise ValueError(f"the value of '{name}' is too long for the name of a folder")
+
+
+def with_current_names(rows: Any, key: Sequence[str], table: LakeTable, has_ids: bool) -> tuple[Any, list[str]]:
+    """Staged rows and their key, as if they had been committed before any column was renamed or dropped."""
+    schema = table.schema_with_ids()
+    current = names_by_id(schema)
+    if not current:
+        return rows, list(key)
+    if has_ids:
+        fields = [renamed(field, lambda each: _current_name(each, current)) for field in rows.schema]
+    else:  # an earlier release has staged them
+        top, former = {id_of(field) for field in schema}, table.former_names()
+        now = {old: current[number] for number in former if number in top for old in former[number]}
+        now |= {name: name for name in schema.names}
+        fields = [field.with_name(now.get(field.name, field.name)) for field in rows.schema]
+    names = dict(zip(rows.column_names, [field.name for field in fields], strict=True))
+    columns = {}
+    for field, column in zip(fields, rows.columns, strict=True):
+        name = field.name
+        if name.startswith(UNSET_IN):
+            name = UNSET_IN + names[name.removeprefix(UNSET_IN)]
+        if DROPPED not in name:
+            columns[name] = arrow.chunked_array([chunk.view(field.type) for chunk in column.chunks], field.type)
+    if lost := [name for name in key if names[name] not in columns]:
+        raise UsageError(f"staged rows have the key '{lost[0]}', whose column was dropped")
+    return arrow.table(columns or {schema.names[0]: arrow.nulls(len(rows))}), [names[name] for name in key]
+
+
+def _current_name(field: Any, current: dict[int, str]) -> str:
+    number = id_of(field)
+    return str(field.name) if number is None else current.get(number, f"{DROPPED}{number}")
 
 
 def change_of(
@@ -122,7 +166,7 @@ def _in_columns(rows: Any, schema: Any) -> Any:
     """The table may have changed since the rows were staged."""
     for name in rows.column_names:
         if name not in schema.names and name != DELETED and not name.startswith(UNSET_IN):
-            raise UsageError(f"staged rows have the column '{name}', which the table has lost", "Add it again")
+            raise UsageError(f"staged rows have the column '{name}', which the table has lost")
     return arrow.table(
         {
             name: rows[name].cast(kind) if name in rows.column_names else arrow.nulls(len(rows), kind)

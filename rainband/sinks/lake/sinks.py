@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rainband import Batch, FailTuple, TopologyContext, Tuple, UsageError
 from rainband.connections.addresses import settings_in
@@ -19,11 +19,13 @@ from rainband.sinks.keys import field_names
 from rainband.sinks.table_sink import TableSink
 
 if TYPE_CHECKING:
+    from rainband.sinks.lake.shaping import Rules
     from rainband.sinks.lake.table import LakeTable
     from rainband.sinks.lake.writer import LakeWriter
 
 COMMIT_BYTES = 32 << 20
 REFILL = "If they are needed, fill the table anew with a new topology and owns_table set to true"
+TIME_UNITS = ("year", "month", "day", "hour")
 TRANSFORM = re.compile(r"(year|month|day|hour)s?\(()(.+)\)|(bucket|truncate)\(([1-9]\d*),(.+)\)")
 
 
@@ -84,13 +86,31 @@ class LakeSink(TableSink):
         raise NotImplementedError
 
     def prepare(self, context: TopologyContext) -> None:
-        who = type(self).__name__
-        for package in self._library[0], "pyarrow":
-            if find_spec(package) is None:
-                raise missing_extra(who, package, self._library[1])
+        self._check_libraries()
         self._context = context
         self._has_reported_loss = False
+        self._notices: set[str] = set()
+        if getattr(context, "is_first_start", False) and not context.task_index:
+            self._refuse_unwritable_table()
         self._start_table(context)
+
+    def _check_libraries(self) -> None:
+        for package in self._library[0], "pyarrow":
+            if find_spec(package) is None:
+                raise missing_extra(type(self).__name__, package, self._library[1])
+
+    def _refuse_unwritable_table(self) -> None:
+        """Before any row is read. If the table cannot be reached now, it is checked before the first row is staged."""
+        from rainband.sinks.lake.table import Unwritable
+
+        try:
+            with closing(self._open(self._settings | settings_in(self._context, self._secret))) as table:
+                if table.load():
+                    table.check(removes_rows=bool(self.key or self._owns_table))
+        except Unwritable:
+            raise
+        except Exception:  # the first call of `publish_staged` reports it
+            return
 
     def _table_has_rows(self) -> bool:
         with self._writing() as writer:
@@ -115,6 +135,48 @@ class LakeSink(TableSink):
         with self._writing() as writer:
             writer.publish()
 
+    def staged_batches(self) -> Iterator[tuple[Batch, Any]]:
+        """The batches that are staged but not in the table, of any topology, each with its rows as an Arrow table.
+
+        It needs no topology, so it uses only `settings`, and no secret. Raises UsageError if there is no such table.
+        """
+        from rainband.sinks.lake.staged import uncommitted
+
+        with self._existing_table() as table:
+            yield from uncommitted(table)
+
+    def discard_staged(self, batches: Sequence[str]) -> None:
+        """Delete these of the `staged_batches`, so that their rows never reach the table."""
+        from rainband.sinks.lake.staged import batches_in, file_of
+
+        with self._existing_table() as table:
+            folder = table.folder()
+            folder.remove([file_of(batch) for batch in batches_in(folder) if batch in batches])
+
+    def commit_staged(self) -> list[str]:
+        """Commit all `staged_batches`, as the next sink on this table would. Returns notices, such as of lost rows."""
+        from rainband.sinks.lake.writer import LakeWriter
+
+        notices: list[str] = []
+        with self._existing_table() as table:
+            LakeWriter(table, self._rules(), lambda: notices.append(self._loss), notices.append)
+        return list(dict.fromkeys(notices))
+
+    @contextmanager
+    def _existing_table(self) -> Iterator[LakeTable]:
+        self._check_libraries()
+        with closing(self._open(self._settings)) as table:
+            if not table.load():
+                raise UsageError(f"there is no table '{self._table_name}'", "Name it as its sink does")
+            yield table
+
+    def _rules(self) -> Rules:
+        from rainband.sinks.lake.shaping import Rules
+
+        columns = tuple([each.column for each in self._partitions])
+        times = tuple([each.column for each in self._partitions if each.transform in TIME_UNITS])
+        return Rules((*self.key,), columns, times, self._of, self._deletions, self._commit_bytes)
+
     def cleanup(self) -> None:
         if self._writer is not None:
             self.publish_staged()
@@ -122,15 +184,13 @@ class LakeSink(TableSink):
 
     @contextmanager
     def _writing(self) -> Iterator[LakeWriter]:
-        from rainband.sinks.lake.writer import LakeWriter, Rules
+        from rainband.sinks.lake.writer import LakeWriter
 
         writer = self._writer
         table = writer.table if writer else self._open(self._settings | settings_in(self._context, self._secret))
         try:
             if self._writer is None:
-                columns = tuple([each.column for each in self._partitions])
-                rules = Rules((*self.key,), columns, self._of, self._deletions, self._commit_bytes)
-                self._writer = LakeWriter(table, rules, self._report_loss)
+                self._writer = LakeWriter(table, self._rules(), self._report_loss, self._notify)
             yield self._writer
         except FailTuple:
             raise
@@ -139,12 +199,19 @@ class LakeSink(TableSink):
             table.close()
             raise
 
+    @property
+    def _loss(self) -> str:
+        return f"the table '{self._table_name}' lacks rows that this sink has written: it was replaced or rolled back"
+
     def _report_loss(self) -> None:
         if not self._has_reported_loss:
             self._has_reported_loss = True
-            cause = "it was replaced or rolled back"
-            problem = f"the table '{self._table_name}' lacks rows that this sink has written: {cause}"
-            self._report_lost_rows(self._context, problem, REFILL)
+            self._report_lost_rows(self._context, self._loss, REFILL)
+
+    def _notify(self, notice: str) -> None:
+        if notice not in self._notices:
+            self._notices.add(notice)
+            self._context.report_notice(notice)
 
 
 def _anchored(place: str | Path) -> str:

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
 import pyarrow as arrow
 
-from rainband import Batch
+from rainband import Batch, UsageError
 from rainband.sinks.folders import Folder
 
 FOLDER = ".rainband-"  # and the id of the table, so that a new one of the same name does not get its staged rows
 CREATED = "rainband.created"  # a property of the tables that gain a column for a new field
+UNTYPED = "rainband.untyped"  # a property with the partition columns that are text because they began with None
+FIELDS_MAX = 1000  # of a struct. A dict with ever new keys would otherwise make the table unusable
 
 
 class Change(NamedTuple):
@@ -26,6 +28,10 @@ class Conflict(Exception):
     """Another commit came first. Load the table again."""
 
 
+class Unwritable(UsageError):
+    """No commit to this table could succeed, so no row may be staged for it."""
+
+
 class LakeTable(Protocol):
     """A table as it was at the last `load`. The other methods need one that has returned True."""
 
@@ -34,18 +40,34 @@ class LakeTable(Protocol):
     """The types of Arrow that it can store, beside decimals, lists, structs and maps."""
     null_partitions: tuple[str, ...]
     """The texts that readers would take for null if they were the value of a partition."""
+    grows_in_maps: bool
+    """Whether a struct inside a map can gain a field."""
 
     def load(self) -> bool:
         """Read the newest version. Returns whether the table exists."""
 
-    def create(self, schema: Any) -> None: ...
+    def check(self, removes_rows: bool) -> None:
+        """Raises Unwritable."""
 
-    def add_columns(self, schema: Any) -> None: ...
+    def repair(self) -> list[str]:
+        """Make a table that a sink has created readable for other engines. Returns notices. Raises Conflict."""
+
+    def create(self, schema: Any, properties: Mapping[str, str]) -> None: ...
+
+    def add_columns(self, schema: Any) -> None:
+        """Add these columns, or the new fields of their structs. Raises Conflict."""
+
+    def identity(self) -> str: ...
 
     def schema(self) -> Any: ...
 
-    def is_own(self) -> bool:
-        """Whether a sink has created it."""
+    def schema_with_ids(self) -> Any:
+        """If its columns can be renamed, each field has its id in its metadata."""
+
+    def former_names(self) -> Mapping[int, Sequence[str]]:
+        """By the id of each renamed column or field, its earlier names, the newest first."""
+
+    def properties(self) -> Mapping[str, str]: ...
 
     def partition_columns(self) -> dict[str, int | None]:
         """Those whose values become the names of folders, each with the length to which text is cut there."""
@@ -67,6 +89,11 @@ class LakeTable(Protocol):
     def close(self) -> None: ...
 
 
+def is_field_name(key: object) -> bool:
+    """Whether the key of a dict can be added to a struct. PyIceberg would take a dot for a path."""
+    return isinstance(key, str) and key.isprintable() and bool(key) and "." not in key
+
+
 def storable(kind: Any, types: Sequence[Any]) -> Any:
     """The nearest type that a table has. Text takes the values for which it has none."""
     found = _storable(kind, types)
@@ -84,7 +111,8 @@ def _storable(kind: Any, types: Sequence[Any]) -> Any:
         return arrow.map_(storable(kind.key_type, types), storable(kind.item_type, types))
     if arrow.types.is_struct(kind):
         parts = {field.name: _storable(field.type, types) for field in kind}
-        return arrow.struct(parts) if None not in parts.values() else None
+        differ_beyond_case = len({name.lower() for name in parts}) == len(parts)
+        return arrow.struct(parts) if differ_beyond_case and None not in parts.values() else None
     if arrow.types.is_dictionary(kind):
         return _storable(kind.value_type, types)
     if arrow.types.is_nested(kind) and not arrow.types.is_union(kind):

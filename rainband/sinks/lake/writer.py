@@ -4,48 +4,33 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any
 
-import msgspec
 import pyarrow as arrow
 
-from rainband import Batch, FailTuple, RainbandError, Tuple, UsageError
-from rainband.sinks.arrow_tables import arrow_schema
+from rainband import Batch, FailTuple, RainbandError, Tuple
+from rainband.formats.plain import Columns
 from rainband.sinks.folders import Folder
-from rainband.sinks.lake.rows import change_of, columns_to_stage, staged_rows
-from rainband.sinks.lake.table import Change, Conflict, LakeTable, storable
-from rainband.sinks.staging import STAGED, staged_in
-from rainband.sinks.table_sink import Deletions
+from rainband.sinks.lake.rows import change_of, columns_to_stage, staged_rows, with_current_names
+from rainband.sinks.lake.shaping import Rules, Shaper
+from rainband.sinks.lake.staged import Head, batches_in, file_of, read_staged, stage
+from rainband.sinks.lake.table import CREATED, Change, Conflict, LakeTable
 
-HEAD = b"rainband"
+LIST_STAGED = "It is tried again. To list or discard those rows, see: rainband staged --help"
 CONFLICTS_MAX = 50  # in a row. Each means that another writer has got ahead
-
-
-class Rules(NamedTuple):
-    """The arguments of the sink that say how rows are written."""
-
-    key: tuple[str, ...]
-    partition_by: tuple[str, ...]
-    of: type | None
-    deletions: Deletions
-    commit_bytes: int
-
-
-class Head(msgspec.Struct):
-    """Stored with a staged batch, because a sink with other arguments may commit it."""
-
-    previous: str
-    key: list[str]
-    truncates: bool
 
 
 class LakeWriter:
     """After an error other than FailTuple, use a new one. `on_loss` is called if the table lacks written rows."""
 
-    def __init__(self, table: LakeTable, rules: Rules, on_loss: Callable[[], None]) -> None:
+    def __init__(
+        self, table: LakeTable, rules: Rules, on_loss: Callable[[], None], notify: Callable[[str], None]
+    ) -> None:
         self.table = table
         self.rules = rules
         self.on_loss = on_loss
+        self.notify = notify
+        self.shaper = Shaper(table, rules, notify)
         self.folder: Folder | None = None  # None while the table does not exist
         self.last: dict[str, Batch] = {}  # of each writer, the last batch that was staged here
         self.staged_bytes = 0
@@ -63,25 +48,38 @@ class LakeWriter:
                 self.on_loss()
             self.skipped = batch
             return
-        if self.folder is None:
-            self._create(self._first_schema(tups))
-            self.folder = self.table.folder()
         columns = columns_to_stage(tups, rules.key, rules.deletions)
-        self._add_columns(tups, columns.keys())
+        if self.folder is None:
+            self._create(*self.shaper.first_schema(tups, columns))
+            self.folder = self.table.folder()
         try:
-            rows = staged_rows(tups, columns, self.table, rules.key, rules.deletions)
+            rows = self._staged_rows(tups, columns)
         except FailTuple:
             schema = self.table.schema()
             if not self.table.load() or self.table.schema() == schema:  # or else a user has just widened a column
                 raise
-            rows = staged_rows(tups, columns, self.table, rules.key, rules.deletions)
-        rows = rows.replace_schema_metadata({HEAD: msgspec.json.encode(Head(previous, [*rules.key], truncates))})
-        with self.folder.writing(_file_of(batch)) as file, arrow.ipc.new_stream(file, rows.schema) as stream:
-            stream.write_table(rows)
+            rows = self._staged_rows(tups, columns)
+        stage(self.folder, batch, rows, Head(previous, [*rules.key], truncates, self.table.identity()))
         self.last[batch.writer] = batch
         self.staged_bytes += rows.nbytes
         if self.staged_bytes >= rules.commit_bytes:
             self.publish()
+
+    def _staged_rows(self, tups: Sequence[Tuple], whole: Columns) -> Any:
+        rules, shaper = self.rules, self.shaper
+        schema = shaper.schema_for(whole)
+        misfits = shaper.misfits(whole, schema)
+        # Another task may have added them, and the table is loaded only if there is something to add.
+        if misfits and shaper.additions(misfits, schema) and self.table.load():
+            self._until_no_conflict(lambda: shaper.add_columns(whole))
+            self._repair()
+            schema = shaper.schema_for(whole)
+
+        def columns_of(some: Sequence[Tuple]) -> Columns:
+            columns = whole if some is tups else columns_to_stage(some, rules.key, rules.deletions)
+            return shaper.fitted(columns, schema, misfits)
+
+        return staged_rows(tups, columns_of, schema, self.table, rules.key, rules.deletions)
 
     def publish(self, *, of_all: bool = False) -> None:
         """Commit the batches of the writers of this task, or of all writers."""
@@ -90,18 +88,27 @@ class LakeWriter:
                 return
             self.folder = self.table.folder()
         # A listing may miss a file that appears meanwhile and show a later one. The next one has all before those.
-        newest = {batch.writer: batch.number for batch in sorted(staged_in(self.folder), key=_number_of)}
-        staged = sorted(staged_in(self.folder), key=_number_of)
+        newest = {batch.writer: batch.number for batch in batches_in(self.folder)}
+        staged = batches_in(self.folder)
         exists = self.table.load()
+        if exists:
+            self.table.check(removes_rows=bool(self.rules.key))
+            self._repair()
         for last in self.last.values():
             if last not in staged and not (exists and self._is_marked(last)):
                 self.on_loss()
         for writer in sorted(newest.keys() if of_all else newest.keys() & self.last.keys()):
             own = [batch for batch in staged if batch.writer == writer and batch.number <= newest[writer]]
             if own and not exists:  # it was dropped since these were staged
-                self._create(self._read(own[-1]).schema)
+                self._create(self._read(own[-1])[0].schema, {})
                 exists = True
-            self._commit_all(own, staged)
+            try:
+                self._commit_all(own, staged)
+            except Exception as error:
+                if writer in self.last:
+                    raise
+                problem = f"rows that '{writer}' has staged for '{self.table.name}' cannot be committed"
+                raise RainbandError(f"{problem}: {error}", LIST_STAGED) from error
         self.folder = self.table.folder() if exists else None  # a new table may be elsewhere, and credentials expire
         self.staged_bytes = 0
 
@@ -118,7 +125,7 @@ class LakeWriter:
         assert self.folder is not None
         while not all(map(self._is_marked, batches)):
             self._until_no_conflict(lambda: self._commit_some(batches, staged))
-        self.folder.remove(list(map(_file_of, batches)))
+        self.folder.remove(list(map(file_of, batches)))
 
     def _until_no_conflict(self, commit: Callable[[], None]) -> None:
         for _ in range(CONFLICTS_MAX):
@@ -135,12 +142,12 @@ class LakeWriter:
         last, has_written = None, False
         for batch in [each for each in batches if not self._is_marked(each)]:
             try:
-                rows = self._read(batch)
+                rows, head = self._read(batch)
             except FileNotFoundError:
                 if self.table.load() and self._is_marked(batch):  # by another task
                     raise Conflict from None
                 raise
-            head = msgspec.json.decode(rows.schema.metadata[HEAD], type=Head)
+            rows, head.key = with_current_names(rows, head.key, self.table, head.table == self.table.identity())
             if heads and head.key != heads[0].key:
                 break
             has_written |= bool(head.previous) and last is None
@@ -158,56 +165,24 @@ class LakeWriter:
     def _is_marked(self, batch: Batch) -> bool:
         return batch.number <= self.table.mark(batch.writer)
 
-    def _read(self, batch: Batch) -> Any:
+    def _read(self, batch: Batch) -> tuple[Any, Head]:
         assert self.folder is not None
-        return arrow.ipc.open_stream(self.folder.read(_file_of(batch))).read_all()
+        return read_staged(self.folder, batch)
 
-    def _chosen(self, tups: Sequence[Tuple], omitted: Collection[str]) -> dict[str, Any]:
-        """The types of new columns, with None for one that has no value to choose by."""
-        types = {}
-        for field in arrow_schema(tups, self.rules.of, omitted=omitted):
-            is_text = field.name in self.rules.key and arrow.types.is_nested(field.type)
-            kind = arrow.string() if is_text else storable(field.type, self.table.types)
-            types[field.name] = None if arrow.types.is_null(field.type) else kind
-        return types
-
-    def _first_schema(self, tups: Sequence[Tuple]) -> Any:
-        types = self._chosen(tups, self.rules.deletions.delete_if)
-        if untyped := [name for name in self.rules.key if types.get(name) is None]:
-            raise FailTuple(f"the key '{untyped[0]}' is None", tups=tups)
-        needed = types if all(kind is None for kind in types.values()) else self.rules.partition_by
-        types |= {name: arrow.string() for name in needed if types.get(name) is None}
-        return arrow.schema({name: kind for name, kind in types.items() if kind is not None})
-
-    def _create(self, schema: Any) -> None:
-        columns = [field for field in schema if not field.name.startswith("rainband.")]
+    def _create(self, schema: Any, properties: dict[str, str]) -> None:
+        columns = [field.remove_metadata() for field in schema if not field.name.startswith("rainband.")]
+        fields = [each.with_nullable(each.name not in self.rules.key) for each in columns]
         try:
-            self.table.create(arrow.schema([each.with_nullable(each.name not in self.rules.key) for each in columns]))
+            self.table.create(arrow.schema(fields), {CREATED: "true", **properties})
         except Exception:
             if not self.table.load():  # or else another task has created it
                 raise
+        self._repair()
 
-    def _add_columns(self, tups: Sequence[Tuple], fields: Collection[str]) -> None:
-        known = {*self.table.schema().names, *self.rules.deletions.delete_if}
-        if known.issuperset(fields):
-            return
-        if not self.table.is_own():
-            unknown = next(name for name in fields if name not in known)
-            problem = f"the table '{self.table.name}' has no column '{unknown}'"
-            raise UsageError(problem, "Add it, or emit no such field")
+    def _repair(self) -> None:
+        def repair() -> None:
+            for notice in self.table.repair():
+                self.notify(notice)
 
-        def add() -> None:
-            if lacking := {name: new[name] for name in new if name not in self.table.schema().names}:
-                self.table.add_columns(arrow.schema(lacking))
-
-        new = {name: kind for name, kind in self._chosen(tups, known).items() if kind is not None}
-        if new and self.table.load():
-            self._until_no_conflict(add)
-
-
-def _file_of(batch: Batch) -> str:
-    return f"{STAGED}/.{batch}"
-
-
-def _number_of(batch: Batch) -> int:
-    return batch.number
+        if CREATED in self.table.properties():
+            self._until_no_conflict(repair)

@@ -1,0 +1,288 @@
+"""Iceberg and Delta tables over time: new and renamed columns, maintenance, and rows that stay staged."""
+
+import json
+from dataclasses import make_dataclass
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from pathlib import Path
+
+import pyarrow as arrow
+import pytest
+from click.testing import CliRunner
+from deltalake import DeltaTable, TableFeatures, write_deltalake
+from msgspec import UNSET
+from pyiceberg.types import StringType
+
+from kit.lakes import Delta, Iceberg, Task
+from rainband import RainbandError, UsageError
+from rainband.cli.staged import staged_command
+from rainband.sinks.lake import columns, iceberg_snapshots
+from rainband.sinks.lake.table import CREATED
+
+LOCAL = datetime(2026, 3, 1, 12)
+
+
+@pytest.fixture(params=[Iceberg, Delta])
+def lake(request, tmp_path):
+    return request.param(tmp_path)
+
+
+def dicts(lake):
+    return lake.frame().sort("id").to_dicts()
+
+
+# Columns
+
+
+def test_new_keys_become_fields_also_for_rows_that_are_staged(lake):
+    task = Task(lake.sink(key=["id"]))
+    task.commit("id who", [[1, {"name": "a", "pets": [{"kind": "cat"}], "later": None}], [2, None]])
+    task.write("id who", [[3, {"name": "c"}]])
+    grown = {"name": "d", "pets": [{"kind": "dog", "age": 3}], "home": {"zip": 1}, "later": None}
+    refused = task.commit("id who", [[2, grown], [4, {"home": {"zip": 2}}], [5, {"NAME": "e"}], [6, {7: "f"}]])
+    assert list(refused) == [5, 6]
+    none = {"name": None, "pets": None, "home": None}
+    assert [row["who"] for row in dicts(lake)] == [
+        none | {"name": "a", "pets": [{"kind": "cat", "age": None}]},
+        {"name": "d", "pets": [{"kind": "dog", "age": 3}], "home": {"zip": 1}},
+        none | {"name": "c"},
+        none | {"home": {"zip": 2}},
+    ]
+    assert task.reports == []
+
+
+def test_a_model_states_the_type_of_a_new_field(lake):
+    def sink(*fields):
+        return lake.sink(of=make_dataclass("Order", [("item", make_dataclass("Item", fields))]))
+
+    Task(sink(("name", str))).commit("id item", [[1, {"name": "tea"}]])
+    task = Task(sink(("name", str), ("price", float)), "shop-2-sink-1")
+    for number, price in (2, 2), (3, 2.5):
+        assert task.commit("id item", [[number, {"name": "tea", "price": price}]]) == {}
+    assert [row["item"]["price"] for row in dicts(lake)] == [None, 2.0, 2.5]
+
+
+def test_a_struct_grows_only_in_own_tables_and_within_a_limit(lake, monkeypatch, tmp_path):
+    monkeypatch.setattr(columns, "FIELDS_MAX", 2)
+    task = Task(lake.sink())
+    task.commit("id seen", [[1, {"a": 1}]])
+    assert list(task.commit("id seen", [[2, {"b": 1}], [3, {"c": 1}]])) == [3]
+    (tmp_path / "other").mkdir()
+    (other := type(lake)(tmp_path / "other")).create(
+        arrow.schema({"id": "int64", "seen": arrow.struct({"a": "int64"})})
+    )
+    assert "'b' would be lost" in Task(other.sink()).commit("id seen", [[2, {"b": 1}]])[2]
+
+
+def test_empty_values_leave_the_type_open(lake):
+    task = Task(lake.sink())
+    assert task.commit("id tags who", [[1, [], {}]]) == {}
+    assert task.commit("id tags who", [[2, [7], {"name": "b", "pets": []}], [3, [], {"name": "c"}]]) == {}
+    assert [(row["tags"], row["who"]) for row in dicts(lake)] == [
+        (None, None),
+        ([7], {"name": "b"}),
+        ([], {"name": "c"}),
+    ]
+    assert ["stored as null" in str(each) for each in task.reports] == [True, True]
+
+
+def test_a_partition_that_began_with_none_takes_any_value_as_text(lake):
+    task = Task(lake.sink(partition_by=["zone"]))
+    task.commit("id zone", [[1, None]])
+    assert task.commit("id zone", [[2, 7], [3, date(2026, 3, 1)]]) == {}
+    assert lake.rows("id", "zone") == [(1, None), (2, "7"), (3, "2026-03-01")]
+    assert "stores its values as text" in str(task.reports)
+
+
+def test_a_partition_by_time_needs_times(tmp_path):
+    lake = Iceberg(tmp_path)
+    task = Task(lake.sink(partition_by=["day(at)"]))
+    with pytest.raises(UsageError, match="with of="):
+        task.write("id at", [[1, "2026-03-01T12:00Z"]])
+    task.commit("id at", [[1, None]])
+    task.commit("id at", [[2, "2026-03-01T12:00Z"]])
+    assert lake.rows() == [(1, None), (2, LOCAL.replace(tzinfo=UTC))]
+
+
+def test_names_that_differ_only_in_case_are_refused(lake):
+    task = Task(lake.sink())
+    with pytest.raises(UsageError, match="'userId' and 'userid'"):
+        task.write("userId userid", [[1, 2]])
+    task.commit("userId", [[1]])
+    with pytest.raises(UsageError, match="'userId' and 'USERID'"):
+        task.write("USERID", [[2]])
+    assert lake.frame().columns == ["userId"]
+
+
+def test_iceberg_columns_that_differ_only_in_case_are_repaired(tmp_path):
+    lake = Iceberg(tmp_path)
+    Task(lake.sink()).commit("id userId", [[1, "a"]])
+    lake.table().update_schema().add_column("userid", StringType()).commit()  # as release 0.3.0 did
+    task = Task(lake.sink(), "shop-2-sink-1")
+    task.commit("id userid", [[2, "b"]])
+    assert dicts(lake) == [{"id": 1, "userId": "a", "userid_2": None}, {"id": 2, "userId": None, "userid_2": "b"}]
+    assert "is now called 'userid_2'" in str(task.reports)
+
+
+def test_rows_follow_renamed_iceberg_columns(tmp_path):
+    lake, fields = Iceberg(tmp_path), "number item who old"
+    task = Task(lake.sink(key=["number"], partition_by=["item"]))
+    task.commit(fields, [[1, "tea", {"name": "a"}, 0], [2, "tea", {"name": "b"}, 0]])
+    task.write(fields, [[1, UNSET, {"name": "staged"}, UNSET], [3, "rice", None, 5]])
+    with lake.table().update_schema() as update:
+        update.rename_column("number", "id").rename_column("item", "product").rename_column("who.name", "called")
+        update.delete_column("old")
+    lake.table().update_schema().add_column("old", StringType()).commit()
+    task.sink.publish_staged()
+    assert task.commit("number item who", [[2, "milk", {"name": "later", "age": 9}]]) == {}
+    assert dicts(lake) == [
+        {"id": 1, "product": "tea", "who": {"called": "staged", "age": None}, "old": None},
+        {"id": 2, "product": "milk", "who": {"called": "later", "age": 9}, "old": None},
+        {"id": 3, "product": "rice", "who": None, "old": None},
+    ]
+
+
+def test_rows_that_were_staged_without_ids_follow_a_rename(tmp_path):
+    lake = Iceberg(tmp_path)
+    Task(lake.sink(key=["id"])).write("id item", [[1, "tea"]])
+    (path,) = tmp_path.glob("lake/**/.staged/.*")
+    rows = arrow.table({"rainband.deleted": [False], "id": [1], "item": ["tea"]})  # as release 0.3.0 staged them
+    rows = rows.replace_schema_metadata({"rainband": '{"previous": "", "key": ["id"], "truncates": false}'})
+    with arrow.ipc.new_stream(str(path), rows.schema) as stream:
+        stream.write_table(rows)
+    lake.table().update_schema().rename_column("item", "product").commit()
+    assert lake.sink().commit_staged() == []
+    assert dicts(lake) == [{"id": 1, "product": "tea"}]
+
+
+@pytest.mark.parametrize("when", ["created", "added", "earlier"])
+def test_a_delta_table_with_local_times_lists_the_features_that_spark_expects(tmp_path, when):
+    lake = Delta(tmp_path)
+    if when == "earlier":
+        schema = arrow.schema([arrow.field("id", "int64", False), ("at", arrow.timestamp("us"))])
+        DeltaTable.create(lake.place, schema, configuration={CREATED: "true"}, raise_if_key_not_exists=False)
+    task = Task(lake.sink(key=["id"]))
+    if when == "added":
+        task.commit("id", [[1]])
+    if when != "earlier":
+        task.write("id at", [[1, LOCAL]])
+    assert sorted(lake.table().protocol().writer_features) == ["invariants", "timestampNtz"]
+
+
+# Maintenance
+
+
+@pytest.mark.parametrize(
+    ("event", "is_loss"),
+    [("replace", True), ("overwrite", True), ("overwrite, expire", True), ("rewrite, expire", False),
+     ("append, expire", False), ("tag, rewrite, expire", False)],
+)  # fmt: skip
+def test_a_replaced_iceberg_table_is_told_from_maintenance(tmp_path, event, is_loss):
+    lake = Iceberg(tmp_path)
+    task = Task(lake.sink())
+    task.commit("id", [[1], [2]])
+    table, marked = lake.table(), lake.version()
+    if "tag" in event:
+        table.manage_snapshots().create_tag(marked, "month").commit()
+    if event == "replace":  # as Spark's CREATE OR REPLACE TABLE does
+        table.manage_snapshots().remove_branch("main").commit()
+    if event.startswith(("replace", "append")):
+        table.append(arrow.table({"id": [7, 8, 9]}))
+    else:
+        table.overwrite(table.scan().to_arrow() if "rewrite" in event else arrow.table({"id": [9]}))
+    if "expire" in event:
+        table.maintenance.expire_snapshots().older_than(datetime(2100, 1, 1, tzinfo=UTC)).commit()
+    task.commit("id", [[3]])
+    assert len(task.reports) == is_loss
+
+
+@pytest.mark.parametrize("changes_data", [False, True])
+def test_a_delta_overwrite_without_a_change_of_data_is_no_loss(tmp_path, changes_data):
+    lake = Delta(tmp_path)
+    task = Task(lake.sink())
+    task.commit("id", [[1]])
+    write_deltalake(lake.place, arrow.table({"id": [1]}), mode="overwrite")
+    log = Path(lake.place, "_delta_log", f"{lake.version():020}.json")
+    log.write_text(log.read_text().replace('"dataChange":true', f'"dataChange":{json.dumps(changes_data)}'))
+    task.commit("id", [[2]])
+    assert len(task.reports) == changes_data
+
+
+def test_iceberg_upserts_leave_few_manifests(tmp_path, monkeypatch):
+    monkeypatch.setattr(iceberg_snapshots, "MANIFESTS_MAX", 4)
+    lake = Iceberg(tmp_path)
+    task = Task(lake.sink(key=["id"], partition_by=["zone"]))
+    task.commit("id zone n", [[zone, zone, -1] for zone in range(5)])
+    for n in range(7):
+        task.commit("id zone n", [[n % 5, n % 5, n]])
+        table = lake.table()
+        assert len(table.current_snapshot().manifests(table.io)) < 4
+    assert lake.rows("id", "n") == [(0, 5), (1, 6), (2, 2), (3, 3), (4, 4)]
+
+
+# Tables that take no commit
+
+
+def refuse(lake, says, **options):
+    for is_first_start in True, False:
+        with pytest.raises(UsageError, match=says):
+            Task(lake.sink(**options), is_first_start=is_first_start)
+
+
+def test_iceberg_tables_that_cannot_be_written_are_refused(tmp_path):
+    lake = Iceberg(tmp_path)
+    lake.create(arrow.schema({"id": "int64"}))
+    lake.table().transaction().set_properties({"write.format.default": "orc"}).commit_transaction()
+    refuse(lake, "writes only Parquet")
+    path = Path(lake.table().metadata_location.removeprefix("file://"))
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"format-version": 3, "next-row-id": 0}))
+    refuse(lake, "format version 3")
+
+
+@pytest.mark.parametrize("append_only", ["true", "false"])
+def test_delta_tables_that_cannot_be_written_are_refused(tmp_path, append_only):
+    lake = Delta(tmp_path)
+    write_deltalake(lake.place, arrow.table({"id": [1]}), configuration={"delta.appendOnly": append_only})
+    lake.table().alter.add_feature(TableFeatures.AppendOnly, allow_protocol_versions_increase=True)
+    if append_only == "true":
+        refuse(lake, "delta.appendOnly", key=["id"])
+    Task(lake.sink()).commit("id", [[2]])
+    protocol = {"minReaderVersion": 1, "minWriterVersion": 7, "writerFeatures": ["rowTracking", "domainMetadata"]}
+    Path(lake.place, "_delta_log", f"{lake.version() + 1:020}.json").write_text(json.dumps({"protocol": protocol}))
+    refuse(lake, "RowTracking")
+    assert (lake.rows(), lake.staged()) == ([(1,), (2,)], [])
+
+
+def staged(lake, *arguments):
+    table = [lake.place] if lake.name == "delta" else ["shop.orders", "--url", lake.url]
+    return CliRunner().invoke(staged_command, [*table, *arguments], catch_exceptions=False).stdout
+
+
+def test_staged_rows_are_listed_discarded_and_committed(lake):
+    with pytest.raises(UsageError, match="there is no table"):
+        staged(lake)
+    task = Task(lake.sink(), "old")
+    task.commit("id price", [[1, Decimal("0.5")]])
+    task.write("id", [[2], [3]])
+    assert json.loads(staged(lake, "--json"))["batches"] == [{"batch": "old-2", "rows": 2}]
+    assert list(map(json.loads, staged(lake, "--rows").splitlines())) == [{"id": 2}, {"id": 3}]
+    with pytest.raises(UsageError, match="Add --yes"):
+        staged(lake, "--discard")
+    assert "discarded 2 staged rows" in staged(lake, "--discard", "--yes")
+    assert "no rows are staged" in staged(lake)
+    Task(lake.sink(), "new").write("id", [[4]])
+    assert "committed 1 staged row of" in staged(lake, "--commit")
+    assert (lake.rows("id"), lake.staged()) == ([(1,), (4,)], [])
+
+
+def test_rows_of_another_sink_that_block_a_table_are_named(tmp_path):
+    lake = Delta(tmp_path)
+    old = Task(lake.sink(key=["id"]), "old")
+    old.commit("id n", [[1, 1]])
+    old.write("id n", [[1, 2]])
+    lake.table().alter.set_table_properties({"delta.appendOnly": "true"})
+    with pytest.raises(RainbandError, match=r"that 'old' has staged.*rainband staged"):
+        Task(lake.sink(), "new")
+    staged(lake, "--discard", "--yes")
+    Task(lake.sink(), "new").commit("id n", [[2, 2]])
+    assert lake.rows() == [(1, 1), (2, 2)]

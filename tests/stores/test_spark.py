@@ -1,0 +1,126 @@
+"""Spark reads the tables that the other tests of lakes leave behind, and finds the same rows as Polars.
+
+It also maintains and replaces tables while a sink writes them.
+"""
+
+import runpy
+from datetime import UTC, datetime
+from pathlib import Path
+from uuid import UUID
+
+import pytest
+from servers.maven import SERVERS, fetch_jars
+
+from kit.lakes import Delta, Iceberg, Lake, Task
+from kit.needs import started
+
+pyspark = pytest.importorskip("pyspark.sql")
+# PySpark leaves its sockets to the garbage collector.
+pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
+
+JARS = (
+    "org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:1.12.0",
+    "io.delta:delta-spark_4.1_2.13:4.1.0",
+    "org.xerial:sqlite-jdbc:3.50.3.0",
+)
+SETTINGS = {
+    "spark.sql.extensions": "io.delta.sql.DeltaSparkSessionExtension,"
+    "org.apache.iceberg.spark.extensions.IcebergSparkSessionExtensions",
+    "spark.sql.catalog.spark_catalog": "org.apache.spark.sql.delta.catalog.DeltaCatalog",
+    "spark.driver.host": "127.0.0.1",
+    "spark.driver.bindAddress": "127.0.0.1",
+    "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
+    "spark.ui.enabled": "false",
+    "spark.sql.session.timeZone": "UTC",
+    "spark.sql.shuffle.partitions": "1",
+    "spark.sql.codegen.wholeStage": "false",
+    "spark.databricks.delta.snapshotPartitions": "1",
+}
+# The tests that make a kind of table: by its types, keys, partitions, or the changes of its schema.
+BORROWED = {
+    "quick/test_lake_tables.py": (
+        "keys_of_other", "takes_its_types", "a_partition_would", "by_transforms", "sql_keeps", "after_maintenance",
+    ),
+    "quick/test_lake_changes.py": (
+        "new_keys", "model_states", "empty_values", "began_with_none", "by_time", "are_repaired", "follow_renamed",
+        "local_times", "few_manifests",
+    ),
+    "test_lakes.py": ("extreme_key", "nested_values", "nested_types", "types_of_sql"),
+}  # fmt: skip
+
+for file, parts in BORROWED.items():
+    found = runpy.run_path(str(Path(__file__).parent / file))
+    for part in parts:
+        (name,) = [name for name in found if name.startswith("test_") and part in name]
+        globals()[name] = found[name]
+
+
+@pytest.fixture(scope="module")
+def spark(tmp_path_factory):
+    jars = started(lambda: fetch_jars(SERVERS / "spark-4.1-lakes", *JARS))
+    builder = pyspark.SparkSession.builder.master("local[1]").config(map=SETTINGS)
+    builder.config("spark.sql.warehouse.dir", str(tmp_path_factory.mktemp("spark")))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("SPARK_LOCAL_IP", "127.0.0.1")
+        session = builder.config("spark.driver.extraClassPath", jars).getOrCreate()
+    yield session
+    session.stop()
+
+
+@pytest.fixture(params=[Iceberg, Delta])
+def lake(request, tmp_path):
+    return request.param(tmp_path)
+
+
+@pytest.fixture(autouse=True)
+def compared_afterwards(spark, monkeypatch):
+    lakes, begin = [], Lake.__init__
+    monkeypatch.setattr(Lake, "__init__", lambda *arguments: lakes.append(arguments[0]) or begin(*arguments))
+    yield
+    assert lakes
+    for each in lakes:
+        if (frame := each.frame()) is not None:
+            place = each.place if each.name == "delta" else each.table().metadata_location
+            assert comparable(spark.read.format(each.name).load(place).toArrow()) == comparable(frame.to_arrow())
+
+
+def comparable(table):
+    def plain(value):
+        if isinstance(value, dict):
+            return {name: plain(part) for name, part in value.items()}
+        if isinstance(value, list | tuple):
+            return list(map(plain, value))
+        if isinstance(value, datetime) and value.tzinfo:
+            return value.astimezone(UTC)
+        return str(value) if isinstance(value, UUID) else value
+
+    return sorted([repr(plain(row)) for row in table.to_pylist()])
+
+
+def test_other_types_and_names(lake):
+    task, names = Task(lake.sink()), ["a,b;{}()=", "A.b", "ü`"]
+    clock = datetime(2026, 3, 1, 12, 30).time()
+    task.commit(" ".join(["id", "clock", "inner", *names]), [[1, clock, {"at": clock, "x.y": 1}, 1, 2, 3]])
+    assert task.commit("id inner", [[2, {"a b,;{}()=": 1, "local": datetime(1500, 3, 1)}]]) == {}
+
+
+def test_its_maintenance_is_no_loss_but_a_replaced_table_is(spark, lake):
+    task = Task(lake.sink(key=["id"]))
+    for number in range(3):
+        task.commit("id n", [[number, 0]])
+    if lake.name == "iceberg":
+        table, prefix = "default.shop.orders", "spark.sql.catalog.default"
+        spark.conf.set(prefix, "org.apache.iceberg.spark.SparkCatalog")
+        own = {"type": "jdbc", "uri": f"jdbc:sqlite:{lake.folder}/catalog.db", "warehouse": lake.place}
+        for name, value in (own | {"cache-enabled": "false"}).items():
+            spark.conf.set(f"{prefix}.{name}", value)
+        spark.sql("CALL default.system.rewrite_data_files('shop.orders', options => map('rewrite-all', 'true'))")
+        spark.sql("CALL default.system.expire_snapshots('shop.orders', TIMESTAMP '2100-01-01')")
+    else:
+        table, files = f"delta.`{lake.place}`", spark.read.format("delta").load(lake.place).repartition(1)
+        files.write.option("dataChange", "false").format("delta").mode("overwrite").save(lake.place)
+    task.commit("id n", [[1, 1]])
+    assert (lake.rows(), task.reports) == ([(0, 0), (1, 1), (2, 0)], [])
+    spark.sql(f"CREATE OR REPLACE TABLE {table} USING {lake.name} AS SELECT id, id AS n FROM range(10, 20)")
+    task.commit("id n", [[1, 2]])
+    assert "replaced or rolled back" in task.context.metrics.degraded
