@@ -9,8 +9,10 @@ State is matched by component and attribute, unless the user has renamed it. For
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
 
 from rainband.checkpoints.identity import difference, is_other_key, reads_the_same, same_spout
+from rainband.checkpoints.new_columns import GROWTH, NewColumns
 from rainband.errors import Refused, did_you_mean
 from rainband.groupings.specs import FIELDS, GLOBAL
 from rainband.messaging.positions import is_by_partition
@@ -61,6 +63,10 @@ class StateMapping:
         component, found = self.renamed.get((name, attribute), (self.component(name), attribute))
         known = self.new.components.get(component)
         return (component, found) if known is not None and found in known.states else NOWHERE
+
+    @cached_property
+    def new_columns(self) -> NewColumns:
+        return NewColumns(self.new, {self.component(name): old for name, old in self.old.components.items()})
 
     def check_start(self) -> None:
         """As `check`, for a savepoint that workers are to read. They do so only in a topology with state."""
@@ -150,7 +156,8 @@ class StateMapping:
         if follower and (component.states or component.waits):
             new, fix = self.new.components[follower], f"Change it back, or start without its state: --drop-state {name}"
             for entry, was in component.layout.items():
-                if entry != ADVICE and new.layout.get(entry, was) != was:
+                is_changed = entry not in (ADVICE, GROWTH) and new.layout.get(entry, was) != was
+                if is_changed and not self.new_columns.explain(follower, entry, was):
                     problem = f"the {entry} of '{name}' was {was}, but is now {new.layout[entry]}"
                     yield problem, new.layout.get(ADVICE, fix)
             for before, now in self._other_keys(component, new):

@@ -242,6 +242,7 @@ class Revision:
     rereads: tuple[bool, ...] = ()
     is_numbered: bool = False
     answers_empty: bool = False
+    may_gain: tuple[str, ...] = ()  # the columns that stored rows may lack after a deploy, and are NULL there
 
     def layout(self) -> dict[str, str]:
         """What must stay the same when a changed query takes over the state."""

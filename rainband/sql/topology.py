@@ -5,16 +5,18 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from hashlib import sha256
 from pathlib import PurePath
 
+import msgspec
+
 from rainband import Bolt, TopologyBuilder
+from rainband.checkpoints import new_columns
 from rainband.groupings.bucket_keys import bucket_key
 from rainband.sinks.table_sink import TableSink
 from rainband.sources import IterableSpout
 from rainband.sql.connectors import own_option, place_of, poll_ms, sink_config, sink_of
 from rainband.sql.outline import Parts
-from rainband.sql.plan import TIME, Branch, Revising, Side, Stage, Static, Table
+from rainband.sql.plan import TIME, Branch, Revising, Revision, Side, Stage, Static, Table
 from rainband.sql.planning.aliases import unescaped
 from rainband.sql.planning.script import Output, Script
 from rainband.sql.running.aging import KeepAging
@@ -29,7 +31,7 @@ from rainband.sql.running.sessions import HoldSessions
 from rainband.sql.running.statics import StaticLetters
 from rainband.sql.running.streams import FAILED, MISSED
 from rainband.sql.running.totals import Totals
-from rainband.sql.syntax import listed, unique
+from rainband.sql.syntax import listed, quote, unique
 
 RETRACTS = (
     "its query retracts rows, and after a crash it might not retract one that was written before. Keep exactly once "
@@ -68,8 +70,7 @@ def component_name(name: str) -> str:
 
 
 def digest_of(recipe: Iterable[str]) -> str:
-    text = "\n".join(sorted(map(unescaped, recipe)))
-    return f"expressions {sha256(text.encode()).hexdigest()[:8]}"
+    return new_columns.digest_of(map(unescaped, recipe))
 
 
 def _asks(statics: Sequence[Static]) -> list[str]:
@@ -93,6 +94,8 @@ class Assembly:
         self.streams: dict[Table | Stage | Revising | None, Stream] = {}
         self.by_bucket: set[str] = set()
         self.digest = ""
+        self.expressions: list[str] = []  # of which that is the digest
+        self.prefix = ""  # of those among them that belong to the current query
         self.query = ""
         self.is_keyed = False
         self.may_miss: list[str] = []
@@ -109,6 +112,7 @@ class Assembly:
             self.query = name if table is None else component_name(table.state_name)
             self.is_keyed = bool(table and table.key)
             self.digest = self._digest_of(output)
+            self.expressions, self.prefix = self._expressions_of(output)
             if notice := self._notice_of(output):
                 self.builder.warn(notice)
             for column, kind in output.rows.columns.items() if table else ():
@@ -151,6 +155,21 @@ class Assembly:
     def _digest_of(self, output: Output) -> str:
         """A deploy that changes it is refused."""
         return digest_of(output.rows.recipe) if output.rows.recipe else "any"
+
+    def _expressions_of(self, output: Output) -> tuple[list[str], str]:
+        """What its digest is made of, and the prefix of those that are its own."""
+        return sorted(output.rows.recipe), ""
+
+    def _growth_of(self, revision: Revision) -> str:
+        """Lets a deploy add a column that the query only passes on."""
+        columns = {}
+        for name, kind in sorted(revision.sides[0].columns.items()):
+            if not name.startswith("__"):
+                passing = [self.prefix + text for text in (quote(name), f"{quote(name)} AS {quote(name)}")]
+                is_optional = name in revision.may_gain
+                columns[name] = new_columns.Column(f"{name} {kind}", is_optional, list(map(unescaped, passing)))
+        growth = new_columns.Growth(columns, list(map(unescaped, self.expressions)), revision.kind == "latest")
+        return msgspec.json.encode(growth).decode()
 
     def _add_keyed_sink(self, name: str, sink: Bolt, table: Table, rows: str, stream: str = "default") -> None:
         tasks = own_option(table, "parallelism") if stream == "default" else 1
@@ -368,6 +387,8 @@ class Assembly:
         statics, digest = self._statics([], revision.output), self.digest if step.deletes else "any"
         self.described[name][:0] = _asks(statics)
         keeper = KEEP_BOLTS.get(revision.kind, Keep)(revision, statics, script.functions, script.buckets, digest)
+        if revision.kind in ("latest", "keys"):
+            keeper.growth = self._growth_of(revision)
         if revision.kind == "computed" and self._has_interim_rows(step):
             keeper.add_failed_stream()
             self.may_fail.append(name)

@@ -62,9 +62,12 @@ class TransactionAssembly(Assembly):
 
     def _digest_of(self, output: Output) -> str:
         """That of all queries. One that a deploy adds would miss the rows that were read before."""
+        return f"consistency = 'transaction' and {digest_of(self._expressions_of(output)[0])}"
+
+    def _expressions_of(self, output: Output) -> tuple[list[str], str]:
         outputs = [(each.table.state_name, each.rows.recipe) for each in self.script.outputs if each.table]
-        parts = [f"{name}: {part}" for name, recipe in outputs for part in ["", *recipe]]
-        return f"consistency = 'transaction' and {digest_of(parts)}"
+        parts = [f"{name}: {part}" for name, recipe in outputs for part in ["", *sorted(recipe)]]
+        return parts, f"{output.table.state_name}: " if output.table else ""
 
     def _add_keyed_sink(self, name: str, sink: Bolt, table: Table, rows: str, stream: str = "default") -> None:
         assert isinstance(sink, SqlSink)

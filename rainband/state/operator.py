@@ -54,7 +54,8 @@ class Operator:
     def layout(self) -> dict[str, str]:
         """What the state means, such as {"window": "Tumbling(60)"}. A deploy that changes an entry is refused.
 
-        The entry "advice" is not compared. It says what to do instead of dropping the state. With an entry
+        The entry "advice" is not compared. It says what to do instead of dropping the state. Nor is "growth", which
+        says which columns the state of a SQL query may gain. With an entry
         "optional", a deploy may leave the bolt out without being told to drop its state.
         """
         return {}

@@ -95,7 +95,10 @@ def _latest(rows: Relation, table: Table) -> Relation:
     meaning = f"the current rows of {table.state_name}" + (f", for {seconds(table.ttl)}" if table.ttl else "")
     grows = "" if table.ttl or table.ends else f"every distinct {', '.join(keys)}"
     side = Side(columns, tuple(keys or table.times))
-    return revised(Revision("latest", meaning, (side,), grows, columns, fold, is_numbered=bool(keys)), [rows], columns)
+    never_null = {*table.key, *table.required, *table.times, *table.options.get("metadata", ())}
+    may_gain = tuple([name for name in table.stored if keys and name not in never_null])
+    revision = Revision("latest", meaning, (side,), grows, columns, fold, is_numbered=bool(keys), may_gain=may_gain)
+    return revised(revision, [rows], columns)
 
 
 def _at_the_end(rows: Relation, table: Table) -> Relation:

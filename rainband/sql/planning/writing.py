@@ -59,8 +59,9 @@ def by_key(rows: Relation, keys: Sequence[str], marks: Mapping[str, Any]) -> Rel
             GROUP BY {exactly(rows.columns)})
         WHERE __total > 0 OR (__total < 0 AND {has_key}) QUALIFY __total = max(__total) OVER ({key})"""
     revision = Revision(
-        "keys", "what is written", (side,), "every row of the result", columns, replacing(new, columns), output=output
-    )
+        "keys", "what is written", (side,), "every row of the result", columns, replacing(new, columns), output=output,
+        may_gain=tuple([name for name in names if name not in keys]),
+    )  # fmt: skip
     written = revised(replace(revision, is_numbered=True), [rows], rows.columns)
     values = {}
     for name, mark in marks.items():

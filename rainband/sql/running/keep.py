@@ -16,6 +16,7 @@ from typing import Any
 import numpy as np
 
 from rainband import State, Tuple
+from rainband.checkpoints.new_columns import GROWTH
 from rainband.groupings.bucket_keys import bucket_key
 from rainband.sql.database import Function, reason
 from rainband.sql.plan import (
@@ -85,7 +86,7 @@ class KeepOperator(RunOperator):
 
     def layout(self) -> dict[str, str]:
         own = {"query": self.bolt.digest, "number of buckets": str(self.bolt.buckets), "advice": START_OVER}
-        return self.revision.layout() | own
+        return self.revision.layout() | own | ({GROWTH: self.bolt.growth} if self.bolt.growth else {})
 
     def take(self, tups: Sequence[Tuple]) -> None:
         self.pieces = {tup[0]: tup for tup in tups}
@@ -305,6 +306,7 @@ class Keep(Run, operator=SummaryOperator):
     max_retries = ENDLESS_RETRIES
     data = State(b"")
     count = State(0)
+    growth = ""  # see `checkpoints/new_columns.py`
 
     def __init__(
         self, revision: Revision, statics: Sequence[Static], functions: Sequence[Function], buckets: int, digest: str

@@ -12,6 +12,7 @@ import numpy as np
 import pyarrow as pa
 
 from rainband import State, Tuple
+from rainband.checkpoints.new_columns import notice_of
 from rainband.groupings.bucket_keys import bucket_key
 from rainband.sql.plan import EXPIRES, HASH, PASSING, SEQUENCE, TIME, WATERMARK, WEIGHT, unchanged_bits
 from rainband.sql.running.deletions import LEFT_OUT
@@ -64,7 +65,7 @@ class LatestOperator(SummaryOperator):
         self.waits = EXPIRES in self.revision.summary
         self.keys = self.revision.sides[0].keys if self.revision.fold else ()
         self.bits = unchanged_bits(self.revision.summary, self.keys)
-        self.has_reported = False
+        self.has_reported = self.has_reported_columns = False
 
     @cached_property
     def expiring(self) -> Store:
@@ -78,6 +79,9 @@ class LatestOperator(SummaryOperator):
             for tup in some:
                 self.scope.select(tup)
                 self.truncate(self.summaries.net(self.summaries.clear()), tup)
+        if self.summaries.gained and not self.has_reported_columns:
+            self.has_reported_columns = True
+            self.bolt.context.report_notice(notice_of(sorted(self.summaries.gained)))
 
     def truncate(self, rows: Arrow, tup: Tuple) -> None:
         """These were the rows of the bucket."""

@@ -59,6 +59,7 @@ class Store:
         self.no_rows = connection.sql(empty({**columns, **WEIGHED})).to_arrow_table()
         self.netting = Statement(connection, f"SELECT * FROM {netted(scan(INPUT, columns), columns)}")
         self.credit = 0
+        self.gained: set[str] = set()  # the columns that a deploy has added since some page was written
 
     def get(self, hashes: Any) -> Arrow:
         """The rows with these hashes, which are sorted and distinct. Those of one hash come oldest first."""
@@ -177,7 +178,10 @@ class Store:
         self.records.write(self.name, b"".join(parts))
 
     def _page(self, entry: Any) -> Arrow:
-        return from_bytes(self.records.read((self.name, int(entry[NUMBER]))))
+        page = from_bytes(self.records.read((self.name, int(entry[NUMBER]))))
+        if page.num_columns < self.no_rows.num_columns:  # `_table` fills them with NULL
+            self.gained.update({*self.no_rows.column_names} - {*page.column_names})
+        return page
 
     def _remove(self, entries: Any) -> list[Arrow]:
         pages = list(map(self._page, entries))

@@ -217,6 +217,42 @@ def test_a_deploy_cannot_change_what_is_computed_from_rows_that_may_be_deleted(t
     cluster.submit(topology_of(script.replace("v > 1", "v > 2")), replace=True)
 
 
+def mirror(folder, columns, written=None, query="SELECT * FROM a"):
+    return topology_of(keyed(folder, columns=columns) + into_sqlite(folder, written or columns) + query)
+
+
+def test_a_mirror_gains_a_nullable_column_in_a_deploy(tmp_path, cluster):
+    append(tmp_path / "a.jsonl", [{"id": n, "k": "old"} for n in range(100)])
+    cluster.submit(mirror(tmp_path, "id INT PRIMARY KEY, k TEXT"))
+    cluster.advance(3)
+    columns = 'id INT PRIMARY KEY, k TEXT, "A note" TEXT, price DECIMAL(9, 2)'
+    running = cluster.submit(mirror(tmp_path, columns), replace=True)
+    changes = [{"id": 1, "k": "old", "A note": "gift"}, {"id": 100, "A note": "new"}]
+    append(tmp_path / "a.jsonl", [*changes, *[{"id": n, **DELETE_IF} for n in range(2, 100)]])
+    cluster.advance(3)
+    assert sorted(stored(tmp_path)) == [(0, "old", None, None), (1, "old", "gift", None), (100, None, "new", None)]
+    assert "NULL in the new column A note, price" in str(running.errors())
+
+
+@pytest.mark.parametrize(
+    ("added", "written", "query"),
+    [
+        ("note TEXT NOT NULL", "note TEXT", "SELECT id, k, note FROM a"),
+        ("note AS upper(k)", "note TEXT", "SELECT id, k, note FROM a"),
+        ("note TEXT", "note TEXT", "SELECT id, k, coalesce(note, '') FROM a"),
+        ("note TEXT", "note TEXT", "SELECT id, k, note FROM a WHERE note > ''"),
+        ("note TEXT", "note TEXT", "SELECT id, upper(k), note FROM a"),
+        ("note TEXT", "v INT", "SELECT id, k, v FROM a"),  # the stored rows have values that were never written
+    ],
+)
+def test_a_new_column_that_is_not_null_in_all_stored_rows_is_refused(tmp_path, cluster, added, written, query):
+    columns, out = "id INT PRIMARY KEY, k TEXT, v INT", "id INT PRIMARY KEY, k TEXT"
+    cluster.submit(mirror(tmp_path, columns, out, "SELECT id, k FROM a"))
+    cluster.advance(1)
+    with pytest.raises(RainbandError, match="cannot continue"):
+        cluster.submit(mirror(tmp_path, f"{columns}, {added}", f"{out}, {written}", query), replace=True)
+
+
 @pytest.mark.parametrize("options", [{"columns": KEYED}, {}], ids=["with a key", "without"])
 def test_rows_are_deleted_after_their_time_to_live(tmp_path, cluster, options):
     source = table(tmp_path, "a", [], delay_s=0, follow=True, ttl_s=10, **options)
