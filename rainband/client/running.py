@@ -71,9 +71,11 @@ from rainband.records.requests import (
     Activate,
     Checkpoints,
     Deactivate,
+    Done,
     GetCheckpoints,
     GetErrors,
     GetHistory,
+    GetLeftStaged,
     GetStatistics,
     GetTopology,
     Kill,
@@ -315,7 +317,8 @@ class Running:
         cannot be written, the topology keeps running.
 
         Raises NotReached if the topology is still there after `timeout_s` seconds (default: the wait and 30 s). Its
-        removal continues nevertheless. Raises UsageError if `wait_s` is not a number.
+        removal continues nevertheless. It is also raised if a sink could not commit its staged rows within the wait.
+        Raises UsageError if `wait_s` is not a number.
         """
         with_fresh_savepoint(lambda: self._kill(in_seconds(wait_s), in_seconds(timeout_s), savepoint))
 
@@ -337,10 +340,21 @@ class Running:
                 timeout_s = (summary().due_s or 0.0) + AFTER_WAIT_S
             self._wait(lambda s: s.topology_id != before, timeout_s, "it was not removed")
         except TopologyNotFound:
-            return
+            pass
         except SavepointOutdated:
             self._end_pause(token)
             raise
+        self._check_nothing_staged(before)
+
+    def _check_nothing_staged(self, topology_id: str) -> None:
+        try:
+            tables = self._call(GetLeftStaged(topology_id), Done).note
+        except RainbandError:  # an older Nimbus does not know the request
+            return
+        if tables:
+            problem = f"{self.name} was killed, but rows that it has staged may not be committed to {tables}"
+            fix = "For Iceberg and Delta Lake, the next sink on the table commits them, and so does: rainband staged"
+            raise NotReached(problem, f"{fix} TABLE --commit")
 
     def wait_replaced(self, topology_id: str, timeout_s: Seconds | None = None) -> Statistics:
         """Wait until the topology with this id, submitted with `replace`, has taken over from the old one.

@@ -304,6 +304,11 @@ class TopologyStatistics:
         counts = [count for slot in entry.slots if (beat := self.beat(slot)) is not None for count in beat.tasks]
         return self.moved(entry) and not any(count.call_s or count.retrying for count in counts)
 
+    def staged(self, entry: TopologyEntry) -> list[str]:
+        """The tables for which sinks have staged rows that they could not commit yet, each with the reason."""
+        counts = [count for slot in entry.slots if (beat := self.beat(slot)) is not None for count in beat.tasks]
+        return sorted({count.staged for count in counts if count.staged})
+
     def has_paused(self, entry: TopologyEntry) -> bool:
         """Whether the spouts of all running workers may be closed. Those that cannot seek first need their acks."""
         beats = filter(None, map(self.beat, entry.slots))

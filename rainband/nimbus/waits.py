@@ -6,13 +6,14 @@
     MOVING        until all workers know the placements        then the spouts continue
     RESCALING     like REBALANCING                             then the next step of `rescaling.py` follows
     REPLACING     until nothing is pending                     then the successor takes over
-    KILLING       until nothing is pending                     then the topology is removed
+    KILLING       until nothing is pending or staged           then the topology is removed
 
 Every wait but COPYING also ends when it is due.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from dataclasses import replace
 from functools import partial
 
@@ -36,6 +37,7 @@ from rainband.topology.plan import Plan
 SAVE_WAITS_S = 5.0  # how often the rest of each wait is stored, for the next leader
 PLACE_AGAIN_S = 1.0  # how long to wait when a topology cannot be placed now
 COPY_LOOK_S = 0.1
+KILLS_KEPT = 100  # their clients ask within a second
 
 
 class Waits:
@@ -47,6 +49,7 @@ class Waits:
         self._savepoints = topologies.savepoints
         self._launch_s = launch_s
         self._saved_at = now
+        self._left_staged: deque[tuple[str, str]] = deque(maxlen=KILLS_KEPT)
         for known in topologies.by_id.values():
             if (remaining_s := known.entry.row.remaining_s) is not None:
                 known.due = now + remaining_s
@@ -114,6 +117,8 @@ class Waits:
                 is_empty = statistics.paused_and_empty(entry, heard_s)
                 return is_empty and (statistics.quiet or not statistics.running(entry))
             case Phase.KILLING | Phase.REPLACING:
+                if entry.phase is Phase.KILLING and statistics.staged(entry):  # no successor will commit those rows
+                    return False
                 # Timers and ticks go on after the last savepoint, but no checkpoint lets sinks write their results.
                 has_settled = min(heard_s.values(), default=0.0) >= rescaling.SETTLE_S
                 if entry.row.saving and has_settled and statistics.has_written(entry):
@@ -140,7 +145,14 @@ class Waits:
             case TopologyAction.HAND_OVER:
                 self._hand_over(known)
             case TopologyAction.REMOVE:
+                staged = known.statistics.staged(known.entry)
                 self._topologies.write(known.entry, None)
+                if staged:
+                    self._left_staged.append((known.entry.topology_id, ", ".join(staged)))
+
+    def left_staged(self, topology_id: str) -> str:
+        """The tables for which a topology that was just removed has left staged rows, or ""."""
+        return dict(self._left_staged).get(topology_id, "")
 
     def _has_copied(self, entry: TopologyEntry, now: float) -> bool:
         following, reshape = entry.row.successor, entry.row.reshape

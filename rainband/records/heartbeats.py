@@ -154,6 +154,7 @@ class TaskCount(Record, frozen=True):
     throttled: bool = False  # its input waits for a rate limit
     refused: str = ""  # the latest error with which a service has asked it to wait
     delay: dict[int, int] = {}  # of a sink: a histogram of the times from reading a row to writing its result
+    staged: str = ""  # of a sink that is ending or failing: the place for which it has staged rows, and why
 
 
 class LinkCount(Record, frozen=True):

@@ -193,6 +193,12 @@ class GetCheckpoints(Record, frozen=True, tag="get_checkpoints"):
     name: str
 
 
+class GetLeftStaged(Record, frozen=True, tag="get_left_staged"):
+    """Ask for which tables a topology that was just killed has left staged rows. They are the `note` of the answer."""
+
+    topology_id: str
+
+
 class GetCluster(Record, frozen=True, tag="get_cluster"):
     pass
 
@@ -201,7 +207,7 @@ Request = Union[
     SupervisorHeartbeat, Upload, Download, Submit, Kill, Activate, Deactivate, Rebalance, Drain,
     ListTopologies, GetStatistics, GetErrors, GetTopology, GetAnswers, GetHistory,
     GetCluster, TakeSavepoint, StateCopied, GetCheckpoints, GetLogs, FoundLogs, CheckLoad, GetVersions, CopyEarly,
-    GetStates, PassStates, GetBackup, Restore, ScheduleReport, PassPart,
+    GetStates, PassStates, GetBackup, Restore, ScheduleReport, PassPart, GetLeftStaged,
 ]
 Order = Submit | Kill | Activate | Deactivate | Rebalance | Drain | TakeSavepoint | GetAnswers | GetBackup
 """The requests that can change something or show users' data. Each says `by` whom it is, for the audit log."""

@@ -352,6 +352,8 @@ class Wiring:
         parts = emitter, write, writer, runner, self.offloop.calls_in_flight, self.counts_every_try(sink)
         stages = sink.publish_staged_s is not None
         task = StagingSinkTask(sink.publish_staged, sink.publish_staged_s, *parts) if stages else SinkTask(*parts)
+        if isinstance(task, StagingSinkTask):
+            task.table = getattr(sink, "_table_name", "")
         if is_at_least_once(self.plan, local_task.component):
             task.early = EarlyWrites(self.generation, sink._write_gap_s)
         # A newer whole row may lack columns that an older one of its key has.

@@ -21,6 +21,7 @@ class StagingSinkTask(SinkTask):
         self.has_staged = True  # a predecessor may have
         self.publish_at = AT_ONCE
         self.due_at = self.run_queue.now
+        self.table = ""  # what it stages for, if that has a name
 
     @property
     def waits_for_end(self) -> bool:
@@ -38,7 +39,17 @@ class StagingSinkTask(SinkTask):
         """The topology is ending. Nimbus waits for calls, but gives `cleanup` too little time for a slow commit."""
         self.publish_s = AT_ONCE
         if self.has_staged:
+            self.again_at = 0.0
             self.end(None)
+
+    def report(self, now: float) -> dict[str, Any]:
+        """A kill waits while a task reports staged rows, and fails if they are still there at the end."""
+        report = SinkTask.report(self, now)
+        is_ending = self.publish_s == AT_ONCE
+        if self.has_staged and self.last_written and (is_ending or self.failures):
+            why = self.last_error if self.failures else "the commit has not finished"
+            report["staged"] = f"'{self.table or self.emitter.component}' ({why})"
+        return report
 
     def next_call_at(self) -> float:
         return min(SinkTask.next_call_at(self), max(self.publish_at, self.again_at))
