@@ -35,7 +35,7 @@ class Growth(msgspec.Struct):
     is_source: bool
 
 
-def digest_of(expressions: Iterable[str]) -> str:
+def digest_of_expressions(expressions: Iterable[str]) -> str:
     text = "\n".join(sorted(expressions))
     return f"expressions {sha256(text.encode()).hexdigest()[:8]}"
 
@@ -84,7 +84,7 @@ class NewColumns:
         passing = {text for each in growing for text in self._expressions_of(each)}
         expressions = self._growths[growing[0]].expressions
         earlier = [text for text in expressions if text not in passing]
-        return query.replace(digest_of(expressions), digest_of(earlier)) == was
+        return query.replace(digest_of_expressions(expressions), digest_of_expressions(earlier)) == was
 
     def _expressions_of(self, name: str) -> Iterator[str]:
         for column in self.added[name]:

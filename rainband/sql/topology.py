@@ -10,7 +10,7 @@ from pathlib import PurePath
 import msgspec
 
 from rainband import Bolt, TopologyBuilder
-from rainband.checkpoints import new_columns
+from rainband.checkpoints.new_columns import Column, Growth, digest_of_expressions
 from rainband.groupings.bucket_keys import bucket_key
 from rainband.sinks.table_sink import TableSink
 from rainband.sources import IterableSpout
@@ -70,7 +70,7 @@ def component_name(name: str) -> str:
 
 
 def digest_of(recipe: Iterable[str]) -> str:
-    return new_columns.digest_of(map(unescaped, recipe))
+    return digest_of_expressions(map(unescaped, recipe))
 
 
 def _asks(statics: Sequence[Static]) -> list[str]:
@@ -167,8 +167,8 @@ class Assembly:
             if not name.startswith("__"):
                 passing = [self.prefix + text for text in (quote(name), f"{quote(name)} AS {quote(name)}")]
                 is_optional = name in revision.may_gain
-                columns[name] = new_columns.Column(f"{name} {kind}", is_optional, list(map(unescaped, passing)))
-        growth = new_columns.Growth(columns, list(map(unescaped, self.expressions)), revision.kind == "latest")
+                columns[name] = Column(f"{name} {kind}", is_optional, list(map(unescaped, passing)))
+        growth = Growth(columns, list(map(unescaped, self.expressions)), revision.kind == "latest")
         return msgspec.json.encode(growth).decode()
 
     def _add_keyed_sink(self, name: str, sink: Bolt, table: Table, rows: str, stream: str = "default") -> None:
