@@ -39,7 +39,7 @@ def rewritten_sinks(start: Checkpoint | None, plan: Plan) -> dict[str, tuple[str
     }
 
 
-def suspect_sinks(start: Checkpoint, plan: Plan, has_other_code: bool) -> set[str]:
+def suspect_sinks(start: Checkpoint | None, plan: Plan, has_other_code: bool) -> set[str]:
     """The sinks whose tables may stay wrong. `has_other_code`: the results since `start` came from another version."""
     rewritten, found = rewritten_sinks(start, plan), set()
     for sink in _sinks(plan):

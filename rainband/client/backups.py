@@ -211,7 +211,7 @@ class Restorer:
             start_from=found.savepoint and replace(found.savepoint, sent_by=()),  # those hosts are gone
             version=found.version, earlier=tuple(earlier), positions=found.positions,
             lineage=replace(lineage, id=lineage_of(topology).id, run=max(lineage.run, states.last_run)),
-            starts_over=start_over, is_last=is_last, supersedes=tuple(states.runs),
+            starts_over=start_over, last_of=found.topology_id if is_last else "", supersedes=tuple(states.runs),
         )  # fmt: skip
         self.control.call(request)
         for line in () if start_over or is_last else cannot_go_back(Plan.decode(found.plan)):

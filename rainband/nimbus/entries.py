@@ -85,6 +85,7 @@ class TopologyRow(Record, frozen=True):
     gap: int | None = None  # the number of the last one, if there was any: see `manifests.py`
     lacks_manifests: bool = False  # that gap has not ended
     supersedes: tuple[str, ...] = ()  # see `Restore`
+    stands_by_for: tuple[str, int] | None = None  # a run and its last checkpoint, from which this copy was put on hold
 
 
 @dataclass(frozen=True)

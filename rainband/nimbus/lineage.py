@@ -63,10 +63,12 @@ def started(
     if old is not None:
         lineage, is_copy, goes_back = old.lineage, old.row.on_hold or request.with_state, request.with_state
     elif isinstance(request, Restore):
-        lineage, is_copy, goes_back = request.lineage or Lineage(new_id), True, not request.is_last
+        lineage, is_copy, goes_back = request.lineage or Lineage(new_id), True, not request.last_of
         if request.starts_over:
             lineage = Lineage(new_id, parent=lineage.id)
         row = replace(row, supersedes=request.supersedes)
+        if request.last_of and start is not None and not request.active:
+            row = replace(row, stands_by_for=(request.last_of, start.number))
     elif start is not None:
         parent = lineage_or_implied(start.lineage, start.taken_from)
         # Even the file of a kill may have been started before on another cluster, and a needless rewrite does no harm.
@@ -92,7 +94,7 @@ def started(
 
     url = TopologyEntry(row, plan).state_url
     if url and old is not None and old.state_url == url:
-        row = replace(row, supersedes=old.row.supersedes)
+        row = replace(row, supersedes=old.row.supersedes, stands_by_for=old.row.stands_by_for)
         if old.row.lacks_manifests:  # or each deploy would wait for that storage again
             return replace(row, gap=1, lacks_manifests=True)
     may_empty_tables = starts_over or (is_copy if start is None else start.goes_back)
@@ -102,6 +104,12 @@ def started(
 def next_run(lineage: Lineage, wall: float) -> Lineage:
     """The time puts it after runs that a restore could not see, and the increment guards against a slow clock."""
     return replace(lineage, run=max(lineage.run + 1, int(wall)))
+
+
+def after_standby(entry: TopologyEntry, was_overtaken: bool) -> TopologyEntry:
+    """`entry` once it is known whether the original went on while this copy was on hold. If so, it has gone back."""
+    suspect = {*entry.lineage.suspect, *(suspect_sinks(None, entry.plan, False) if was_overtaken else ())}
+    return entry.with_row(stands_by_for=None, lineage=replace(entry.lineage, suspect=tuple(sorted(suspect))))
 
 
 def with_tables_accepted(entry: TopologyEntry) -> TopologyEntry:

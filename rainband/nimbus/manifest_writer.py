@@ -7,11 +7,12 @@ import threading
 from collections import deque
 from collections.abc import Callable
 
+from rainband.checkpoints.pieces import DamagedFile
 from rainband.checkpoints.run_folder import RunFolder
 from rainband.cluster.blobs import PIECE_BYTES, Blobs
 from rainband.errors import RainbandError, StoreError
-from rainband.nimbus.manifests import ManifestWrite
-from rainband.records.manifests import Manifest, gap_mark
+from rainband.nimbus.manifests import ManifestWrite, WriteResult
+from rainband.records.manifests import gap_mark
 
 
 class ManifestWriter:
@@ -20,23 +21,23 @@ class ManifestWriter:
     def __init__(self, blobs: Blobs, wake: Callable[[], None]) -> None:
         self._blobs = blobs
         self._wake = wake
-        self._finished: deque[tuple[Manifest, str]] = deque()
+        self._finished: deque[WriteResult] = deque()
 
     def begin(self, write: ManifestWrite) -> None:
         # Each has its own thread, because one storage that does not answer must not delay other topologies.
         threading.Thread(target=self._run, args=(write,), name="manifest", daemon=True).start()
 
-    def take_finished(self) -> list[tuple[Manifest, str]]:
-        """Each manifest with the reason why it was not written, or ''."""
+    def take_finished(self) -> list[WriteResult]:
         return [self._finished.popleft() for _ in range(len(self._finished))]
 
     def _run(self, write: ManifestWrite) -> None:
-        problem = ""
         try:
+            was_overtaken = None if write.stands_by_for is None else has_gone_on(write.url, *write.stands_by_for)
             self._write(write)
+            result = WriteResult(write.manifest, "", was_overtaken)
         except Exception as error:  # whatever it is, the sinks of that topology wait for an answer
-            problem = error.message if isinstance(error, RainbandError) else repr(error)
-        self._finished.append((write.manifest, problem))
+            result = WriteResult(write.manifest, error.message if isinstance(error, RainbandError) else repr(error))
+        self._finished.append(result)
         self._wake()
 
     def _write(self, write: ManifestWrite) -> None:
@@ -61,3 +62,18 @@ class ManifestWriter:
         first, size = self._blobs.read(digest, 0, PIECE_BYTES)
         rest = [self._blobs.read(digest, offset, PIECE_BYTES)[0] for offset in range(PIECE_BYTES, size, PIECE_BYTES)]
         return b"".join([first, *rest])
+
+
+def has_gone_on(url: str, topology_id: str, number: int) -> bool:
+    """Whether a run may have got past its checkpoint `number`. Its folder is gone if it was replaced or killed."""
+    folder = RunFolder(url, topology_id)
+    listed = folder.manifests_and_gaps()
+    newest = max([one for one in listed if one.kind == "manifest"], default=None)
+    if newest is None:
+        return True
+    try:
+        manifest = folder.read_manifest(newest)
+    except DamagedFile:
+        return True
+    has_gap = any(one.kind == "gap" and one.run == newest.run and one.number > manifest.gap for one in listed)
+    return has_gap or manifest.checkpoint.number > number

@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from rainband.metrics.diagnosis import sentence
 from rainband.metrics.proofs import degraded
-from rainband.nimbus import assignments
+from rainband.nimbus import assignments, lineage
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.checkpoints import Checkpoint
@@ -39,12 +39,24 @@ CURE = (
 
 
 class ManifestWrite(NamedTuple):
-    """With a `plan`, that and its code are stored first. `supersedes` are the runs that a restore has left behind."""
+    """With a `plan`, that and its code are stored first. `supersedes` are the runs that a restore has left behind.
+
+    `stands_by_for` is a run and a checkpoint number. The writer finds out whether that run has gone on since.
+    """
 
     url: str
     manifest: Manifest
     plan: Plan | None
-    supersedes: tuple[str, ...]
+    supersedes: tuple[str, ...] = ()
+    stands_by_for: tuple[str, int] | None = None
+
+
+class WriteResult(NamedTuple):
+    """`problem` is '' if the manifest is durable. `was_overtaken` answers `stands_by_for`, if that was asked."""
+
+    manifest: Manifest
+    problem: str = ""
+    was_overtaken: bool | None = None
 
 
 @dataclass
@@ -109,8 +121,9 @@ class Manifests:
                 writes.append(write)
         return writes
 
-    def finished(self, manifest: Manifest, problem: str, now: float) -> None:
+    def finished(self, result: WriteResult, now: float) -> None:
         """Record that a manifest is durable, or why it is not."""
+        manifest, problem, was_overtaken = result
         known, progress = self._topologies.by_id.get(manifest.topology_id), self._progress.get(manifest.topology_id)
         if known is None or progress is None or manifest.epoch != self._topologies.epoch:
             return
@@ -120,6 +133,8 @@ class Manifests:
             return
         progress.durable, progress.retry_s = manifest, RETRY_FIRST_S
         self._topologies.to_notify |= known.entry.supervisors
+        if was_overtaken is not None:
+            self._topologies.try_write(known.entry, lineage.after_standby(known.entry, was_overtaken))
         if known.entry.row.lacks_manifests:
             if not self._topologies.try_write(known.entry, known.entry.with_row(lacks_manifests=False)):
                 progress.retry_at = now + RETRY_FIRST_S
@@ -153,5 +168,5 @@ class Manifests:
             return None
         has_plan = progress.durable is not None and progress.durable.plan == manifest.plan
         if has_plan and not row.lacks_manifests:
-            return ManifestWrite(entry.state_url, manifest, None, ())
-        return ManifestWrite(entry.state_url, manifest, entry.plan, row.supersedes)
+            return ManifestWrite(entry.state_url, manifest, None)
+        return ManifestWrite(entry.state_url, manifest, entry.plan, row.supersedes, row.stands_by_for)

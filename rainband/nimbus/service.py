@@ -459,10 +459,10 @@ class NimbusService:
         """Do what is due at `now`, the start of the round, because later heartbeats may still be waiting to be read."""
         if self._nimbus is None:
             return
-        for manifest, problem in self._manifests.take_finished():
-            if problem:
-                log.warning("%s: cannot store a manifest: %s", manifest.topology_id, problem)
-            self._nimbus.manifests.finished(manifest, problem, now)
+        for result in self._manifests.take_finished():
+            if result.problem:
+                log.warning("%s: cannot store a manifest: %s", result.manifest.topology_id, result.problem)
+            self._nimbus.manifests.finished(result, now)
         for write in self._nimbus.manifests.due(now):
             self._manifests.begin(write)
         for supervisor in self._nimbus.tick(now):

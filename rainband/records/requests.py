@@ -88,7 +88,8 @@ class Submit(Record, frozen=True, tag="submit"):
 class Restore(Submit, frozen=True, tag="restore"):
     """Submit a topology from a backup, with its `version`, the `earlier` ones, and the `positions` of its spouts.
 
-    It continues the `lineage`, unless it `starts_over`. `is_last`: no sink has written anything newer than its state.
+    It continues the `lineage`, unless it `starts_over`. If its state is the last checkpoint of a run, so that no sink
+    has written anything newer, `last_of` is the id of that run.
     `supersedes` are the ids of the earlier runs that have left a folder at `topology.state.url`.
     """
 
@@ -97,7 +98,7 @@ class Restore(Submit, frozen=True, tag="restore"):
     positions: dict[int, bytes] = {}
     lineage: Lineage | None = None
     starts_over: bool = False
-    is_last: bool = False
+    last_of: str = ""
     supersedes: tuple[str, ...] = ()
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING
 
-from rainband.nimbus.manifests import WRITE_S, ManifestWrite
+from rainband.nimbus.manifests import WRITE_S, ManifestWrite, WriteResult
 from rainband.records.manifests import Manifest
 from simulation.stateful import StateOracle
 
@@ -22,7 +22,7 @@ class SimManifestWriter:
     def __init__(self, process: NimbusProcess) -> None:
         self.process = process
         self.rng = Random(f"manifests {process.world.options.seed} {process.number}")
-        self.finished: list[tuple[Manifest, str]] = []
+        self.finished: list[WriteResult] = []
 
     def begin(self, write: ManifestWrite) -> None:
         took_s = WRITE_S + 2.0 if self.rng.random() < HANGS else USUAL_S * self.rng.random() ** 3
@@ -34,10 +34,10 @@ class SimManifestWriter:
         assert isinstance(oracle, StateOracle)
         if not problem:  # also if its process has died, because the request was on its way
             oracle.manifests[manifest.lineage.run, manifest.epoch] = manifest
-        self.finished.append((manifest, problem))
+        self.finished.append(WriteResult(manifest, problem))
         if self.process.alive:
             self.process.wake()
 
-    def take_finished(self) -> list[tuple[Manifest, str]]:
+    def take_finished(self) -> list[WriteResult]:
         finished, self.finished = self.finished, []
         return finished

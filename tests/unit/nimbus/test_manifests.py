@@ -24,6 +24,7 @@ from rainband.nimbus.manifests import WRITE_S
 from rainband.records.backups import GetBackup
 from rainband.records.checkpoints import FORMAT, Checkpoint, CheckpointPart
 from rainband.records.requests import Activate, Failure, GetStatistics, GetTopology, Submit
+from rainband.sinks import FileSink
 from rainband.sources import IterableSpout
 
 pytest.importorskip("fsspec")
@@ -61,6 +62,7 @@ class Cluster:
         builder = TopologyBuilder("wc", config=config)
         builder.set_spout("words", IterableSpout(["rain"], outputs=["word"]))
         builder.set_bolt("count", Count()).fields_grouping("words", ["word"])
+        builder.set_bolt("store", FileSink(self.folder / "out")).shuffle_grouping("words")
         upload(self, CODE, b"code", None)
         self.call(Submit("wc", msgspec.structs.replace(builder.create_topology().plan, bundle=CODE).encode()))
         return self
@@ -95,14 +97,14 @@ class Cluster:
         writer = ManifestWriter(self.blobs, lambda: None)
         for write in writes:
             writer._run(write)
-        for manifest, problem in writer.take_finished():
-            self.core.manifests.finished(manifest, problem, self.now)
+        for result in writer.take_finished():
+            self.core.manifests.finished(result, self.now)
 
     def store_mark(self):
         (self.run / f"{self.assignment.gap_mark}.task1").touch()
 
-    def findings(self):
-        return [one.text for one in self.call(GetStatistics("wc")).health.findings if one.kind == "no_manifest"]
+    def findings(self, kind="no_manifest"):
+        return [one.text for one in self.call(GetStatistics("wc")).health.findings if one.kind == kind]
 
     def store_savepoint(self, number, **changes):
         found = self.call(GetBackup("wc"))
@@ -244,6 +246,20 @@ def test_a_restored_copy_touches_nothing_until_it_is_activated(old, new):
     assert files_in(old.folder) == before
     new.call(Activate("wc"))
     assert new.core.scheduled_plans()[0][1] == old.core.scheduled_plans()[0][1]
+
+
+@pytest.mark.parametrize("goes_on", [False, True])
+def test_a_copy_has_gone_back_if_the_original_went_on_before_its_activation(old, new, goes_on):
+    old.checkpoint(1)
+    new.restore(active=False)
+    if goes_on:
+        old.checkpoint(2)
+    new.call(Activate("wc"))
+    assert len(new.checkpoint(2).findings("suspect_table")) == goes_on
+    new.call(Activate("wc", accept_tables=True))
+    new.lead()
+    new.finish(new.core.manifests.due(new.now))
+    assert (new.confirmed(), new.findings("suspect_table")) == (2, [])
 
 
 def test_the_folder_of_a_restored_run_stays_outdated_when_its_successor_is_gone(old, new):
