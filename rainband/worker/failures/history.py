@@ -115,7 +115,9 @@ class CallHistory:
         if failure.cause is Cause.SERVICE and len(streak.keys) > 1 and self.good_keys <= streak.keys:
             # With so few keys, ten rows could only fail after others were given up.
             rows += waiting
-        needed = BAD_VALUES_MAX if failure.is_about_value and self.has_worked(now) else OUTAGE_ROWS
+        # A service that answers nonsense also causes a ValueError in user code, but then for several keys.
+        may_be_data = failure.cause is Cause.REFUSED or (failure.is_about_value and len(streak.keys) <= 1)
+        needed = BAD_VALUES_MAX if may_be_data and self.has_worked(now) else OUTAGE_ROWS
         if rows < needed or self.keys_are_to_blame(streak, failure, now):
             streak.out_since = NEVER
             return False

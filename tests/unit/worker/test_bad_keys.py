@@ -131,6 +131,7 @@ def test_the_bad_keys_of_user_code_do_not_pile_up(cluster, error, keys, tasks):
     assert (WORLD.calls[0] - calls, running.statistics().retrying) == (1 + 1 + 4, 1), "a success restores its retries"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [ValueError, RuntimeError])
 def test_an_input_that_ends_with_the_bad_rows_of_one_key_drains(cluster, error):
     WORLD.error = error
@@ -139,7 +140,7 @@ def test_an_input_that_ends_with_the_bad_rows_of_one_key_drains(cluster, error):
 
 @pytest.mark.parametrize(
     ("keys", "error", "letters_max"),
-    [(40, RuntimeError, 0), (3, ConnectionError, 0), (3, RuntimeError, 9), (1, TimeoutError, 9)],
+    [(40, RuntimeError, 0), (20, KeyError, 0), (3, ConnectionError, 0), (3, RuntimeError, 9), (1, TimeoutError, 9)],
 )
 def test_an_outage_pauses_the_job_however_few_keys_it_has(cluster, keys, error, letters_max):
     rows, running = [(key, 1) for key in range(keys)], submit(cluster, Total())
