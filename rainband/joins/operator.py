@@ -83,7 +83,8 @@ class JoinOperator(Operator):
             yield f"{type(bolt).__name__} has no match: define match(self, left, right)"
         if self.bolt_defines("execute"):
             yield "a JoinBolt has no execute(): define match, and unmatched for tuples without a match"
-        within_s: Any = in_seconds(getattr(bolt, "within_s", None))
+        given: Any = getattr(bolt, "within_s", None)  # as Any, or the compiled call would expect a number back
+        within_s: Any = in_seconds(given)
         if not is_range(within_s):
             shown = "is missing" if within_s is None else f"is {within_s!r:.80}"
             yield f"within_s {shown}: write the smallest and the largest right.time - left.time, such as (0, 3600)"
