@@ -43,7 +43,7 @@ BORROWED = {
     ),
     "quick/test_lake_changes.py": (
         "new_keys", "model_states", "empty_values", "began_with_none", "by_time", "are_repaired", "follow_renamed",
-        "local_times", "few_manifests",
+        "with_booleans", "local_times", "few_manifests",
     ),
     "test_lakes.py": ("extreme_key", "nested_values", "nested_types", "types_of_sql"),
 }  # fmt: skip

@@ -22,6 +22,7 @@ from pyarrow import compute
 from pyiceberg import expressions, transforms
 from pyiceberg.catalog import load_catalog
 from pyiceberg.exceptions import CommitFailedException, NoSuchNamespaceError, NoSuchTableError
+from pyiceberg.io import pyarrow as pyiceberg_arrow
 from pyiceberg.io.pyarrow import (
     ArrowProjectionVisitor,
     ArrowScan,
@@ -33,6 +34,7 @@ from pyiceberg.manifest import DataFileContent
 from pyiceberg.schema import index_by_id
 from pyiceberg.table.snapshots import Operation
 from pyiceberg.table.update import AssertTableUUID
+from pyiceberg.types import BooleanType, TimeType
 from sqlalchemy.exc import DBAPIError
 
 from rainband import Batch, UsageError
@@ -45,7 +47,10 @@ from rainband.sinks.lake.table import FOLDER, Change, Conflict, Unwritable
 MARKS = "rainband.marks"
 METRICS = "write.metadata.metrics."
 WRITERS_MAX = 1000
+FOR_SPARK = "rainband.readable-by-spark"  # a property of the tables that need no repair of their types
+VECTORIZED = "read.parquet.vectorization.enabled"
 PROPERTIES = {
+    FOR_SPARK: "true",
     # Without these, each commit would make the next one slower, and leave a copy of all metadata.
     "commit.manifest-merge.enabled": "true",
     "write.metadata.delete-after-commit.enabled": "true",
@@ -70,9 +75,15 @@ def _keeping_values(project: Callable[..., Any]) -> Callable[..., Any]:
     return corrected
 
 
+def _with_old_pages(options_of: Callable[[Any], dict[str, Any]]) -> Callable[[Any], dict[str, Any]]:
+    """Newer versions of pyarrow write pages of version 2, whose booleans Spark's vectorized reader cannot decode."""
+    return lambda properties: options_of(properties) | {"data_page_version": "1.0"}
+
+
 # The library has no way to use a subclass.
 ArrowProjectionVisitor.list = _keeping_values(ArrowProjectionVisitor.list)
 ArrowProjectionVisitor.map = _keeping_values(ArrowProjectionVisitor.map)
+pyiceberg_arrow._get_parquet_writer_kwargs = _with_old_pages(pyiceberg_arrow._get_parquet_writer_kwargs)
 
 
 def open_catalog(name: str, settings: Mapping[str, str]) -> Any:
@@ -84,11 +95,13 @@ def open_catalog(name: str, settings: Mapping[str, str]) -> Any:
 
 
 class IcebergTable:
-    """See LakeTable. Rewritten rows are collected in files of `file_bytes` in memory."""
+    """See LakeTable. Rewritten rows are collected in files of `file_bytes` in memory.
+
+    Its `types` lack times of day, because Spark cannot read a table that has them.
+    """
 
     types = (
         *map(arrow.type_for_alias, ("bool", "int32", "int64", "float", "double", "string", "binary", "date32")),
-        arrow.time64("us"),
         arrow.uuid(),
     )
     null_partitions: tuple[str, ...] = ()
@@ -149,6 +162,32 @@ class IcebergTable:
         return any(entry.data_file.content == DataFileContent.EQUALITY_DELETES for entry in entries)
 
     def repair(self) -> list[str]:
+        return [*self._repair_names(), *self._repair_types()]
+
+    def _repair_types(self) -> list[str]:
+        """Release 0.3.0 may have written booleans that only Spark's slower reader decodes, and times of day."""
+        if FOR_SPARK in self.table.properties:
+            return []
+        fields, changes = index_by_id(self.table.schema()).values(), {FOR_SPARK: "true"}
+        notices = [
+            f"Spark cannot read '{self.name}', because '{field.name}' is a time of day. A new table stores it as text"
+            for field in fields
+            if field.field_type == TimeType()
+        ]
+        if VECTORIZED not in self.table.properties and any(field.field_type == BooleanType() for field in fields):
+            changes[VECTORIZED] = "false"
+            notices.append(
+                f"'{self.name}' now has the property {VECTORIZED} set to false, so that Spark can read its booleans. "
+                "You can remove that after all its files have been rewritten"
+            )
+        try:
+            self.table.transaction().set_properties(changes).commit_transaction()
+        except CommitFailedException:
+            raise Conflict from None
+        self._use(self.table)
+        return notices
+
+    def _repair_names(self) -> list[str]:
         """Release 0.3.0 added columns whose names differ only in case. Rows still find a column by its former name."""
         schema, notices = self.table.schema(), []
         paths = {number: schema.find_column_name(number) for number in sorted(index_by_id(schema))}
@@ -162,7 +201,7 @@ class IcebergTable:
                     f"The column '{path}' of '{self.name}' is now called '{path}{suffix}', because Spark cannot read "
                     "a table with names that differ only in case"
                 )
-                return notices + self.repair()
+                return notices + self._repair_names()
             seen.add(path.lower())
         return notices
 

@@ -11,6 +11,7 @@ import pytest
 from click.testing import CliRunner
 from deltalake import DeltaTable, TableFeatures, write_deltalake
 from msgspec import UNSET
+from pyarrow import parquet
 from pyiceberg.types import StringType
 
 from kit.lakes import Delta, Iceberg, Task
@@ -122,6 +123,18 @@ def test_iceberg_columns_that_differ_only_in_case_are_repaired(tmp_path):
     task.commit("id userid", [[2, "b"]])
     assert dicts(lake) == [{"id": 1, "userId": "a", "userid_2": None}, {"id": 2, "userId": None, "userid_2": "b"}]
     assert "is now called 'userid_2'" in str(task.reports)
+
+
+def test_an_older_iceberg_table_with_booleans_is_repaired(tmp_path):
+    lake = Iceberg(tmp_path)
+    lake.create(arrow.schema({"id": "int64", "paid": "bool"}))
+    lake.table().transaction().set_properties({CREATED: "true"}).commit_transaction()
+    task = Task(lake.sink())
+    task.commit("id paid", [[1, True]])
+    assert lake.table().properties["read.parquet.vectorization.enabled"] == "false"
+    assert len(task.reports) == 1
+    (file,) = lake.files()
+    assert "PLAIN" in parquet.ParquetFile(file).metadata.row_group(0).column(1).encodings
 
 
 def test_rows_follow_renamed_iceberg_columns(tmp_path):
