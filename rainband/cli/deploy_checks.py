@@ -85,7 +85,7 @@ def roll_back(
     state = "its earlier state, so sinks repeat their results since then" if with_state else "the current state"
     fix = f"It was rolled back to version {version.number}, with {state}"
     if not with_state:
-        fix += f". To process the rows that it has given up: rainband dead-letters {name} --replay"
+        fix += f". To process its dead letters: rainband dead-letters {name} --replay"
     else:
         fix = "; ".join([fix, *running.table_notes()])
     return RainbandError(what, fix), {**document, "rollback_to": version.number, "with_state": with_state}

@@ -324,7 +324,7 @@ class TopologyStatistics:
         return all(heard.beat.exhausted for heard in self._heard.values())
 
     def finished(self, entry: TopologyEntry) -> bool:
-        """Whether all spouts have finished, all their tuples were processed, and no bolt waits for its clock or
+        """Whether all spouts have finished, all their tuples were processed, and no bolt waits for its watermark or
         `on_end`.
         """
         beats = [self.beat(slot) for slot in entry.slots]

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from rainband.sinks.lake.writer import LakeWriter
 
 COMMIT_BYTES = 32 << 20
-REFILL = "If they are needed, fill the table anew with a new topology and owns_table set to true"
+REFILL = "If they are needed, reload the table with a new topology and owns_table set to true"
 TIME_UNITS = ("year", "month", "day", "hour")
 TRANSFORM = re.compile(r"(year|month|day|hour)s?\(()(.+)\)|(bucket|truncate)\(([1-9]\d*),(.+)\)")
 

@@ -102,7 +102,7 @@ def test_a_stream_that_was_made_anew_is_read_from_its_beginning(server, client, 
         with reading(spout, running.reader.position) as restarted:
             stream = running if is_running else restarted
             assert (stream.read(), stream.read(), stream.count("gaps")) == (rows, [], 1)
-    assert "in was made anew" in str(stream.errors[0])
+    assert "in was recreated" in str(stream.errors[0])
 
 
 @pytest.mark.parametrize(("end", "read"), [(8, []), (14, [11, 12, 13])])
