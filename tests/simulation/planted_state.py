@@ -150,7 +150,7 @@ def checkpoints_are_confirmed_before_their_manifest_is_at_the_url() -> None:
     put(Manifests, "is_pending", lambda self, known: False)
 
 
-@bug(STATE | {"roots": 1500})
+@bug(STATE)
 def workers_do_not_mark_a_gap_in_the_manifests() -> None:
     put(GapMarks, "is_stored", lambda self, mark: True)
 
