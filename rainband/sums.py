@@ -33,7 +33,7 @@ def mean(total: Any, count: int) -> Any:
     if not isinstance(total, Decimal):
         return total / count
     digits = len(total.as_tuple().digits)
-    context = getcontext().copy()
+    context: Any = getcontext().copy()  # its flags are typed as a dict but are none, which compiled code refuses
     usual = context.prec
     context.clear_flags()
     context.prec = max(usual, digits + count.bit_length())  # each factor 2 or 5 of the count adds at most one digit
