@@ -363,7 +363,7 @@ def test_equal_keys_that_are_spelled_differently_get_one_notice(db):
     with writing(sink) as write:
         sink._SqlSink__context.report_notice = notices.append
         for price in (2, 3.0, 2.0, 3):
-            write(["id", "n"], [(("tea", price), 1)])
+            write("id n", [(("tea", price), 1)])
     assert ['["tea", 2] and ["tea", 2.0] are two rows' in notice for notice in notices] == [True]
 
 
