@@ -9,7 +9,7 @@
 - `topologies/`: what they submit, written as a user would write it; its directory is the project that travels.
 - `everyday/`: three jobs in each of rainband's forms, beside Pathway and bytewax. `demo`: the CPU of the demo.
 - `compare`: rainband and the engines in `peers/` in turn, which import nothing of this. `uncompiled`: the plain files.
-- `report`, `pages`, `charts`: their results into docs/benchmarks.md, whose text is in `page.md`.
+- `report`, `pages`, `charts`: their results into docs/reference/benchmarks.md, whose text is in `page.md`.
 
 A benchmark checks what it counted against the truth; one whose counts are wrong raises `WrongCount` and fails.
 """

@@ -1,4 +1,4 @@
-"""docs/benchmarks.md and its charts, made from page.md and the results of one run.
+"""docs/reference/benchmarks.md and its charts, made from page.md and the results of one run.
 
 In page.md, `{scaling.cpu_2}` stands for that figure of that benchmark, and `{a.b / c.d}` for the ratio of two. The
 lines between `<!-- if a -->` and `<!-- end -->` appear only once that benchmark has been measured.

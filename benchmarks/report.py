@@ -1,4 +1,4 @@
-"""`make bench`: runs the benchmarks that docs/benchmarks.md shows, stores their results, and writes the page."""
+"""`make bench`: runs the benchmarks that the manual shows, stores their results, and writes their page."""
 
 from __future__ import annotations
 
@@ -120,4 +120,4 @@ def machine() -> dict[str, str]:
 def write_page(results: dict[str, Any]) -> None:
     for name, drawing in pages.charts(results).items():
         RESULTS.with_name(name).write_text(drawing)
-    (DOCS / "benchmarks.md").write_text(pages.page(pages.TEMPLATE.read_text(), results))
+    (DOCS / "reference" / "benchmarks.md").write_text(pages.page(pages.TEMPLATE.read_text(), results))

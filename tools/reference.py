@@ -32,7 +32,7 @@ Each package has a page. The examples leave out their imports: import each name 
 `rainband` also exports the windows, `LocalCluster`, `run_bolt`, `complete_topology`, and what runs Storm's components.
 
 Optional callbacks are described with their topics: `tick`, `on_end` and `execute_batch` in
-[Topologies](../writing/topologies.md), `position` and `seek` in [Acking and replay](../writing/acking.md)."""
+[Topologies](programming/topologies.md), `position` and `seek` in [Acking and replay](programming/acking.md)."""
 ABOUT = {
     "rainband": "Spouts, bolts, state, joins, and the client of a cluster.",
     "errors": "Import them from `rainband`, except those of SQL, tables and DRPC, which their packages export.",
@@ -155,7 +155,7 @@ def command_help(context: click.Context) -> Iterator[str]:
 
 def settings() -> Iterator[str]:
     yield "# Settings"
-    yield "[Settings and secrets](../writing/settings-and-secrets.md) says where to put them, and which place wins."
+    yield "[Settings and secrets](programming/settings-and-secrets.md) says where to put them, and which place wins."
     for scope, heading in SCOPES.items():
         rows = [
             f"| `{name}` | `{json.dumps(option.default)}` | {option.doc} | {option.allowed()} |"

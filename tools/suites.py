@@ -89,7 +89,7 @@ OPTIONAL = {
     "stores": f"make .venv/stores; {LONG} {BUILT} {BY_FILE} --timeout=1800 tests/stores",
     "beam": f"""make .venv/beam/made; {BEAM} tests/beam
         {beams_own(BEAM_MODULES)} -p xdist.plugin -n {JOBS} --outcomes .venv/beam/outcomes.json
-        {BIN}/python tests/beam/matrix.py .venv/beam/outcomes.json docs/writing/beam.md""",
+        {BIN}/python tests/beam/matrix.py .venv/beam/outcomes.json docs/reference/beam.md""",
     "editor": f"{LONG} {BUILT} {BY_FILE} tests/integration/test_editor*.py",
     "kubernetes": conda_tools("kubernetes", "kubernetes-server=1.34 etcd kubernetes-helm")
     + f"{BUILT} tests/kubernetes",

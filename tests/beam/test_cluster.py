@@ -85,7 +85,7 @@ def test_the_example_writes_each_visit_once_although_a_worker_is_killed(client, 
 
 
 def test_the_manual_shows_that_example():
-    shown = (ROOT / "docs" / "writing" / "beam.md").read_text().split("```py\n")[1].split("```")[0]
+    shown = (ROOT / "docs" / "reference" / "beam.md").read_text().split("```py\n")[1].split("```")[0]
     assert shown in VISITS.read_text()
 
 

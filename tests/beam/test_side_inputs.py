@@ -88,7 +88,7 @@ def test_a_pane_replaces_only_what_came_from_its_own_key(derive, expected, worke
 
 
 def test_the_example_of_the_manual_blocks_both_users():
-    manual = (Path(__file__).parents[2] / "docs" / "writing" / "beam.md").read_text()
+    manual = (Path(__file__).parents[2] / "docs" / "reference" / "beam.md").read_text()
     stream = Stream()
     for user in ("ann", "bo", "bo"):
         stream.add_elements([user], "reports")

@@ -14,7 +14,7 @@ import pytest
 import rainband
 
 ROOT = Path(__file__).resolve().parents[2]
-README, TOUR = (ROOT / "README.md").read_text(), (ROOT / "docs" / "tour.md").read_text()
+README, TOUR = (ROOT / "README.md").read_text(), (ROOT / "docs" / "start" / "quickstart.md").read_text()
 PROGRAMS = re.findall(r"^```python\n(.*?)^```$", README + TOUR, re.MULTILINE | re.DOTALL)
 
 

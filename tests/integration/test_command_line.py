@@ -23,7 +23,7 @@ from rainband.messaging.rpc import RpcClient
 
 COMMAND = [sys.executable, *(["-P"] if sys.flags.safe_path else []), "-m", "rainband"]
 ROOT = Path(__file__).resolve().parents[2]
-MONITORING = ROOT / "docs" / "running" / "monitoring.md"
+MONITORING = ROOT / "docs" / "reference" / "operations" / "monitoring.md"
 
 HELPER = "def word(number):\n    return f'w{number % 10}'\n"
 TOPOLOGY = """
@@ -156,7 +156,7 @@ def test_a_topology_from_submit_to_kill(up: Up, target: str) -> None:
 
 
 def test_the_commands_of_the_tour_work_one_after_the_other(up: Up, tmp_path: Path) -> None:
-    tour = (ROOT / "docs" / "tour.md").read_text()
+    tour = (ROOT / "docs" / "start" / "quickstart.md").read_text()
     program = re.search(r"^```python\n(.*?)^```$", tour, re.MULTILINE | re.DOTALL)
     assert program is not None
     (tmp_path / "word_count.py").write_text(program[1])
@@ -213,7 +213,7 @@ def test_keys_and_secrets_may_be_named_from_where_one_stands(
 def test_the_documented_program_sees_what_monitor_shows(
     up: Up, target: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The one in docs/monitoring.md, with the address and the topology of this cluster."""
+    """The one in the manual, with the address and the topology of this cluster."""
     up.run("submit", target, "--", "watched", "500")
     (program,) = re.findall(r"^```py\n(.*?)^```$", MONITORING.read_text(), re.MULTILINE | re.DOTALL)
     program = program.replace("127.0.0.1:6627", up.about["nimbus"]).replace("word-count", "watched")

@@ -21,7 +21,7 @@ from kit.editing import User, rainband_edit
 from kit.own_network import own_network
 from kit.patience import PATIENCE
 
-TUTORIAL = Path(__file__).resolve().parents[2] / "docs" / "tutorial.md"
+TUTORIAL = Path(__file__).resolve().parents[2] / "docs" / "start" / "tutorial.md"
 IN_THE_TERMINAL, IN_THE_EDITOR = TUTORIAL.read_text().split("\n## 11. ")
 FILE_OR_BLOCK = re.compile(r"(?:as|Change) `(?P<file>\w+\.\w+)`|^```(?P<language>\w*)\n(?P<text>.*?)^```$", re.M | re.S)
 VARYING = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d|\d+\.\d+ ?s\b|pid \d+")

@@ -26,7 +26,7 @@ from rainband.ui.tokens import TokenFile
 APACHE, PROVIDER = shutil.which("apache2", path="/usr/sbin"), shutil.which("oidc-provider-mock")
 MODULES = Path("/usr/lib/apache2/modules")
 USED = ("mpm_event", "authn_core", "authz_core", "authz_user", "headers", "proxy", "proxy_http", "auth_openidc")
-MANUAL = Path(__file__).parents[2] / "docs" / "running" / "security.md"
+MANUAL = Path(__file__).parents[2] / "docs" / "reference" / "operations" / "security.md"
 pytestmark = [
     pytest.mark.skipif(
         not APACHE or not (MODULES / "mod_auth_openidc.so").exists(),

@@ -26,7 +26,8 @@ ROOT = Path(__file__).resolve().parents[2]
 GENERATED = {ROOT / "docs" / "reference" / f"{name}.md" for name in ("api", "commands", "settings")}
 GENERATED |= set((ROOT / "docs" / "reference" / "api").glob("*.md"))
 PAGES = [ROOT / "README.md", *sorted(set((ROOT / "docs").rglob("*.md")) - GENERATED)]
-BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+REFERENCE = [page for page in PAGES if page.is_relative_to(ROOT / "docs" / "reference")]
+BLOCK = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`(rainband [^`\n]+)`")
 LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)#?([^)\s]*)\)")
 CONTINUES = re.compile(r"The examples continue those of \[[^]]+\]\(([^)]+)\)")
@@ -47,7 +48,7 @@ def blocks(page: Path, language: str) -> Iterator[tuple[int, str]]:
 
 def command_lines(page: Path) -> list[str]:
     """Every `rainband ...` in blocks without a language, or after a prompt, without what follows ` # `."""
-    lines = [line for _, block in blocks(page, "") for line in block.splitlines()]
+    lines = [line for kind in ("", "sh") for _, block in blocks(page, kind) for line in block.splitlines()]
     lines += [line for _, block in blocks(page, "console") for line in re.findall(r"(?m)^\$ (.*)", block)]
     parts = [part.strip() for line in lines for part in line.split(" #")[0].split(";")]
     return [part for part in parts if part.startswith("rainband ")]
@@ -82,8 +83,9 @@ def module(page: Path) -> Iterator[ModuleType]:
     del sys.modules[made.__name__]
 
 
-@pages
+@pytest.mark.parametrize("page", REFERENCE, ids=lambda page: str(page.relative_to(ROOT)))
 def test_programs_run(page: Path, module: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The blocks of a reference page form one program. Those of the guide are run by tests/examples/test_guide.py."""
     monkeypatch.chdir(tmp_path)
     module.__file__ = str(page)
     earlier = [page.parent / link for link in CONTINUES.findall(page.read_text())]

@@ -11,7 +11,7 @@ from kit.queries import moment
 from rainband import LocalCluster
 from rainband.cli.submit import load_target
 
-PAGE = Path(__file__).parents[3] / "docs" / "writing" / "streaming-sql.md"
+PAGE = Path(__file__).parents[3] / "docs" / "reference" / "sql" / "queries.md"
 FUNCTION = "def tidy(item: str) -> str:\n    return item.lower()\n"
 
 

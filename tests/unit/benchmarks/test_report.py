@@ -39,12 +39,13 @@ def test_a_section_appears_once_its_benchmark_was_measured() -> None:
 def test_some_results_are_measured_anew_and_the_others_stay(tmp_path, monkeypatch) -> None:
     before = json.loads(RESULTS.read_text())
     (tmp_path / "results.json").write_text(json.dumps(before))
+    (tmp_path / "reference").mkdir()
     monkeypatch.setattr(report, "DOCS", tmp_path)
     monkeypatch.setattr(report, "RESULTS", tmp_path / "results.json")
     monkeypatch.setattr(report, "is_idle", lambda: False)
     monkeypatch.setattr(report, "measure", lambda arguments, rounds: [{"times": {"rate": 0.97}}] * rounds)
     assert report.measure_all(5, "hot-key") == 0
-    after, text = json.loads(report.RESULTS.read_text()), (tmp_path / "benchmarks.md").read_text()
+    after, text = json.loads(report.RESULTS.read_text()), (tmp_path / "reference" / "benchmarks.md").read_text()
     assert {name for name in after if after[name] != before.get(name)} == {"hot-key", "runs"}
     assert "has 0.97 times the rate" in text
     assert "busy with other work | 5 |" in text
@@ -52,7 +53,8 @@ def test_some_results_are_measured_anew_and_the_others_stay(tmp_path, monkeypatc
 
 
 def test_the_page_shows_the_stored_results() -> None:
-    assert page(TEMPLATE.read_text(), json.loads(RESULTS.read_text())) == (DOCS / "benchmarks.md").read_text()
+    stored = (DOCS / "reference" / "benchmarks.md").read_text()
+    assert page(TEMPLATE.read_text(), json.loads(RESULTS.read_text())) == stored
 
 
 def test_charts_are_well_formed() -> None:

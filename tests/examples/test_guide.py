@@ -1,0 +1,33 @@
+"""Each page of the guide is short, begins with code, and prints what it shows. `kit/pages.py` says how it is run."""
+
+import pytest
+
+from kit.pages import DOCS, GUIDE, Reader, blocks_of, needs_a_cluster, needs_a_server
+
+GUIDE_WORDS_MAX = 36_000
+WORDS_BEFORE_CODE_MAX = 80
+WITHOUT_A_TASK = {"index.md", "guarantees.md", "start/concepts.md", "connectors/overview.md", "operate/production.md"}
+
+
+def name_of(page):
+    return page.relative_to(DOCS).as_posix()
+
+
+def test_the_guide_is_short():
+    assert sum(len(page.read_text().split()) for page in GUIDE) <= GUIDE_WORDS_MAX
+
+
+@pytest.mark.parametrize("page", [page for page in GUIDE if name_of(page) not in WITHOUT_A_TASK], ids=name_of)
+def test_a_page_reaches_code_soon(page):
+    introduction, fence, _ = page.read_text().partition("\n```")
+    assert fence
+    assert len(introduction.split()) <= WORDS_BEFORE_CODE_MAX
+
+
+ALONE = [page for page in GUIDE if blocks_of(page.read_text()) and not (needs_a_cluster(page) or needs_a_server(page))]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("page", ALONE, ids=name_of)
+def test_a_page_prints_what_it_shows(page, tmp_path):
+    Reader(tmp_path).follow(page.read_text())
