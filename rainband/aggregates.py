@@ -1,4 +1,4 @@
-"""Bolts that keep one result per key: `Count`, `Sum`, `Min`, `Max`, `Mean`, and `Aggregate` for your own.
+"""Bolts that maintain one result per key: `Count`, `Sum`, `Min`, `Max`, `Mean`, and `Aggregate` for custom ones.
 
     builder.set_bolt("count", Count(), parallelism=3).fields_grouping("split", ["word"])
 
@@ -22,10 +22,10 @@ __all__ = ["Aggregate", "Count", "Max", "Mean", "Min", "Sum"]
 
 
 class Aggregate(StatefulBolt, ABC):
-    """Keeps a total per key, and emits the key's fields and `output`. Define `start`, `add` and `merge`.
+    """Keeps a running total per key, and emits the key fields followed by `output`. Define `start`, `add` and `merge`.
 
-    Senders call `start` and `add` on copies of the bolt that are not prepared. So these must depend only on their
-    arguments and on what `__init__` has set, and the order of the rows must not matter.
+    Upstream tasks pre-aggregate by calling `start` and `add` on unprepared copies of the bolt. These methods must
+    therefore depend only on their arguments and on what `__init__` has set, and the order of the rows must not matter.
     """
 
     outputs = (Combiner.KEY_FIELDS, "value")
@@ -38,22 +38,25 @@ class Aggregate(StatefulBolt, ABC):
 
     @abstractmethod
     def start(self) -> Any:
-        """Return the total of no rows. If merging it with itself changes it, as for 100, no rows are combined."""
+        """Return the initial total. Pre-aggregation is disabled if merging it with itself changes it, as with 100."""
 
     @abstractmethod
     def add(self, total: Any, tup: Tuple, /) -> Any:
-        """Return the total with one more row. It may change `total`. If it raises, the row becomes a dead letter."""
+        """Add a row to `total`, which may be modified in place, and return the result.
+
+        If this raises, the row is dead-lettered.
+        """
 
     @abstractmethod
     def merge(self, total: Any, other: Any) -> Any:
-        """Return the total of the rows of both. It may change `total`."""
+        """Merge two totals and return the result. `total` may be modified in place."""
 
     def result(self, total: Any) -> Any:
-        """Return the value to emit. By default it is the total itself."""
+        """Return the value to emit. Defaults to the total itself."""
         return total
 
     def execute(self, tup: Tuple, /) -> None:
-        """Add a row that its sender has not combined. If you override this, no rows are combined."""
+        """Add a row that was not pre-aggregated upstream. Overriding this method disables pre-aggregation."""
         total = self.value
         self.value = total = self.add(self.start() if total is None else total, tup)
         self.emit([*self.key, self.result(total)])
@@ -93,7 +96,7 @@ class _BuiltIn(Aggregate):
 
 
 class Count(_BuiltIn):
-    """Counts the rows of each key.
+    """Counts the rows for each key.
 
     >>> dict(run_bolt(Count(), [["rain"], ["rain"]], fields=["word"], key=["word"]))
     {'rain': 2}
@@ -102,15 +105,15 @@ class Count(_BuiltIn):
     kind = "count"
 
     def start(self) -> int:
-        """No rows."""
+        """Return 0."""
         return 0
 
     def add(self, total: int, tup: Tuple) -> int:
-        """One more row."""
+        """Add 1 to the count."""
         return total + 1
 
     def merge(self, total: int, other: int) -> int:
-        """The sum of both counts."""
+        """Add the two counts."""
         return total + other
 
 
@@ -137,9 +140,9 @@ class _OfField(_BuiltIn):
 
 
 class Sum(_OfField):
-    """Adds up the numbers in `field`. A row with None, NaN or something that is no number becomes a dead letter.
+    """Sums the numbers in `field`. A row whose value is None, NaN or not a number is dead-lettered.
 
-    Decimals stay exact. A float among them counts as the decimal that it prints as.
+    Decimals stay exact. A float that is mixed with decimals is treated as the decimal that it prints as.
 
     >>> dict(run_bolt(Sum("cents"), [["tea", 300], ["tea", 250]], fields=["item", "cents"], key=["item"]))
     {'tea': 550}
@@ -148,47 +151,47 @@ class Sum(_OfField):
     kind = "sum"
 
     def start(self) -> Any:
-        """Zero."""
+        """Return 0."""
         return 0
 
     def add(self, total: Any, tup: Tuple) -> Any:
-        """The sum with the row's number."""
+        """Add the row's value to the sum."""
         return plus(total, self._value_of(tup))
 
     def merge(self, total: Any, other: Any) -> Any:
-        """The sum of both."""
+        """Add the two sums."""
         return plus(total, other)
 
 
 class Mean(_OfField):
-    """The mean of the numbers in `field`. Its state is their sum and their count. It refuses the same as `Sum`."""
+    """Averages the numbers in `field`. Its state is a sum and a count. It rejects the same values as `Sum`."""
 
     kind = "mean"
 
     def start(self) -> tuple[Any, int]:
-        """The sum and the count of no rows."""
+        """Return a sum and a count of zero."""
         return 0, 0
 
     def add(self, total: tuple[Any, int], tup: Tuple) -> tuple[Any, int]:
-        """The sum and the count with the row's number."""
+        """Add the row's value to the sum, and 1 to the count."""
         return plus(total[0], self._value_of(tup)), total[1] + 1
 
     def merge(self, total: tuple[Any, int], other: tuple[Any, int]) -> tuple[Any, int]:
-        """The sum and the count of both."""
+        """Add the two sums and the two counts."""
         return plus(total[0], other[0]), total[1] + other[1]
 
     def result(self, total: tuple[Any, int]) -> Any:
-        """The sum divided by the count."""
+        """Return the sum divided by the count."""
         return mean(*total)
 
 
 class _Extreme(_OfField):
     def start(self) -> Any:
-        """None, which stands for no value."""
+        """Return None, meaning that there is no value yet."""
         return None
 
     def add(self, total: Any, tup: Tuple) -> Any:
-        """The total or the row's value."""
+        """Compare the row's value with the total, and return the one to keep."""
         value = self._value_of(tup)
         if type(value) is str and self._text_numbers is not None:
             self._text_numbers.check(value)
@@ -203,22 +206,22 @@ class _Extreme(_OfField):
 
 
 class Min(_Extreme):
-    """The lowest value in `field`. None, NaN and a value that cannot be compared with it become dead letters."""
+    """Tracks the lowest value in `field`. Rows with None, NaN or a value that cannot be compared are dead-lettered."""
 
     kind = "min"
 
     def merge(self, total: Any, other: Any) -> Any:
-        """The lower of both."""
+        """Return the lower of the two values."""
         return other if total is None else total if other is None else min(total, other)
 
 
 class Max(_Extreme):
-    """The highest value in `field`. It refuses the same as `Min`."""
+    """Tracks the highest value in `field`. It rejects the same values as `Min`."""
 
     kind = "max"
 
     def merge(self, total: Any, other: Any) -> Any:
-        """The higher of both."""
+        """Return the higher of the two values."""
         return other if total is None else total if other is None else max(total, other)
 
 

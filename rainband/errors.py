@@ -21,7 +21,7 @@ QUERY_PASSWORD = re.compile(r"""([?&;][\w.-]{0,40}(?:password|passwd|pwd|secret|
 
 
 class RainbandError(Exception):
-    """The base class of all errors that rainband raises on purpose."""
+    """The base class of all errors that rainband raises deliberately."""
 
     code = "error"
     exit_code = 1
@@ -39,14 +39,14 @@ class RainbandError(Exception):
 
 
 class UsageError(RainbandError):
-    """A command or call was used in a way that makes no sense. Correct the call."""
+    """A command or function was used incorrectly. Fix the call."""
 
     code = "usage"
     exit_code = 2
 
 
 class InvalidTopology(UsageError, ValueError):
-    """The topology cannot run. `create_topology()`, `submit` and Nimbus raise it. `problems` has every reason."""
+    """The topology cannot run. Raised by `create_topology()`, `submit` and Nimbus. `problems` lists every reason."""
 
     code = "invalid_topology"
 
@@ -59,7 +59,7 @@ class InvalidTopology(UsageError, ValueError):
 
 
 class InvalidConfig(UsageError, ValueError):
-    """A setting is unknown, or its value has the wrong type or is out of range. The message names what is allowed."""
+    """A setting is unknown, or its value has the wrong type or is out of range. The message lists what is allowed."""
 
     code = "invalid_config"
 
@@ -71,15 +71,18 @@ class UserCodeFailed(RainbandError):
 
 
 class EmitRefused(RainbandError, ValueError):
-    """An `emit` had wrong values, or a wrong stream, time or thread. Nothing was sent."""
+    """`emit` was called with invalid values or stream, at the wrong time, or from the wrong thread.
+
+    Nothing was sent.
+    """
 
     code = "emit_refused"
 
 
 class ValueRefused(EmitRefused, TypeError):
-    """A value has a type that cannot be sent. Convert it, or allow pickle for its type (topology.pickle.types).
+    """A value's type cannot be serialized. Convert the value, or allow pickle for its type (topology.pickle.types).
 
-    The codec knows only the index of the `field`. `reason` is the message without it.
+    The codec knows only the index of the `field`. `reason` is the message without that index.
     """
 
     code = "value_refused"
@@ -91,7 +94,7 @@ class ValueRefused(EmitRefused, TypeError):
 
 
 class StateRefused(RainbandError, AttributeError):
-    """A bolt used its state where it has none: outside of a call, without a key, or shared state in one task."""
+    """A bolt used its state outside a call or without a key, or tried to change shared state in only one task."""
 
     code = "state_refused"
 
@@ -101,7 +104,7 @@ class ArgumentForgotten(EmitRefused, TypeError):
 
 
 class UnknownField(RainbandError, KeyError):
-    """A stream has no such field (`tup["field"]`). The message lists its fields."""
+    """The stream has no such field (`tup["field"]`). The message lists the available fields."""
 
     code = "unknown_field"
 
@@ -110,15 +113,16 @@ class UnknownField(RainbandError, KeyError):
 
 
 class FailTopology(RainbandError):
-    """User code raises it to stop a topology with state, which keeps its last checkpoint. Without state it is an
-    ordinary error.
+    """Raise this to stop a stateful topology, which keeps its last checkpoint.
+
+    In a stateless topology, it is an ordinary error.
     """
 
     code = "fail_topology"
 
 
 class FailTuple(RainbandError):
-    """User code raises it in `execute` to fail the current tuple without recording an error."""
+    """Raise this in `execute` to fail the current tuple without recording an error."""
 
     code = "fail_tuple"
     rest_is_written = False
@@ -146,9 +150,10 @@ class FailTuple(RainbandError):
 
 
 class RetryLater(RainbandError):
-    """User code raises it when a service asks to wait. The task pauses for `after_s`, and then repeats the same call.
+    """Raise this when a service asks you to back off. The task pauses for `after_s`, then repeats the same call.
 
-    That costs the row no retry. Without `after_s`, the pause doubles each time, from 0.25 s to 30 s.
+    This does not count against the row's retries. Without `after_s`, the pause doubles each time, from 0.25 s up to 30
+    s.
     """
 
     code = "retry_later"
@@ -211,7 +216,7 @@ class Notice(RainbandError):
 
 
 class Refused(RainbandError):
-    """The cluster has refused a request, and has changed nothing."""
+    """The cluster rejected the request. Nothing was changed."""
 
     code = "refused"
     exit_code = 3
@@ -230,13 +235,13 @@ class SavepointOutdated(Refused):
 
 
 class TopologyExists(Refused):
-    """A topology of that name already runs. Kill it, replace it, or choose another name."""
+    """A topology with that name is already running. Kill it, replace it, or choose another name."""
 
     code = "topology_exists"
 
 
 class TopologyNotFound(Refused):
-    """There is no topology of that name."""
+    """There is no topology with that name."""
 
     code = "topology_not_found"
 
@@ -248,13 +253,13 @@ class TopologyUnreadable(Refused):
 
 
 class NotEnoughSlots(Refused):
-    """There are fewer free slots than the topology needs. It stays WAITING until there are enough."""
+    """There are fewer free slots than the topology needs. It stays WAITING until enough become available."""
 
     code = "not_enough_slots"
 
 
 class VersionMismatch(Refused):
-    """The versions of Python, of rainband or of a package differ. The message names both versions."""
+    """The Python, rainband or package versions do not match. The message gives both versions."""
 
     code = "version_mismatch"
 
@@ -282,7 +287,7 @@ class StateLocked(Refused):
 
 
 class ClusterUnavailable(RainbandError):
-    """Nimbus, a supervisor or the state store does not answer. Check the address, or start it."""
+    """Nimbus, a supervisor or the state store is not responding. Check the address, or start the service."""
 
     code = "unavailable"
     exit_code = 4
@@ -295,21 +300,21 @@ class NotCopied(ClusterUnavailable):
 
 
 class NotAllowed(RainbandError):
-    """The keys or the token do not allow this."""
+    """The keys or the token do not permit this operation."""
 
     code = "not_allowed"
     exit_code = 5
 
 
 class NotReached(RainbandError):
-    """The request was accepted, but its goal was not reached in time."""
+    """The request was accepted, but did not complete in time."""
 
     code = "not_reached"
     exit_code = 6
 
 
 class TopologyFailed(RainbandError):
-    """A wait has ended because the topology has failed. `failure` has the component, the reason and the traceback."""
+    """The topology failed while you were waiting for it. `failure` holds the component, reason and traceback."""
 
     code = "topology_failed"
     failure = ""

@@ -44,10 +44,10 @@ class Connector(beam.PTransform):  # type: ignore[misc]
 
 
 class ReadFromSpout(Connector):
-    """An unbounded collection of the rows of a spout, as dicts. Their timestamps are the spout's event times.
+    """An unbounded collection of a spout's rows, as dicts, timestamped with the spout's event times.
 
-    The watermark stays `lateness_s` seconds behind the spout's. The rows are those of the stream `stream`. With a
-    `parallelism` above 1, the spout must share its input between its tasks, as those of `rainband.sources` do.
+    The watermark trails the spout's by `lateness_s` seconds. `stream` selects the stream to read. With a `parallelism`
+    above 1, the spout must split its input among its tasks, as the spouts in `rainband.sources` do.
     """
 
     urn = SPOUT
@@ -69,9 +69,10 @@ class ReadFromSpout(Connector):
 
 
 class WriteToSink(Connector):
-    """Writes each element to a sink, as a row with these `fields`. Beam's Timestamps become datetimes.
+    """Writes each element to a sink as a row with the given `fields`. Beam Timestamps become datetimes.
 
-    An element is a dict, an object with such attributes (a named tuple, a dataclass, a `beam.Row`), or a plain tuple.
+    An element can be a dict, a plain tuple, or an object with matching attributes (a named tuple, a dataclass or a
+    `beam.Row`).
     """
 
     urn = SINK

@@ -18,10 +18,10 @@ from rainband.beam.stages import METRICS
 
 
 class RainbandResult(PipelineResult):  # type: ignore[misc]
-    """What `pipeline.run()` returns. `running` is the job's topology, or None if the pipeline is empty.
+    """The result of `pipeline.run()`. `running` is the job's topology, or None if the pipeline is empty.
 
-    A job that has ended is removed from its cluster when this object notices. But a streaming job that has failed
-    stays, so that `--update` can continue from its last checkpoint.
+    Once this object sees that the job has ended, it removes the job from the cluster. A failed streaming job is kept,
+    so that `--update` can resume from its last checkpoint.
     """
 
     def __init__(
@@ -38,15 +38,16 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
 
     @property
     def state(self) -> Any:
-        """Beam's PipelineState."""
+        """The job's state, as a Beam PipelineState."""
         self._follow(0.0)
         return self._state
 
     def wait_until_finish(self, duration: float | None = None) -> Any:
-        """Wait for the end, or for `duration` milliseconds, and return the state.
+        """Wait until the job ends, or for at most `duration` milliseconds, and return its state.
 
-        If the job fails in this process, it raises the error of the step. On a cluster it raises TopologyFailed, with
-        the step and the traceback. It also does if somebody else kills the job, or updates a bounded one.
+        If a job that runs in this process fails, the step's error is raised. On a cluster, TopologyFailed is raised
+        instead, with the step and the traceback. TopologyFailed is also raised if someone else kills the job, or
+        updates a bounded job.
         """
         pause_s, is_batch_here = 0.01, self._failures is not None and not self._is_endless
         try:
@@ -67,7 +68,7 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         return self._state
 
     def cancel(self) -> Any:
-        """End the job at once, without closing its windows. Returns the state."""
+        """Stop the job immediately, without closing its windows, and return its state."""
         if self.state == PipelineState.RUNNING:
             with suppress(NotReached, TopologyFailed):
                 self.metrics()
@@ -75,11 +76,11 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         return self._state
 
     def drain(self) -> None:
-        """Raises Refused."""
+        """Not supported: raises Refused."""
         raise Refused("rainband cannot drain a Beam job", "Use --update to change it, or cancel() to end it")
 
     def metrics(self) -> Totals:
-        """Beam's metrics, so far or at the end."""
+        """Return the job's Beam metrics: the current values, or the final ones once it has ended."""
         if self.running is not None and self._state == PipelineState.RUNNING:
             self._totals = self.running.state(METRICS).get("totals", {})
         return Totals(self._totals)

@@ -30,7 +30,7 @@ from rainband.beam.updates import Update, note_for_updates
 
 
 class RainbandOptions(PipelineOptions):  # type: ignore[misc]
-    """The options of this runner. It also reads --job_name, --update, --transform_name_mapping, --requirements_file."""
+    """The runner's options. It also honors --job_name, --update, --transform_name_mapping and --requirements_file."""
 
     @classmethod
     def _add_argparse_args(cls, parser: Any) -> None:
@@ -42,9 +42,10 @@ class RainbandOptions(PipelineOptions):  # type: ignore[misc]
 
 
 class RainbandRunner(PipelineRunner):  # type: ignore[misc]
-    """Runs a pipeline in this process, or with --rainband_nimbus on a cluster. What cannot run raises Refused.
+    """Runs a pipeline in this process, or on a cluster with --rainband_nimbus. Unsupported pipelines raise Refused.
 
-    In this process, `run` returns when a bounded pipeline or a TestStream has ended. Otherwise it returns at once.
+    In this process, `run` blocks until a bounded pipeline or a TestStream has finished. In all other cases it returns
+    immediately.
     """
 
     runs_rainband_connectors = True

@@ -57,7 +57,7 @@ class KinesisStream:
         return self.address if "StreamARN" in self.address else {}
 
     def prepare(self, context: TopologyContext) -> None:
-        """Raises UsageError if this host lacks the client or the secret."""
+        """Raises UsageError if the client library or the secret is missing on this host."""
         if find_spec("boto3") is None:
             raise missing_extra(self.who, "boto3", "kinesis")
         self.context = context

@@ -1,7 +1,7 @@
-"""A `Connector` gives a spout, a sink and a table one name in SQL, and a form in the editor.
+"""A `Connector` makes a spout, a sink and a table available under one name in SQL, and as a form in the editor.
 
-A package registers it in the entry point group `rainband.connectors`. So do those of rainband that have a file here.
-A description names its classes by path, and entry points are loaded one by one. So a query imports only the libraries
+A package registers it in the entry point group `rainband.connectors`. So do those of rainband that have a file here. A
+description names its classes by path, and entry points are loaded one by one. So a query imports only the libraries
 that it uses, and a broken package harms only those who name its connector.
 """
 

@@ -13,7 +13,7 @@ BASES = {"spout": "rainband.sources:SourceSpout", "sink": "rainband:Sink", "tabl
 
 
 class Option(NamedTuple):
-    """How the editor shows an option of a connector."""
+    """Describes how the editor displays a connector option."""
 
     label: str
     help: str = ""
@@ -21,19 +21,21 @@ class Option(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Connector:
-    """`spout`, `sink` and `table` are paths of classes, such as "shop.orders:OrderSink". Their arguments are the
-    options of CREATE TABLE. The option `named` defaults to the name of the table, `for_sink` renames options for the
-    sink, and `defaults` replace those of the spout.
+    """Describes a connector for SQL and the editor.
 
-    If it `takes_deletions`, its sink has the arguments `key` and `delete_if`, and can keep a result that changes.
-    If it `gives_changes`, its spout has a field `op`, in which "delete" deletes a key and "truncate" all keys.
-    If it `needs_key`, its table is asked only by the whole primary key. With `has_schema`, a column that the source
-    lacks is an error instead of NULL. `json_form` says how the spout gives JSON columns if no format is named: as
-    Python's "values", as JSON "text", or "either". If it `is_database`, its URL is one of SQLAlchemy, and it is read
-    whole, as a static table.
+    `spout`, `sink` and `table` are class paths, such as "shop.orders:OrderSink". Their constructor arguments become the
+    options of CREATE TABLE. The option given by `named` defaults to the table's name, `for_sink` renames options for
+    the sink, and `defaults` overrides the spout's defaults.
 
-    The editor shows `title` and `description`, or for the sink `sink_description` if there is one. It begins its forms
-    with `source_options` and `sink_options`.
+    Set `takes_deletions` if the sink accepts the arguments `key` and `delete_if`, and so can maintain an updating
+    result. Set `gives_changes` if the spout has an `op` field, in which "delete" deletes one key and "truncate" deletes
+    all keys. Set `needs_key` if the table can be queried only by its full primary key. With `has_schema`, a column that
+    is missing from the source is an error rather than NULL. `json_form` specifies how the spout emits JSON columns when
+    no format is set: as Python "values", as JSON "text", or "either". Set `is_database` if the URL is a SQLAlchemy URL
+    and the source is read in full, as a static table.
+
+    The editor displays `title` and `description`; for the sink, it prefers `sink_description`. Its forms list
+    `source_options` and `sink_options` first.
     """
 
     title: str = ""
@@ -65,7 +67,7 @@ class Connector:
                 raise UsageError(f"the option {name} is described by {option!r:.80}", 'Write Option("Label", "Help.")')
 
     def load(self, role: Literal["spout", "sink", "table"]) -> Any:
-        """Import that class, if it has one. Raises UsageError."""
+        """Import the requested class, if the connector has one. Raises UsageError."""
         if not (path := getattr(self, role)):
             return None
         try:

@@ -1,4 +1,4 @@
-"""Distributed RPC: a topology computes a function, and clients call it through a server.
+"""Distributed RPC: a topology computes a function, which clients call through a DRPC server.
 
     client --HTTP--> server --> RequestSpout -> the user's bolts -> ReturnResult --> server --> client
 

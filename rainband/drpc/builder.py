@@ -49,7 +49,8 @@ class Step:
 class LinearDRPCTopologyBuilder:
     """Builds the topology that computes `function`.
 
-    The first bolt gets the fields `id` and `args`. Each bolt emits the id first, and the last one `[id, result]`, once.
+    The first bolt receives the fields `id` and `args`. Every bolt must emit the id as its first value, and the last
+    bolt must emit `[id, result]` once.
     """
 
     def __init__(self, function: str, config: Mapping[str, object] | None = None) -> None:
@@ -71,7 +72,10 @@ class LinearDRPCTopologyBuilder:
         return self._steps[-1]
 
     def create_topology(self, *servers: str) -> Topology:
-        """`servers` are the addresses of the DRPC servers (default: topology.drpc.servers). Raises InvalidTopology."""
+        """Build the topology. Raises InvalidTopology.
+
+        `servers` lists the addresses of the DRPC servers (default: topology.drpc.servers).
+        """
         last = _fields_of(self._steps[-1].bolt) if self._steps else ()
         if len(last) != 2:
             raise InvalidTopology(f"the last bolt of {self._function} must have two outputs", 'Write ("id", "result")')

@@ -66,7 +66,7 @@ class Server:
 
 
 class DRPCClient:
-    """A client of the server at `address`: HOST:PORT, or a URL. Threads may share it."""
+    """A client for the DRPC server at `address`, which is HOST:PORT or a URL. It is thread-safe."""
 
     def __init__(self, address: str = DEFAULT, *, token: str | None = None) -> None:
         self.address = address
@@ -75,7 +75,7 @@ class DRPCClient:
         weakref.finalize(self, _close_all, self._idle)
 
     def execute(self, function: str, args: str, timeout_s: Seconds = 30) -> str:
-        """The result of the call. Raises DRPCError (DRPCTimeout, DRPCBusy), NotAllowed or UsageError."""
+        """Call a function and return its result. Raises DRPCError (DRPCTimeout, DRPCBusy), NotAllowed or UsageError."""
         timeout_s = in_seconds(timeout_s)
         path, patience_s = _path_of(function, args, timeout_s), timeout_s + GRACE_S
         with self._server.named_in_errors():
@@ -110,13 +110,13 @@ class DRPCClient:
 
 
 class AsyncDRPCClient:
-    """`DRPCClient` for asyncio. Each call has its own connection, so there is nothing to close."""
+    """The asyncio version of `DRPCClient`. Each call opens its own connection, so there is nothing to close."""
 
     def __init__(self, address: str = DEFAULT, *, token: str | None = None) -> None:
         self._server = Server.at(address, token)
 
     async def execute(self, function: str, args: str, timeout_s: Seconds = 30) -> str:
-        """As `DRPCClient.execute`."""
+        """The async version of `DRPCClient.execute`."""
         timeout_s = in_seconds(timeout_s)
         server, path, body = self._server, _path_of(function, args, timeout_s), args.encode()
         headers = server.headers | {"content-length": str(len(body)), "connection": "close"}
@@ -134,7 +134,7 @@ class AsyncDRPCClient:
 
 
 class LocalDRPC(DRPCClient):
-    """For tests: a server on a free port of loopback, and its client. Pass its `address` to `create_topology`."""
+    """A DRPC server on a free loopback port, plus a client, for tests. Pass its `address` to `create_topology`."""
 
     def __init__(self, *, max_waiting: int = 1000) -> None:
         from rainband.drpc.server import DRPCServer

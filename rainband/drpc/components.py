@@ -18,9 +18,9 @@ REQUEST_ID = re.compile(r"\d+-[0-9a-f]{16}-\d+")
 
 
 class BatchBolt:
-    """A step that sees all tuples of a request before it ends. Each request gets its own deep copy in each task.
+    """A step that sees all the tuples of a request before it finishes. Each task makes a deep copy per request.
 
-    `id` is the request's id, which must be the first value of each emit.
+    `id` is the request id, which must be the first value of every tuple that you emit.
     """
 
     outputs: Sequence[str] = ()
@@ -28,14 +28,14 @@ class BatchBolt:
     id: str
 
     def prepare(self, context: TopologyContext) -> None:
-        """Called for each request, before its tuples."""
+        """Called once per request, before its first tuple."""
 
     def execute(self, tup: Tuple) -> None:
-        """Take one tuple of the request."""
+        """Process one tuple of the request."""
         raise NotImplementedError(f"{type(self).__name__} must define execute(self, tup)")
 
     def finish_batch(self) -> None:
-        """Called after the request's last tuple, in each task that could have got one."""
+        """Called after the request's last tuple, in every task that could have received one."""
 
     def emit(self, values: Sequence[object]) -> Sequence[int]:
         """Emit from `execute` or `finish_batch`."""

@@ -12,19 +12,19 @@ RESERVE = 0.1  # of the limit
 
 
 class DRPCError(RainbandError):
-    """A call has no result, for example because a bolt raised in each try."""
+    """A call produced no result, for example because a bolt raised an exception on every attempt."""
 
     code = "drpc_failed"
 
 
 class DRPCTimeout(DRPCError, NotReached):
-    """No answer came before the deadline."""
+    """No response arrived before the deadline."""
 
     code = "drpc_timeout"
 
 
 class DRPCBusy(DRPCError, Refused):
-    """The server holds as many requests as it may."""
+    """The server has reached its limit of concurrent requests."""
 
     code = "drpc_busy"
 

@@ -1,4 +1,4 @@
-"""Formats: how rows are written as bytes, in files and in messages. Sources and sinks take one as `format=`.
+"""Formats define how rows are encoded in files and messages. Pass one to a source or sink as `format=`.
 
 A format turns bytes into rows and back, so it works with every such connector.
 """

@@ -23,7 +23,10 @@ from rainband.models import family_of, field_names
 
 
 class Decoder:
-    """Each method gives one result for each record: its row, the error that makes it a dead letter, or None."""
+    """Decodes records into rows.
+
+    Each method returns one result per record: its row, the error for which it is dead-lettered, or None.
+    """
 
     def __init__(self, fields: Fields, format: Format | None = None, event_time: EventTime | None = None) -> None:
         self.fields = fields
@@ -42,7 +45,7 @@ class Decoder:
             )
 
     def with_dates_of(self, sample: Sequence[Any]) -> Decoder:
-        """A decoder that knows from the first records of a JSON file whether the day or the month comes first."""
+        """Return a decoder that has inferred from a JSON file's first records whether dates are day-first."""
         keys = {plain_name(each.field.key) for each in self.converters if each.kind in (date, datetime)}
         if not keys:
             return self
@@ -55,7 +58,10 @@ class Decoder:
         return decoder
 
     def decode(self, records: Sequence[Any]) -> list[Decoded]:
-        """Decode messages in its format, or objects if it has none. Raises ConnectionError if a registry is away."""
+        """Decode messages in the decoder's format, or objects if it has no format.
+
+        Raises ConnectionError if the schema registry is unreachable.
+        """
         format = self.format
         if format is None:
             return self.objects(records)
@@ -70,12 +76,12 @@ class Decoder:
         return self.objects([attempt(self._parse, record) for record in records])
 
     def objects(self, records: Sequence[Any]) -> list[Decoded]:
-        """Decode dicts, models, sequences of values, and single values. Errors among them stay."""
+        """Decode dicts, models, sequences of values, and single values. Errors are passed through unchanged."""
         rows = [record if isinstance(record, Exception) else attempt(self._of_object, record) for record in records]
         return self.fields.validated(rows)
 
     def columns(self, columns: Mapping[str, Sequence[Any]]) -> list[Decoded]:
-        """Decode objects that are given by column, which is much faster while they are tidy."""
+        """Decode objects that are supplied column by column. This is much faster as long as the data is clean."""
         try:
             converted = [each.values(columns[each.field.key]) for each in self.converters]
         except (KeyError, ValueError, msgspec.MsgspecError):
@@ -84,11 +90,11 @@ class Decoder:
         return self.fields.validated(list(zip(*converted, strict=True)))
 
     def mappings(self, records: Sequence[Mapping[str, Any]]) -> list[Decoded]:
-        """Decode values by name. Unlike `objects`, it never takes a whole dict as the value of the only field."""
+        """Decode values by name. Unlike `objects`, this never treats a whole dict as the value of the only field."""
         return self.fields.validated([attempt(self._of_mapping, record) for record in records])
 
     def models(self, records: Sequence[Mapping[str, Any]]) -> list[Any]:
-        """The same, but as instances of the model instead of rows."""
+        """Decode into instances of the model instead of rows."""
         return [attempt(lambda one: self.fields.instance(self._of_mapping(one) or ()), record) for record in records]
 
     @cached_property
@@ -183,7 +189,7 @@ class Decoder:
 
 
 def named_values(record: Any) -> Mapping[Any, Any] | None:
-    """The values of a dict, a model or a named tuple by their names. None for anything else."""
+    """Return the values of a dict, model or named tuple, keyed by name. Returns None for any other type."""
     kind = type(record)
     if kind in (tuple, list, int, str):
         return None

@@ -32,9 +32,9 @@ def checked_format(who: str, format: Format | None, kinds: tuple[type[Format], .
 
 
 class MessageEncoder:
-    """Makes one message of each tuple. `topic` names the subject in a schema registry.
+    """Encodes each tuple as one message. `topic` determines the subject in a schema registry.
 
-    `Lines` and `Raw` write a single field. It is the only one, or the only one that is not among `beside`.
+    `Lines` and `Raw` write a single field: the tuple's only field, or the only one that is not listed in `beside`.
     """
 
     def __init__(self, format: Format | None = None, topic: str = "", beside: Sequence[str] = ()) -> None:
@@ -44,7 +44,7 @@ class MessageEncoder:
             self._by_schema = message_encoder(format, topic)
 
     def encode(self, tups: Sequence[Tuple], omitted: Iterable[str] = ()) -> list[Any]:
-        """The bytes of each message, without the `omitted` fields. With `Lines` and `Raw`, None stays None."""
+        """Return the bytes of each message, leaving out the `omitted` fields. `Lines` and `Raw` keep None as None."""
         names = list(omitted)
         return list(chain.from_iterable([self._messages(without(columns_of(run), names)) for run in runs_of(tups)]))
 

@@ -52,9 +52,9 @@ class Field(NamedTuple):
 
 
 class Fields:
-    """The fields of a row. `outputs` chooses among those of `of`, if both are given.
+    """The fields of a row. If both are given, `outputs` selects from the fields of `of`.
 
-    With `optional`, missing values of a row without a model are None. Raises UsageError.
+    With `optional`, missing values default to None in rows that have no model. Raises UsageError.
     """
 
     on_left_out: Callable[[list[str]], None] | None = None
@@ -81,13 +81,13 @@ class Fields:
         return tuple([field.name for field in self.read])
 
     def validated(self, rows: list[Decoded]) -> list[Decoded]:
-        """Pass rows of the fields in `read` through the model, if it has code of its own."""
+        """Validate rows of the fields in `read` against the model, if the model has custom code."""
         if not self._makes_model:
             return rows
         return [attempt(self._through_model, row) if isinstance(row, tuple) else row for row in rows]
 
     def instance(self, row: Row) -> Any:
-        """The model of a row of the fields in `read`."""
+        """Build a model instance from a row of the fields in `read`."""
         assert self.model is not None
         if self.is_pydantic:
             given = {field.key: value for field, value in zip(self.read, row, strict=True) if value is not UNSET}
@@ -99,7 +99,7 @@ class Fields:
         return tuple([made[name] if isinstance(made, dict) else getattr(made, name) for name in self.names])
 
     def is_parsed_by_model(self, name: str) -> bool:
-        """Whether the model has code that expects the value of this field as it is in the data."""
+        """Whether the model has custom code that expects this field's raw, unconverted value."""
         model: Any = self.model
         if not self.is_pydantic:
             return any(each.name == name and each.converter for each in getattr(model, "__attrs_attrs__", ()))
@@ -110,7 +110,7 @@ class Fields:
         )
 
     def check_columns(self, what: str, names: Sequence[str]) -> None:
-        """Raises UsageError unless `names` has each field that is required, and none twice."""
+        """Raise UsageError unless `names` includes every required field, and none of them twice."""
         for field, places in zip(self.read, self.places_in(names), strict=True):
             if len(places) > 1:
                 raise UsageError(f"{what} has several columns {field.key!r}", "Rename all but one")
@@ -119,7 +119,7 @@ class Fields:
                 raise UsageError(f"{what} has no column {field.key!r}, only {list(names)!r:.300}", fix)
 
     def note_names(self, names: Iterable[str]) -> None:
-        """Say that a record or a header has these names, so that `on_left_out` hears of new ones."""
+        """Record the names seen in a record or header, so that `on_left_out` is notified of new ones."""
         if self.on_left_out is None or len(self._left_out) >= LEFT_OUT_MAX:
             return
         new = [name for name in names if name and name not in self.types and name not in self._left_out]
@@ -129,7 +129,7 @@ class Fields:
             self.on_left_out(new)
 
     def places_in(self, names: Sequence[str]) -> list[list[int]]:
-        """For each field, where `names` has it: spelled exactly, or else with other case, spaces or punctuation."""
+        """Find each field in `names`: by exact match, or else ignoring case, spaces and punctuation."""
         exact: dict[str, list[int]] = {}
         similar: dict[str, list[int]] = {}
         keys = {field.key for field in self.read}

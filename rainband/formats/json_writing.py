@@ -24,7 +24,10 @@ _encoder = msgspec.json.Encoder()
 
 
 def json_value(value: Any, times: str | None = None) -> Any:
-    """`value` in the types of JSON, with `times` as in `Json`. Raises ValueError or TypeError if that is not exact."""
+    """Convert `value` to JSON types, treating `times` as `Json` does.
+
+    Raises ValueError or TypeError if the conversion would be lossy.
+    """
     value = plain(value)
     kind = type(value)
     if kind in AS_THEY_ARE:
@@ -48,7 +51,10 @@ def json_value(value: Any, times: str | None = None) -> Any:
 
 
 def text_of(value: object) -> str:
-    """A value as text: what it is in JSON, without quotes around it. Raises as `json_value` does."""
+    """Return a value's JSON representation as text, without surrounding quotes.
+
+    Raises the same errors as `json_value`.
+    """
     converted = json_value(value)
     return converted if type(converted) is str else json.dumps(converted)
 

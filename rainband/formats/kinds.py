@@ -10,7 +10,7 @@ from rainband import UsageError
 
 
 class Format:
-    """The common base of all formats. `suffix` ends the names of their files."""
+    """The base class of all formats. `suffix` is the format's file name extension."""
 
     suffix: ClassVar[str] = ""
 
@@ -23,10 +23,10 @@ class Format:
 
 @dataclass(frozen=True, kw_only=True)
 class Json(Format):
-    """One JSON object for each row. A file has one on each line, or an array of them.
+    """One JSON object per row. A file contains either one object per line or an array of objects.
 
     `times` is "iso" for RFC 3339, or "ms" for milliseconds since 1970. `registry` is the URL of a schema registry, and
-    `schema` the JSON Schema that a sink registers there.
+    `schema` is the JSON Schema that a sink registers there.
     """
 
     suffix = ".jsonl"
@@ -40,11 +40,11 @@ class Json(Format):
 
 @dataclass(frozen=True, kw_only=True)
 class Csv(Format):
-    """Delimited text. A source finds out from the file what is left as None.
+    """Delimited text. When reading, options that are left as None are detected from the file.
 
-    `decimal` is "." or ",". `day_first` settles dates such as 03/04/2026, and `time_format` is a strptime format for
-    all others. With `header=False`, the columns are the fields in their order. With `escape_formulas`, a sink escapes
-    text that a spreadsheet would run.
+    `decimal` is "." or ",". `day_first` disambiguates dates such as 03/04/2026, and `time_format` is a strptime format
+    for all other dates. With `header=False`, columns are mapped to fields by position. With `escape_formulas`, a sink
+    escapes text that a spreadsheet would evaluate as a formula.
     """
 
     suffix = ".csv"
@@ -63,14 +63,14 @@ class Csv(Format):
 
 @dataclass(frozen=True)
 class Lines(Format):
-    """Text in one field: a line of a file without its line break, or a whole message."""
+    """Text in a single field: one line of a file, without its line break, or a whole message."""
 
     suffix = ".txt"
 
 
 @dataclass(frozen=True)
 class Raw(Format):
-    """Bytes in one field: a whole file, or a whole message."""
+    """Bytes in a single field: a whole file or a whole message."""
 
     suffix = ".bin"
 
@@ -85,7 +85,7 @@ class Parquet(Format):
 
 @dataclass(frozen=True)
 class Avro(Format):
-    """Avro records. Files carry their schema. Messages need `schema`, or the URL of a schema `registry`."""
+    """Avro records. Files embed their schema. For messages, pass `schema` or the URL of a schema `registry`."""
 
     suffix = ".avro"
     schema: str | Mapping[str, Any] | None = None

@@ -27,7 +27,10 @@ STANDARD = EventTime("")
 
 @dataclass(frozen=True)
 class Spelling:
-    """How one file writes its values. None is unknown. `groups` says that it is known to mark thousands."""
+    """How a file formats its values; None means unknown.
+
+    `groups` is true if it is known to use thousands separators.
+    """
 
     decimal: str | None = "."
     groups: bool = False
@@ -35,7 +38,7 @@ class Spelling:
     time_format: str | None = None
 
     def with_numbers(self, samples: Iterable[str]) -> Spelling:
-        """Learn from those numbers that can only be read in one way."""
+        """Infer the number format from the numbers that are unambiguous."""
         marks, groups = set(), False
         for text in map(_tidy, samples):
             fitting = [mark for mark, pattern in BY_MARK.items() if pattern.fullmatch(text)]
@@ -45,13 +48,13 @@ class Spelling:
         return replace(self, decimal=marks.pop(), groups=groups) if len(marks) == 1 else self
 
     def with_dates(self, samples: Iterable[str]) -> Spelling:
-        """Learn from those dates whose day is above 12."""
+        """Infer the date order from the dates whose day is greater than 12."""
         dates = [found for text in samples if (found := DATE.fullmatch(text.strip())) and len(found[4]) == 4]
         orders = {int(found[1]) > 12 for found in dates if (int(found[1]) > 12) != (int(found[3]) > 12)}
         return replace(self, day_first=orders.pop()) if len(orders) == 1 else self
 
     def number(self, written: str) -> str:
-        """The number as Python writes it. Raises ValueError."""
+        """Return the number in Python's notation. Raises ValueError."""
         text = _tidy(written)
         if text.lstrip("+-").lower() in NOT_FINITE:
             return text
@@ -67,7 +70,7 @@ class Spelling:
         return text.replace(OTHER_MARK[mark], "").replace(",", ".")
 
     def moment(self, written: str) -> datetime:
-        """The date and time. Raises ValueError."""
+        """Parse a date and time. Raises ValueError."""
         text = written.strip()
         if self.time_format:
             with suppress(ValueError):

@@ -26,7 +26,7 @@ class Split(NamedTuple):
 
 
 class JoinedLines(Sequence[bytes]):
-    """Whole lines that are split only if somebody asks for one. SQL parses `data` in one piece."""
+    """Complete lines that are split only on demand. SQL parses `data` in a single pass."""
 
     def __init__(self, data: bytes) -> None:
         self.data = data

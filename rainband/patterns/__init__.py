@@ -1,4 +1,4 @@
-"""Patterns: sequences of elements of one key, in event time. They use only the public API of stateful bolts.
+"""Detect sequences of events per key, in event time. Built entirely on the public API of stateful bolts.
 
 `pattern.py` is what users write, `attempts.py` decides what an element does to an attempt, and `operator.py` keeps the
 attempts of each key.

@@ -12,9 +12,11 @@ from rainband.patterns.pattern import Pattern
 
 
 class PatternBolt(StatefulBolt, operator=PatternOperator):
-    """Calls `match` for each match of `pattern`. Pass the settings, or set them as attributes of a subclass.
+    """Calls `match` for each match of `pattern`.
 
-    Conditions get tuples, in order of event time. The key of a match is a tuple only if it has several fields.
+    Pass the options as arguments, or set them as attributes of a subclass.
+
+    Conditions receive tuples in event-time order. A match's key is a tuple only if it consists of several fields.
     """
 
     pattern: Pattern
@@ -44,15 +46,15 @@ class PatternBolt(StatefulBolt, operator=PatternOperator):
         vars(self).update({name: value for name, value in given.items() if value is not None})
 
     def match(self, match: Match[Any, Any]) -> None:
-        """Called once for each match. What it emits has the event time `match.end`.
+        """Called once for each match. Emitted tuples have the event time `match.end`.
 
-        By default it emits the key, start, end and elements of the match, with each tuple as a dict.
+        By default, this emits the match's key, start, end and elements, with each tuple converted to a dict.
         """
         elements = {name: list(map(_plain, found)) for name, found in match.elements.items()}
         self.emit([match.key, match.start, match.end, elements])
 
     def element_of(self, tup: Tuple) -> Any:
-        """What conditions and matches get for a tuple. By default that is the tuple itself."""
+        """Convert a tuple to the element that conditions and matches receive. Defaults to the tuple itself."""
         return tup
 
 

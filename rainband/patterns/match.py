@@ -12,9 +12,10 @@ V = TypeVar("V")
 
 @dataclass
 class Match(Generic[K, V]):
-    """The elements of one `key` that a pattern has taken, from the event time `start` to `end`.
+    """The elements that a pattern matched for one `key`, between the event times `start` and `end`.
 
-    `match["failures"]` is the list of elements of the step with that name. `elements` has all these lists by name.
+    `match["failures"]` is the list of elements matched by the step with that name. `elements` maps each step's name to
+    its list.
     """
 
     key: K

@@ -31,10 +31,11 @@ class PatternStep:
 
 
 class Pattern:
-    """A sequence whose first step, `name`, takes the elements for which `condition` is true. Raises InvalidTopology.
+    """A sequence whose first step, `name`, matches elements for which `condition` is true. Raises InvalidTopology.
 
-    `times` is how many elements a step takes: a number, or (least, most), where `most` may be None for no limit. A
-    condition with two required parameters also gets the `Match` so far. Each method returns a new pattern.
+    `times` is the number of elements that a step matches: either a number or (min, max), where max may be None for no
+    limit. A condition with two required parameters also receives the partial `Match`. Each method returns a new
+    pattern.
 
     >>> log = [{"user": "ann", "ok": ok, "at": at} for at, ok in enumerate([False, False, True])]
     >>> logins = StreamBuilder("logins").source(log, event_time="at").key_by("user")
@@ -49,17 +50,18 @@ class Pattern:
             raise InvalidTopology(f"the first step, {name!r}, must take at least one element", "Write times=(1, most)")
 
     def then(self, name: str, condition: Condition, times: Times = 1) -> Pattern:
-        """Add a step that skips other elements, before its first one and between its own."""
+        """Add a step that ignores non-matching elements, both before its first element and between its elements."""
         return self._with(_step(name, condition, times, is_strict=False))
 
     def next(self, name: str, condition: Condition, times: Times = 1) -> Pattern:
-        """Add a step that allows no other element of the key before its first one, or between its own."""
+        """Add a step that must follow immediately: no other element of the key may precede or interrupt it."""
         return self._with(_step(name, condition, times, is_strict=True))
 
     def without(self, condition: Condition) -> Pattern:
-        """End an attempt at such an element, from the first element of the step before until the next step begins.
+        """Discard a partial match if such an element occurs.
 
-        At the end of a pattern, it makes the match wait until `within_s` is over.
+        This applies from the first element of the previous step until the next step begins. At the end of a pattern, it
+        delays the match until `within_s` has elapsed.
         """
         _check_condition("without()", condition)
         pattern, last = copy(self), self.steps[-1]

@@ -15,10 +15,11 @@ from rainband.sinks.refusals import encode_batch
 
 
 def arrow_table(tups: Sequence[Tuple], schema: Any, *, omitted: Collection[str] = ()) -> Any:
-    """The tuples as a `pyarrow.Table` of `schema`, with each field in the column of the same name.
+    """Convert the tuples to a `pyarrow.Table` with the given `schema`, matching fields to columns by name.
 
-    Raises FailTuple with just those tuples that have a value which its column would change, or None in a column that is
-    not nullable. A column without a field is null. Raises UsageError if a field has no column and is not `omitted`.
+    Raises FailTuple for exactly those tuples that have a value which its column cannot store unchanged, or None in a
+    non-nullable column. Columns without a matching field are null. Raises UsageError if a field has no column and is
+    not `omitted`.
 
     >>> import pyarrow
     >>> from rainband import FailTuple, Tuple
@@ -47,11 +48,12 @@ def arrow_table(tups: Sequence[Tuple], schema: Any, *, omitted: Collection[str] 
 
 
 def arrow_schema(tups: Sequence[Tuple], of: type | None = None, *, omitted: Collection[str] = ()) -> Any:
-    """A `pyarrow.Schema` for the fields of the tuples but the `omitted` ones.
+    """Infer a `pyarrow.Schema` for the tuples' fields, excluding the `omitted` ones.
 
-    The model `of` states types, also as in `dict[str, int]` or `Annotated[Decimal, pyarrow.decimal128(8, 2)]`. A `dict`
-    of any values is JSON text. Any other column gets the first type of `Parquet()` that holds all its values, or else
-    the one that holds most, and the type null if it has only None.
+    The model `of` declares types, including ones such as `dict[str, int]` or
+    `Annotated[Decimal, pyarrow.decimal128(8, 2)]`. A `dict` with arbitrary values is stored as JSON text. Any other
+    column gets the first `Parquet()` type that fits all its values or, failing that, the one that fits the most. A
+    column that contains only None gets the null type.
     """
     if find_spec("pyarrow") is None:
         raise missing_extra("arrow_schema", "pyarrow", "parquet")

@@ -27,11 +27,11 @@ NAME_BYTES_MAX = 255
 
 
 class FileSink(Sink):
-    """Writes each tuple once to a file in `folder`, a path or an fsspec URL. A file appears only when it is complete.
+    """Writes each tuple exactly once to a file in `folder`, a path or an fsspec URL. Files appear only when complete.
 
-    `format` is `Json()` by default, and `of` a model that states the types of Parquet columns. Each field in
-    `partition_by` makes a level of folders, such as `zone=Queens`. Each batch has its own files, unless batches are
-    collected for `roll_s` seconds or until they have `roll_bytes`.
+    `format` defaults to `Json()`. `of` is a model that declares the types of Parquet columns. Each field in
+    `partition_by` adds a directory level, such as `zone=Queens`. By default, each batch gets its own files. Set
+    `roll_s` or `roll_bytes` to accumulate batches for that many seconds, or up to that size.
 
     >>> from pathlib import Path
     >>> _ = run_bolt(FileSink("prices", format=Csv()), [["tea", 300]], fields=["item", "cents"])
@@ -94,7 +94,7 @@ class FileSink(Sink):
                 stage.roll()
 
     def read_back(self, fields: Sequence[str], rows_max: int) -> Iterator[dict[str, Any]] | None:
-        """Not behind a URL, where each look at the folder may cost money."""
+        """Not supported for URLs, where each listing of the folder may cost money."""
         folder = str(self.folder).removeprefix("file://")
         if "://" in folder or not isinstance(self.__format, READABLE) or type(self).write is not FileSink.write:
             return None

@@ -23,13 +23,17 @@ ANSWER_BYTES_MAX = 1 << 16  # a longer answer is not read to its end
 
 
 class HttpSink(MessageSink):
-    """Posts up to `batch_rows` tuples at a time, as a JSON array or in `format`. With 1, it posts single objects.
+    """Posts up to `batch_rows` tuples at a time, as a JSON array or in `format`.
 
-    A request that is repeated has the same `Idempotency-Key`. After a status in `refusals` it is halved, until the
-    refused rows are alone; they become dead letters. After other failures rows wait, at least as `Retry-After` says.
+    With a batch size of 1, it posts single objects.
 
-    `secret` names a secret with a bearer token, or with the value of `token_header`. Without `url`, it has the URL.
-    `headers` go with each request. `tls` has files for `https://`.
+    A retried request carries the same `Idempotency-Key`. If the response status is in `refusals`, the batch is split in
+    half repeatedly until the rejected rows are isolated, and these are dead-lettered. After any other failure, rows
+    wait for at least as long as `Retry-After` specifies.
+
+    `secret` names a secret that contains a bearer token, or the value for `token_header`. If you omit `url`, the secret
+    contains the URL instead. `headers` are sent with each request. `tls` specifies the certificate files for
+    `https://`.
     """
 
     delivery_guarantee = "each row is sent at least once, and a repeated request has the same Idempotency-Key"

@@ -24,12 +24,12 @@ Queue = list[tuple[str, bytes, int]]
 
 
 class KinesisSink(Sink):
-    """Writes each tuple at least once to a `stream` of Amazon Kinesis, as a JSON object or in `format`.
+    """Writes each tuple at least once to an Amazon Kinesis `stream`, as a JSON object or in `format`.
 
-    `stream` is a name or an ARN. `region` and `endpoint` replace those that boto3 finds itself, and so does `secret`,
-    which has the lines `aws_access_key_id=...` and `aws_secret_access_key=...`. The values of the fields `key` become
-    the partition key, and the rows of one key are written in order, one in each request. Without `key`, rows are spread
-    over the shards.
+    `stream` is a name or an ARN. `region` and `endpoint` override boto3's defaults. `secret` overrides its credentials,
+    and names a secret with the lines `aws_access_key_id=...` and `aws_secret_access_key=...`. The values of the `key`
+    fields become the partition key, and rows with the same key are written in order, one per request. Without `key`,
+    rows are spread across the shards.
     """
 
     blocking = True

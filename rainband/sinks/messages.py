@@ -80,10 +80,10 @@ class MessageSink(Sink):
         raise NotImplementedError
 
     def check_route(self, route: str) -> None:
-        """Raises ValueError if no message can be sent there."""
+        """Raise ValueError if messages cannot be sent to this destination."""
 
     def check_body(self, body: bytes) -> None:
-        """Raises ValueError if no message can have this body."""
+        """Raise ValueError if this is not a valid message body."""
 
     def prepare(self, context: TopologyContext) -> None:
         self.address.check(context)

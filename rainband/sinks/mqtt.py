@@ -31,11 +31,12 @@ RIVAL_S = 0.5
 
 
 class MqttSink(MessageSink):
-    """Publishes each tuple at least once, with QoS 1. In `topic`, "{name}" stands for the value of a field.
+    """Publishes each tuple at least once, with QoS 1. In `topic`, "{name}" is replaced by the value of that field.
 
-    `url` is like `mqtt://user:password@host`, and `secret` names a secret with that URL. `mqtts://` uses TLS, with the
-    files in `tls`. Messages are JSON objects unless `format` says otherwise. With `retain`, the broker keeps the last
-    one of each topic. `client_id` is random by default; several tasks add their index. `version` is "5" or "3.1.1".
+    `url` has the form `mqtt://user:password@host`. Alternatively, `secret` names a secret that contains the URL.
+    `mqtts://` connects over TLS, using the certificate files in `tls`. Messages are JSON objects unless you set
+    `format`. With `retain`, the broker keeps the last message on each topic. `client_id` is random by default; with
+    several tasks, each appends its index. `version` is "5" or "3.1.1".
     """
 
     delivery_guarantee = "each row is published at least once"

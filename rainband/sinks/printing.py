@@ -19,7 +19,7 @@ NOT_ASCII = re.compile(r"[^\x00-\x7f]+")
 
 
 class PrintSink(Sink):
-    """Prints each tuple as a line of JSON, or in `format`. On a cluster, the lines go to the log of the worker."""
+    """Prints each tuple as a line of JSON, or in `format`. On a cluster, the lines go to the worker's log."""
 
     blocking = True
     allows_at_least_once = True

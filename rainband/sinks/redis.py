@@ -64,13 +64,14 @@ Command = tuple[Any, ...]
 
 
 class RedisSink(TableSink):
-    """Adds each tuple once to the stream `name`. With `key`, it updates the hash `name:KEY` instead.
+    """Appends each tuple exactly once to the stream `name`. With `key`, it updates the hash `name:KEY` instead.
 
-    `url` is like `redis://:password@host/0`, and `secret` names a secret with that URL. `rediss://` uses TLS, with the
-    files in `tls`. Each field of the tuple becomes a field; with `format`, the whole tuple is a message in `field`.
-    A stream is trimmed to about `maxlen` entries. A hash expires `ttl_s` after its last update, and is deleted by a
-    tuple whose fields have the values in `delete_if`. One with the values in `truncate_if` deletes all hashes `name:*`.
-    With `owns_table=True`, a new topology first deletes them, and with False it does not report them.
+    `url` has the form `redis://:password@host/0`. Alternatively, `secret` names a secret that contains the URL.
+    `rediss://` connects over TLS, using the certificate files in `tls`. Each field of the tuple becomes a Redis field;
+    with `format`, the whole tuple is encoded into `field`. A stream is trimmed to about `maxlen` entries. A hash
+    expires `ttl_s` after its last update, and is deleted by a tuple whose fields match `delete_if`. A tuple that
+    matches `truncate_if` deletes all `name:*` hashes. With `owns_table=True`, a new topology deletes existing hashes
+    first; with False, it does not warn about them.
     """
 
     _store = "Redis"

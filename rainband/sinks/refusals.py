@@ -16,9 +16,10 @@ VALUE_ERRORS = (ValueError, TypeError, ArithmeticError, ValueRefused)
 def find_refused(
     tups: Sequence[Tuple], attempt: Callable[[Sequence[Tuple]], object], reason_of: ReasonOf
 ) -> dict[Tuple, str]:
-    """Halve a batch that has failed, until each tuple for which `attempt` raises is alone. Returns their reasons.
+    """Bisect a failed batch to isolate each tuple for which `attempt` raises, and return the reasons.
 
-    The parts are attempted in order. `reason_of` returns None for an error that is not about a row, which is raised.
+    The parts are attempted in order. If an error is not caused by a row, `reason_of` returns None and the error is
+    raised.
     """
     refused: dict[Tuple, str] = {}
     middle = len(tups) // 2
@@ -46,7 +47,10 @@ def reason_of_value(error: Exception) -> str | None:
 def encode_batch(
     tups: Sequence[Tuple], encode: Callable[[Sequence[Tuple]], Encoded], reason_of: ReasonOf = reason_of_value
 ) -> Encoded:
-    """Return `encode(tups)`, or raise FailTuple with all tuples that cannot be encoded. `encode` must write nothing."""
+    """Return `encode(tups)`, or raise FailTuple with all tuples that cannot be encoded.
+
+    `encode` must not write anything.
+    """
     try:
         return encode(tups)
     except Exception as error:

@@ -1,4 +1,4 @@
-"""Streaming SQL. A query becomes an ordinary topology, in which Arrow tables travel as tuples.
+"""Streaming SQL. A query compiles to an ordinary topology whose tuples carry Arrow tables.
 
 `planning` splits the query with sqlglot into *branches*, which are statements without state, and *stages*, which keep
 rows until the watermark says that a result is complete. `plan.py` describes both. `running` has the components, in

@@ -21,11 +21,12 @@ RESULT = "result"
 
 
 class Query:
-    """A script of SQL statements, checked and planned. Raises QueryRefused, with line, column and the fix.
+    """A validated and planned SQL script. Raises QueryRefused, with the line, the column and a suggested fix.
 
-    `columns` are the names and types of its SELECT, if it has one. `ends` says whether all its input is finite.
-    If the result of the SELECT `changes`, its rows are a log, whose last column is "insert" or "delete".
-    If it `ages`, results also change without input, because rows are compared with `now()`.
+    `columns` holds the names and types of the script's SELECT, if it has one. `ends` is true if all its inputs are
+    bounded. `changes` is true if the SELECT has an updating result; its rows then form a changelog whose last column is
+    "insert" or "delete". `ages` is true if results can change without new input, because rows are compared with
+    `now()`.
     """
 
     def __init__(self, text: str, *, functions: Functions = ()) -> None:
@@ -41,7 +42,7 @@ class Query:
         self.ends = all(output.rows.ends for output in outputs)
 
     def topology(self, name: str = "sql", *, show: Bolt | None = None, parallelism: int | None = None) -> Topology:
-        """The rows of the SELECT come from the bolt `result-rows`, and go to `show`, by default a `PrintSink`."""
+        """Build the topology. The bolt `result-rows` sends the SELECT's rows to `show` (default: a `PrintSink`)."""
         assembly = self._assembly(self._script, name, show, parallelism)
         assembly.builder.set_script(self._text, outline_of(self._script, assembly.parts, RESULT))
         if self._earlier is not None:
@@ -51,7 +52,7 @@ class Query:
         return assembly.builder.create_topology()
 
     def explain(self) -> dict[str, list[str]]:
-        """For each component, lines that say what it does and what state it has."""
+        """Describe what each component does and what state it keeps, as lines of text."""
         return self._assembly(self._script, "sql", None, None).described
 
     def _assembly(self, script: Script, name: str, show: Bolt | None, parallelism: int | None) -> Assembly:
@@ -64,9 +65,10 @@ class Query:
 
 
 class Input(NamedTuple):
-    """A stream of tuples as a table. The model `of` gives the types.
+    """Exposes a stream of tuples as a table. The model `of` defines the column types.
 
-    `time` is the field with the event time. If that is not known, a query may use any timestamp as such.
+    `time` is the field that holds the event time. If it is unknown, a query may use any timestamp column as the event
+    time.
     """
 
     component: str
@@ -85,7 +87,7 @@ def add_query(
     functions: Functions = (),
     parallelism: int = 1,
 ) -> None:
-    """Add the components of a script. The bolt `name` emits the rows of its SELECT. Raises UsageError."""
+    """Add a script's components to a topology. The bolt `name` emits the rows of its SELECT. Raises UsageError."""
     lateness_s = in_seconds(lateness_s)
     tables = [_table(table, given, lateness_s is not None) for table, given in inputs.items()]
     script = planned(text, tables, _functions(functions))

@@ -37,7 +37,7 @@ OF_OTHER_ENGINES = {
 
 
 class QueryRefused(UsageError, ValueError):
-    """The query cannot run. The message begins with line and column."""
+    """The query cannot run. The message starts with the line and column of the problem."""
 
     code = "query_refused"
 

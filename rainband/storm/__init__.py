@@ -1,8 +1,8 @@
-"""Runs what Storm's users have, and packs rainband's classes for Storm.
+"""Run existing Storm components and topologies on rainband, or package rainband topologies for Storm.
 
 `foreign.py` is what all components written for Storm share: they know tuples by ids, and answer when they like.
-`shell.py` runs them as child processes, and `streamparse/` in the worker. `flux/` reads topologies from YAML.
-`export/` goes the other way.
+`shell.py` runs them as child processes, and `streamparse/` in the worker. `flux/` reads topologies from YAML. `export/`
+goes the other way.
 
 Components written for Storm are spouts and bolts with a mailbox; this package imports nothing of the worker. Their
 input is limited by unread tuples, because a limit on unacked ones would stall bolts that collect batches. streamparse

@@ -82,7 +82,7 @@ class ForeignBolt(MailboxBolt):
             self.fail(tup)
 
     def send(self, values: Sequence[object], stream: str, ids: Sequence[str], task: int | None) -> Sequence[int]:
-        """Emit, and return the receiving tasks. If that is refused, the anchors fail."""
+        """Emit a tuple and return the receiving tasks. If the emit is rejected, the anchors are failed."""
         values = fitted(values, self.widths.get(stream))
         try:
             anchors = self.held.get(ids[0]) if len(ids) == 1 else None
@@ -157,7 +157,7 @@ class ForeignSpout(Spout):
         self.commands = deque([("activate", ())] if self.is_active else [])
 
     def send(self, values: Sequence[object], stream: str, tup_id: object, task: int | None) -> Sequence[int]:
-        """Emit, and return the receiving tasks."""
+        """Emit a tuple and return the receiving tasks."""
         values = fitted(values, self.widths.get(stream))
         message_id = json.dumps(tup_id).encode() if isinstance(tup_id, (list, dict)) else tup_id
         try:

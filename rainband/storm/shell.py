@@ -21,10 +21,10 @@ DOUBT_S = 0.25
 
 
 class ShellBolt(ForeignBolt):
-    """Runs `command` once per task, in `cwd` (default: the project) with the further variables `env`.
+    """Runs `command` once per task, in `cwd` (default: the project), with the extra environment variables `env`.
 
-    If the child exits, breaks the protocol or is silent for topology.subprocess.timeout.secs, the tuples that it holds
-    fail and it is started again. Its stderr goes to the log.
+    If the subprocess exits, violates the protocol or is unresponsive for topology.subprocess.timeout.secs, its pending
+    tuples are failed and it is restarted. Its stderr is written to the log.
     """
 
     max_in_flight = 100
@@ -128,7 +128,7 @@ class ShellBolt(ForeignBolt):
 
 
 class ShellSpout(ForeignSpout):
-    """Like `ShellBolt`, for a spout. The child gets one command at a time, and must answer each with `sync`."""
+    """The spout version of `ShellBolt`. The subprocess receives one command at a time, and must reply with `sync`."""
 
     def __init__(
         self,

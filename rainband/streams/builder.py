@@ -54,7 +54,7 @@ def with_spout(declared: Any, spouts: Mapping[str, Spout]) -> Any:
 
 
 class StreamBuilder(TopologyBuilder):
-    """Collects spouts, bolts and the steps of streams. `parallelism` is that of all steps that do not say their own.
+    """Collects spouts, bolts and stream steps. `parallelism` is the default for steps that do not set their own.
 
     >>> builder = StreamBuilder("words")
     >>> counts = builder.source(["rain on rain"]).flat_map(str.split).key_by(str.lower).count()
@@ -72,7 +72,9 @@ class StreamBuilder(TopologyBuilder):
     @overload
     def stream(self, component: str, *, of: None = None, stream: str = "default") -> Stream[Tuple]: ...
     def stream(self, component: str, *, of: type | None = None, stream: str = "default") -> Stream[Any]:
-        """What a spout, a bolt or a step emits: as Tuples, or as instances of `of`, which has the names of the fields.
+        """Return the output of a spout, bolt or step as a stream.
+
+        Its elements are Tuples, or instances of `of`, whose field names must match the stream's.
         """
         if stream == "late" and any(step.method == "top" and step.name == component for step in self._steps):
             component += ".count"  # which has the windows
@@ -107,8 +109,8 @@ class StreamBuilder(TopologyBuilder):
     ) -> Stream[Any]:
         """Add a spout, a collection, or a function that returns an iterator, and return its stream.
 
-        With `of`, given here or to the spout, the elements are instances of that class, and their values are converted
-        to the types of its fields. `event_time` is a field or a function of an element.
+        If you pass `of`, either here or to the spout, the elements are instances of that class, and their values are
+        converted to the types of its fields. `event_time` is a field or a function of an element.
         """
         if name:
             return self._source(source, of, name, parallelism, event_time)
@@ -177,7 +179,7 @@ class StreamBuilder(TopologyBuilder):
     ) -> Stream[Tuple]:
         """Add a query over `tables`, which are streams of dataclasses. The bolt `name` emits its rows.
 
-        Windows and joins need `lateness_s`. Raises UsageError, with line, column and the fix.
+        Windows and joins require `lateness_s`. Raises UsageError with the line, the column and a suggested fix.
         """
         from rainband.sql import Input, add_query  # which needs an extra
 
@@ -209,16 +211,16 @@ class StreamBuilder(TopologyBuilder):
         return spout.source_model() if isinstance(spout, SourceSpout) else None
 
     def add_step(self, step: Step) -> Stream[Any]:
-        """Record a step, and return its stream. The methods of streams call this."""
+        """Record a step and return its stream. Called by the stream methods."""
         self._steps.append(step)
         return Stream(self, step)
 
     def unused_name(self, name: str) -> str:
-        """The name, with a number if a component or a step has it."""
+        """Return the name, with a number appended if a component or step already uses it."""
         return unused(name, {*[declared.id for declared in self._components], *[step.name for step in self._steps]})
 
     def name_of_sink(self, sink: Sink, fields: tuple[str, ...]) -> str:
-        """The automatic name for `write`. Raises InvalidTopology if a deploy could mix it up with another sink."""
+        """Generate the sink name for `write`. Raises InvalidTopology if a deploy could confuse it with another sink."""
         name = automatic_name(sink)
         for other in [step for step in self._steps if isinstance(step, Write) and step.name == name]:
             columns = other.fields or Stream(self, *other.inputs).shape.fields
@@ -229,7 +231,7 @@ class StreamBuilder(TopologyBuilder):
         return self.unused_name(name)
 
     def fields_at(self, address: Address) -> tuple[str, ...]:
-        """The fields of a stream of a spout or a bolt, or () if there is no such stream so far."""
+        """Return the fields of a spout's or bolt's stream, or () if that stream does not exist yet."""
         streams = next((one.streams for one in self._components if one.id == address[0]), {})
         return streams[address[1]].fields if address[1] in streams else ()
 
@@ -245,7 +247,7 @@ class StreamBuilder(TopologyBuilder):
         return self._build(self._steps, self._components)
 
     def topology_for(self, stream: Stream[Any], *last: Step) -> Topology:
-        """A topology with only what the stream depends on, followed by the steps `last`."""
+        """Build a topology that contains only what the stream depends on, followed by the steps in `last`."""
         declared = {component.id: component for component in self._components}
         needed: set[Step | str] = set()
         todo: list[Step | str] = list(stream.steps)
@@ -264,7 +266,7 @@ class StreamBuilder(TopologyBuilder):
         return self._build([*steps, *last], [component for component in self._components if component.id in needed])
 
     def spout_names(self) -> list[str]:
-        """The ids of all spouts so far."""
+        """The ids of all spouts added so far."""
         return [declared.id for declared in self._components if declared.kind == "spout"]
 
     def _build(self, steps: Sequence[Step], components: Sequence[Any]) -> Topology:

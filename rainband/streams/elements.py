@@ -21,7 +21,7 @@ PAIR = ("key", "value")
 
 
 class Windowed(NamedTuple, Generic[K, V]):
-    """The result of one key in one window."""
+    """The result for one key in one window."""
 
     key: K
     value: V
@@ -38,7 +38,7 @@ class Joined(NamedTuple, Generic[K, V, W]):
 
 
 class Top(list[tuple[K, int]]):
-    """The pairs (key, count) of the window from `start` to `end`, the most frequent first."""
+    """The (key, count) pairs for the window from `start` to `end`, most frequent first."""
 
     _fields = ("value", "start", "end")
 

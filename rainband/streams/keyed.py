@@ -50,12 +50,14 @@ def plain_function(f: object, method: str) -> Callable[..., Any]:
 
 
 class KeyedStream(Generic[K, V]):
-    """Elements with keys. Its aggregates give (key, value) after each element.
+    """A stream whose elements have keys. Its aggregates emit (key, value) after each element.
 
-    They may skip updates if only a sink with the same key reads them, or with `updates="latest"`. Then elements are
-    combined before the shuffle, which is much faster. `updates="all"` turns that off.
+    Aggregates may skip intermediate updates if their only consumer is a sink with the same key, or if you pass
+    `updates="latest"`. Elements are then pre-aggregated before the shuffle, which is much faster. `updates="all"`
+    disables this.
 
-    `sum`, `min`, `max` and `mean` take a function, or the name of a field, or nothing for the elements themselves.
+    `sum`, `min`, `max` and `mean` take a function or a field name. Without an argument, they use the elements
+    themselves.
 
     >>> orders = StreamBuilder("sales").source([{"item": "tea", "cents": 300}, {"item": "tea", "cents": 500}])
     >>> list(run_stream(orders.key_by("item").sum("cents")))
@@ -67,7 +69,7 @@ class KeyedStream(Generic[K, V]):
         self._key_by = key_by
 
     def first(self, ttl_s: Seconds | None = None, **options: Unpack[Placement]) -> Stream[V]:
-        """The first element of each key. After `ttl_s` a key counts as new."""
+        """Keep only the first element for each key. After `ttl_s`, a key counts as new again."""
         return self._then("first", stateful.First(in_seconds(ttl_s)), self._key_by.shape, options)
 
     @overload
@@ -92,10 +94,11 @@ class KeyedStream(Generic[K, V]):
     def map_with_state(
         self, f: Any, /, start: Any = None, *, ttl_s: Seconds | None = None, **options: Unpack[Placement]
     ) -> Stream[Any]:
-        """`state, result = f(state, element)`, with a separate state for each key. Gives the results.
+        """Call `state, result = f(state, element)` with a separate state for each key, and emit the results.
 
-        A key begins with what `start()` returns, or with a copy of `start`. It begins again if `f` returns None as the
-        state, or after `ttl_s` without an element. `f` may change the state in place. If it raises, that is undone.
+        Each key starts with the result of `start()`, or with a copy of `start`. It is reset if `f` returns None as the
+        state, or after `ttl_s` without an element. `f` may modify the state in place; if it raises, the change is
+        rolled back.
 
         >>> def change(last, reading):
         ...     return reading["celsius"], reading["celsius"] - last
@@ -115,7 +118,7 @@ class KeyedStream(Generic[K, V]):
         return self._builder.add_step(Head("map_with_state", key_by.inputs, shape, bolt=bolt, key_by=key_by, **named))
 
     def count(self, **options: Unpack[Updates]) -> Stream[tuple[K, int]]:
-        """How many elements the key has had."""
+        """The running count for each key."""
         return self._running(BuiltIn("count"), options)
 
     @overload
@@ -123,7 +126,7 @@ class KeyedStream(Generic[K, V]):
     @overload
     def sum(self, f: str | None = None, /, **options: Unpack[Updates]) -> Stream[tuple[K, Any]]: ...
     def sum(self, f: object = None, /, **options: Unpack[Updates]) -> Stream[Any]:
-        """The sum so far."""
+        """The running sum for each key."""
         return self._running(built_in("sum", f), options)
 
     @overload
@@ -145,7 +148,7 @@ class KeyedStream(Generic[K, V]):
     def mean(
         self, f: Callable[[V], object] | str | None = None, /, **options: Unpack[Updates]
     ) -> Stream[tuple[K, float]]:
-        """The average so far."""
+        """The running average for each key."""
         return self._running(built_in("mean", f), options)
 
     @overload
@@ -169,9 +172,10 @@ class KeyedStream(Generic[K, V]):
         **options: Unpack[Updates],
     ) -> Stream[tuple[K, A]]: ...
     def aggregate(self, start: Any, add: Any, merge: Any = None, **options: Unpack[Updates]) -> Stream[Any]:
-        """`value = add(value, element)`. Each key begins with a copy of `start`, or of what `start()` returns.
+        """Fold with `value = add(value, element)`. Each key starts with a copy of `start`, or the result of `start()`.
 
-        With `merge(a, b)`, which makes one value of two, elements can be combined before the shuffle.
+        If you pass `merge(a, b)`, which combines two values into one, elements can be pre-aggregated before the
+        shuffle.
         """
         aggregate = custom(start, add, None if merge is None else plain_function(merge, "aggregate"))
         if options.get("updates") == "latest" and merge is None:
@@ -180,7 +184,7 @@ class KeyedStream(Generic[K, V]):
         return self._running(aggregate, options)
 
     def window(self, kind: Aligned | Sessions | Last, /, lateness_s: Seconds | None = None) -> WindowedStream[K, V]:
-        """Group the elements of each key by time. All kinds but `Last` need `lateness_s`."""
+        """Group each key's elements into windows. All window types except `Last` require `lateness_s`."""
         if not isinstance(kind, (Aligned, Sessions, Last)):
             raise InvalidTopology(f"window() was given {kind!r:.80}", "Pass a kind of window, such as Tumbling(60)")
         return WindowedStream(self, kind, in_seconds(lateness_s))
@@ -196,9 +200,10 @@ class KeyedStream(Generic[K, V]):
         max_attempts: int = 1000,
         **options: Unpack[Placement],
     ) -> Stream[Match[K, V]]:
-        """Each match of the pattern among the elements of a key, in event time, that lasts at most `within_s`.
+        """Emit each match of the pattern that spans at most `within_s`. Matching is per key, in event time.
 
-        A match ends the other attempts of its key, unless they may `overlap`. A key has at most `max_attempts`.
+        A match discards the key's other partial matches, unless you set `overlap`. Each key keeps at most
+        `max_attempts` partial matches.
         """
         lateness_s = in_seconds(lateness_s)
         if not isinstance(pattern, Pattern):
@@ -216,9 +221,9 @@ class KeyedStream(Generic[K, V]):
         match_none: bool = True,
         **options: Unpack[Placement],
     ) -> Stream[Joined[K, V, W]]:
-        """Each pair whose `right` is between `within_s[0]` and `within_s[1]` seconds after its `left`.
+        """Emit each pair whose `right` occurs between `within_s[0]` and `within_s[1]` seconds after its `left`.
 
-        None equals None here. With `match_none=False`, a key that has None in it matches nothing, as in SQL.
+        By default, None matches None. With `match_none=False`, a key that contains None matches nothing, as in SQL.
 
         >>> builder = StreamBuilder("bought")
         >>> clicks = builder.source([{"user": "ann", "at": 0}], event_time="at").key_by("user")
@@ -238,7 +243,7 @@ class KeyedStream(Generic[K, V]):
         match_none: bool = True,
         **options: Unpack[Placement],
     ) -> Stream[Joined[K, V, W | None]]:
-        """Like `join`, but an element of this stream that finds nobody is given with None."""
+        """Like `join`, but unmatched elements of this stream are emitted with `right=None`."""
         within_s = in_seconds(within_s)
         lateness_s = in_seconds(lateness_s)
         return self._with(other, "left_join", stateful.LeftJoin(within_s, lateness_s, bool(match_none)), options)
@@ -251,10 +256,10 @@ class KeyedStream(Generic[K, V]):
         match_none: bool = True,
         **options: Unpack[Placement],
     ) -> Stream[Joined[K, V, W | None]]:
-        """Each element with the row that `table` had for its key at the element's event time, or with None.
+        """Pair each element with the row that `table` had for its key at the element's event time, or with None.
 
-        A table that has no event time and whose source ends is read first, and needs no `lateness_s`. Without `name`,
-        the step is called "lookup".
+        A bounded table without event times is read in full first, and needs no `lateness_s`. `name` defaults to
+        "lookup".
 
         >>> builder = StreamBuilder("priced")
         >>> rows = [{"item": "tea", "cents": 300, "at": 0}, {"item": "tea", "cents": 400, "at": 100}]
@@ -268,9 +273,9 @@ class KeyedStream(Generic[K, V]):
     def latest_join(
         self, table: KeyedStream[K, W], *, match_none: bool = True, **options: Unpack[Placement]
     ) -> Stream[Joined[K, V, W | None]]:
-        """Each element with the row of its key that was received last, or with None. Event times do not count.
+        """Pair each element with the most recently received row for its key, or with None. Event times are ignored.
 
-        At the first start, the elements wait until `table` has caught up. Without `name`, the step is called "lookup".
+        On the first start, elements wait until `table` has caught up. `name` defaults to "lookup".
 
         >>> builder = StreamBuilder("priced")
         >>> prices = builder.source([{"item": "tea", "cents": 300}, {"item": "tea", "cents": 400}]).key_by("item")
@@ -344,7 +349,7 @@ class KeyedStream(Generic[K, V]):
 
 
 class WindowedStream(Generic[K, V]):
-    """Elements by key and window. Its aggregates give one result for each, when the window has ended."""
+    """Elements grouped by key and window. Its aggregates emit one result per group when the window closes."""
 
     def __init__(self, keyed: KeyedStream[K, V], kind: Aligned | Sessions | Last, lateness_s: float | None) -> None:
         self._keyed = keyed
@@ -352,7 +357,7 @@ class WindowedStream(Generic[K, V]):
         self._lateness_s = lateness_s
 
     def count(self, **options: Unpack[Updates]) -> Stream[Windowed[K, int]]:
-        """How many elements the window has."""
+        """The number of elements in the window."""
         return self._windowed(BuiltIn("count"), options)
 
     @overload
@@ -360,7 +365,7 @@ class WindowedStream(Generic[K, V]):
     @overload
     def sum(self, f: str | None = None, /, **options: Unpack[Updates]) -> Stream[Windowed[K, Any]]: ...
     def sum(self, f: object = None, /, **options: Unpack[Updates]) -> Stream[Any]:
-        """The sum of the window."""
+        """The sum of the values in the window."""
         return self._windowed(built_in("sum", f), options)
 
     @overload
@@ -368,7 +373,7 @@ class WindowedStream(Generic[K, V]):
     @overload
     def min(self, f: str | None = None, /, **options: Unpack[Updates]) -> Stream[Windowed[K, Any]]: ...
     def min(self, f: object = None, /, **options: Unpack[Updates]) -> Stream[Any]:
-        """The smallest value of the window."""
+        """The smallest value in the window."""
         return self._windowed(built_in("min", f), options)
 
     @overload
@@ -376,13 +381,13 @@ class WindowedStream(Generic[K, V]):
     @overload
     def max(self, f: str | None = None, /, **options: Unpack[Updates]) -> Stream[Windowed[K, Any]]: ...
     def max(self, f: object = None, /, **options: Unpack[Updates]) -> Stream[Any]:
-        """The largest value of the window."""
+        """The largest value in the window."""
         return self._windowed(built_in("max", f), options)
 
     def mean(
         self, f: Callable[[V], object] | str | None = None, /, **options: Unpack[Updates]
     ) -> Stream[Windowed[K, float]]:
-        """The average of the window."""
+        """The average of the values in the window."""
         return self._windowed(built_in("mean", f), options)
 
     @overload
@@ -406,7 +411,10 @@ class WindowedStream(Generic[K, V]):
         **options: Unpack[Updates],
     ) -> Stream[Windowed[K, A]]: ...
     def aggregate(self, start: Any, add: Any, merge: Any = None, **options: Unpack[Updates]) -> Stream[Any]:
-        """`value = add(value, element)`, from `start` on. Sessions need `merge(a, b)`, for two that become one."""
+        """Fold with `value = add(value, element)`, starting from `start`.
+
+        Sessions also require `merge(a, b)`, which is called when two sessions merge.
+        """
         if merge is None and isinstance(self._kind, Sessions):
             problem = "two sessions can merge into one, but aggregate() does not say how"
             raise InvalidTopology(problem, "Add merge=, for example merge=operator.add")
@@ -419,7 +427,7 @@ class WindowedStream(Generic[K, V]):
     @overload
     def first(self, f: str, /, **options: Unpack[Placement]) -> Stream[Windowed[K, Any]]: ...
     def first(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
-        """The earliest element of the window, or what `f` gives for it. Of equal times, the first to arrive."""
+        """The earliest element in the window, or `f` applied to it. Ties go to the first to arrive."""
         return self._windowed(Edge("first", None if f is None else plain_function(f, "first")), options)
 
     @overload
@@ -429,11 +437,11 @@ class WindowedStream(Generic[K, V]):
     @overload
     def last(self, f: str, /, **options: Unpack[Placement]) -> Stream[Windowed[K, Any]]: ...
     def last(self, f: object = None, /, **options: Unpack[Placement]) -> Stream[Any]:
-        """The latest element of the window, or what `f` gives for it. Of equal times, the last to arrive."""
+        """The latest element in the window, or `f` applied to it. Ties go to the last to arrive."""
         return self._windowed(Edge("last", None if f is None else plain_function(f, "last")), options)
 
     def collect(self, **options: Unpack[Placement]) -> Stream[Windowed[K, list[V]]]:
-        """The elements of the window, in order of time."""
+        """The elements in the window, sorted by time."""
         return self._windowed(Custom([], appended, name="collect"), options)
 
     def top(self, n: int, **options: Unpack[Placement]) -> Stream[Top[K]]:

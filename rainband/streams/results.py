@@ -18,22 +18,22 @@ T = TypeVar("T")
 
 
 class Results(list[T]):
-    """The elements of a stream. As a table, they have a column for each of their fields."""
+    """The elements of a stream. When converted to a table, each field becomes a column."""
 
     def __init__(self, elements: Iterable[T] = (), fields: Sequence[str] = ()) -> None:
         super().__init__(elements)
         self._columns = fields
 
     def to_pandas(self) -> Any:
-        """A pandas.DataFrame."""
+        """Convert to a pandas.DataFrame."""
         return table_of("pandas.DataFrame", self, self._columns)
 
     def to_polars(self) -> Any:
-        """A polars.DataFrame."""
+        """Convert to a polars.DataFrame."""
         return table_of("polars.DataFrame", self, self._columns)
 
     def to_arrow(self) -> Any:
-        """A pyarrow.Table."""
+        """Convert to a pyarrow.Table."""
         return table_of("pyarrow.Table", self, self._columns)
 
 
@@ -45,9 +45,9 @@ class Discard(Sink):
 
 
 def run_stream(stream: Stream[T], sources: Mapping[str, Iterable[Any]] | None = None, **options: Any) -> Results[T]:
-    """Run the steps that lead to a stream to their end, as `complete_topology` does, whose options it takes.
+    """Run the steps that produce a stream to completion. Takes the same options as `complete_topology`.
 
-    `sources` has elements or rows that replace those of spouts, by name. Other branches and sinks do not run.
+    `sources` maps spout names to elements or rows to use in their place. Other branches and sinks are not run.
 
     >>> lengths = StreamBuilder("lengths").source(["rain"], name="words").map(len)
     >>> list(run_stream(lengths)), list(run_stream(lengths, {"words": ["drizzle"]}))

@@ -26,9 +26,9 @@ E = TypeVar("E")
 
 
 class Latest(Generic[S]):
-    """The newest element of a stream, for all tasks of a step. Its function gets that as a second argument.
+    """Broadcasts a stream's newest element to all tasks of a step, whose function receives it as a second argument.
 
-    `load` makes the value of an element, once for each task and version. If it raises, the old value stays.
+    `load` converts an element into that value, once per task and version. If it raises, the previous value is kept.
 
     >>> builder = StreamBuilder("large")
     >>> limit = Latest(builder.source(["400"]), load=int)

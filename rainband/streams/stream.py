@@ -39,14 +39,15 @@ PRINTED_WHOLE = "print() shows each dict or model under 'value'. To print its ow
 
 
 class Stream(Generic[T]):
-    """Elements on their way through a topology. Each method adds a step, and leaves this stream as it is.
+    """A stream of elements in a topology. Each method adds a step and leaves this stream unchanged.
 
-    A function may be `async`, or an object with `__call__` and `prepare(context)`. The options of a step are `name`,
-    `parallelism`, and as for a Bolt, `max_in_flight` and `blocking`. With `side=Latest(...)`, the function of `map`,
-    `flat_map`, `filter` or `map_batches` gets the newest element of another stream as its second argument.
+    A function may be `async`, or an object with `__call__` and `prepare(context)`. Each step accepts `name` and
+    `parallelism`, as well as `max_in_flight` and `blocking`, which work as for a Bolt. With `side=Latest(...)`, the
+    function passed to `map`, `flat_map`, `filter` or `map_batches` receives the newest element of another stream as its
+    second argument.
 
-    For calls of a service: all tasks of a step make at most `rate` calls per second, and a call counts as
-    `cost(element)`. `keep_answers` is a directory where up to `keep_mb` of its results are kept for replays.
+    When calling a service, `rate` limits the calls per second across all tasks of the step, with each call weighted by
+    `cost(element)`. `keep_answers` is a directory in which up to `keep_mb` of results are cached for replays.
     """
 
     def __init__(self, builder: StreamBuilder, *steps: Step) -> None:
@@ -79,7 +80,7 @@ class Stream(Generic[T]):
     @overload
     def map(self, f: Callable[[T, S], U], /, *, side: Latest[S], **options: Unpack[Options]) -> Stream[U]: ...
     def map(self, f: Callable[..., Any], /, **options: Unpack[SideOptions]) -> Stream[Any]:
-        """What `f` returns for each element."""
+        """Apply `f` to each element, and emit the result."""
         return self._then("map", f, self._shape_of(result_class(f)), options)
 
     @overload
@@ -98,7 +99,7 @@ class Stream(Generic[T]):
         **options: Unpack[Options],
     ) -> Stream[U]: ...
     def flat_map(self, f: Callable[..., Any], /, **options: Unpack[SideOptions]) -> Stream[Any]:
-        """All that `f` returns or yields for each element."""
+        """Apply `f` to each element, and emit every item that it returns or yields."""
         return self._then("flat_map", f, self._shape_of(result_class(f, has_many=True)), options)
 
     @overload
@@ -112,7 +113,7 @@ class Stream(Generic[T]):
     @overload
     def filter(self, f: Callable[[T, S], object], /, *, side: Latest[S], **options: Unpack[Options]) -> Stream[T]: ...
     def filter(self, f: Callable[..., object], /, **options: Unpack[SideOptions]) -> Stream[Any]:
-        """The elements for which `f` is true."""
+        """Keep only the elements for which `f` is true."""
         return self._then("filter", f, self.shape, options)
 
     @overload
@@ -120,12 +121,12 @@ class Stream(Generic[T]):
     @overload
     def branch(self, f: Callable[[T], object], /, **options: Unpack[Options]) -> tuple[Stream[T], Stream[T]]: ...
     def branch(self, f: Callable[[T], object], /, **options: Unpack[Options]) -> tuple[Stream[Any], Stream[T]]:
-        """The elements for which `f` is true, and the others."""
+        """Split into two streams: the elements for which `f` is true, and the rest."""
         both = self._then("branch", f, self.shape, options)
         return both._passed_on("yes"), both._passed_on("no")
 
     def merge(self, *others: Stream[T]) -> Stream[T]:
-        """The elements of all these streams, in no certain order."""
+        """Combine these streams into one. The order of elements is unspecified."""
         steps: list[Step] = []
         for stream in (self, *others):
             if getattr(stream, "builder", None) is not self.builder:
@@ -156,10 +157,11 @@ class Stream(Generic[T]):
     def map_batches(
         self, f: Callable[..., Any], /, *, of: Any = None, size: int = 1000, wait_s: Seconds = 1.0, **options: Any
     ) -> Stream[Any]:
-        """Call `f` with up to `size` elements at once. A batch that is not full waits up to `wait_s`.
+        """Call `f` with up to `size` elements at once. A partial batch waits up to `wait_s`.
 
-        `f` gets a list, or the table of pandas, Polars or Arrow that its annotation names. It returns a list, a column
-        or a table, whose rows become dicts, or instances of `of`. The n-th result has the time of the n-th element.
+        `f` receives a list or, depending on its type annotation, a pandas, Polars or Arrow table. It returns a list, a
+        column or a table, whose rows become dicts, or instances of `of`. The n-th result gets the event time of the
+        n-th element.
         """
         wait_s = in_seconds(wait_s)
         if type(size) is not int or size < 1:
@@ -180,12 +182,12 @@ class Stream(Generic[T]):
     @overload
     def key_by(self, f: str | Sequence[str], /, *more: str, **options: Unpack[Options]) -> KeyedStream[Any, T]: ...
     def key_by(self, f: object, /, *more: str, **options: Unpack[Options]) -> KeyedStream[Any, T]:
-        """Give each element a key: what `f` returns, or the field of that name. Several fields give a tuple."""
+        """Key each element by the result of `f`, or by the field with that name. Several fields form a tuple key."""
         function = function_of((f, *more) if more else f, "key_by")
         return KeyedStream(self.builder, Step("key_by", self.steps, self.shape, function, **options))
 
     def window(self, kind: Aligned | Sessions | Last, /, lateness_s: Seconds | None = None) -> WindowedStream[None, T]:
-        """Group all elements by time. The results have None as their key, and no column for it."""
+        """Group all elements into windows. The results have the key None, and no key column."""
         return self.key_by(no_key).window(kind, in_seconds(lateness_s))
 
     def enrich(
@@ -198,13 +200,14 @@ class Stream(Generic[T]):
         cache_rows: int = CACHE_ROWS,
         **options: Unpack[EnrichOptions],
     ) -> Stream[Joined[Any, T, Any]]:
-        """Each element with the row that `table` has for its key, or with None. `on` is a field or a function.
+        """Pair each element with the row that `table` has for its key, or with None. `on` is a field or a function.
 
-        `table` is a SqlTable, a RedisTable, or a function from a list of keys to a dict of their rows. An answer is
-        used for `cache_s`, and a task keeps those of `cache_rows` keys. While the table is unavailable, elements wait.
+        `table` is a SqlTable, a RedisTable, or a function that maps a list of keys to a dict of their rows. Results are
+        cached for `cache_s`, for up to `cache_rows` keys per task. While the table is unavailable, elements wait.
 
-        A call has at most `size` keys, and is halved if it fails or times out. That a key has no row is remembered for
-        `cache_miss_s`. `rate`, `cost` and `keep_answers` are as for other steps, and `cost` gets the list of keys.
+        Each call looks up at most `size` keys, and is split in half if it fails or times out. Misses are cached for
+        `cache_miss_s`. `rate`, `cost` and `keep_answers` work as for other steps, except that `cost` receives the list
+        of keys.
 
         >>> def plans(users):
         ...     return {user: "premium" for user in users if user == "ann"}
@@ -215,7 +218,7 @@ class Stream(Generic[T]):
         return self.builder.add_step(enriching(self, table, on, in_seconds(cache_s), cache_rows, options))
 
     def pipe(self, f: Callable[Concatenate[Stream[T], P], U], /, *args: P.args, **kwargs: P.kwargs) -> U:
-        """`f(self, ...)`, for steps of your own."""
+        """Return `f(self, ...)`. Use this to chain your own reusable steps."""
         return f(self, *args, **kwargs)
 
     def write(
@@ -228,10 +231,11 @@ class Stream(Generic[T]):
         parallelism: int = 1,
         delivery: str | None = None,
     ) -> None:
-        """Write each element as a row. The keys of a dict, or the fields of a model or a Tuple, are its columns.
+        """Write each element to a sink as a row. The keys of a dict, or the fields of a model or Tuple, become columns.
 
-        Any other element goes into the column `value`. `fields` picks some columns, or names the items of tuples.
-        `delivery` is `topology.sink.delivery` for this sink. Without `name`, it is named after its destination.
+        Any other element is written to the column `value`. `fields` selects columns, or names the items of plain
+        tuples. `delivery` sets `topology.sink.delivery` for this sink. Without `name`, the sink is named after its
+        destination.
 
         >>> builder = StreamBuilder("shop")
         >>> builder.source(["tea"]).map(lambda item: {"item": item, "letters": len(item)}).write(PrintSink())
@@ -257,12 +261,13 @@ class Stream(Generic[T]):
         delivery: str | None = None,
         **options: Unpack[Calls],
     ) -> None:
-        """Give the elements to a function, or as rows to a bolt or a sink, grouped by the fields in `key`.
+        """Send the elements to a function, or as rows to a bolt or sink, grouped by the fields in `key`.
 
-        The rows have the fields of the elements' class. If no annotation names it, pass `fields`, or there is one
-        field, `value`. `delivery` is `topology.sink.delivery` for this sink: "exactly-once" or "at-least-once".
+        The rows have the fields of the elements' class. If no type annotation identifies that class, pass `fields`;
+        otherwise there is a single field, `value`. `delivery` sets `topology.sink.delivery` for this sink:
+        "exactly-once" or "at-least-once".
 
-        For a sink, prefer `write`, which also finds the columns of dicts.
+        For sinks, prefer `write`, which also detects the columns of dicts.
         """
         if delivery is not None and not isinstance(target, Sink | type):
             raise InvalidTopology(f"to({name!r}) was given delivery, but no sink", "Leave it out")
@@ -288,11 +293,11 @@ class Stream(Generic[T]):
         self.builder.add_step(write)
 
     def print(self, *, name: str = "") -> None:
-        """Print each element, with a PrintSink. A dict is printed under "value", unlike with `write(PrintSink())`."""
+        """Print each element with a PrintSink. Unlike with `write(PrintSink())`, a dict is nested under "value"."""
         self._write(name or self.builder.unused_name("print"), PrintSink(), (), (), None, {"notice": PRINTED_WHOLE})
 
     def component(self) -> Address:
-        """A component and its stream, at which any bolt can subscribe to the elements as rows."""
+        """Return a component and stream that any bolt can subscribe to, to receive the elements as rows."""
         step = self.steps[0]
         if len(self.steps) == 1 and isinstance(step, Read) and not step.is_whole:
             return step.address

@@ -1,4 +1,4 @@
-"""Tables that are too large to copy, and are asked for the keys that a stream needs.
+"""Lookup tables that are too large to copy, and are instead queried for just the keys that a stream needs.
 
 A table is a function from a list of keys to their rows. `sql` and `redis` have those of servers, and `functions` wraps
 the user's own. `cache` keeps the answers. `EnrichBolt`, `Stream.enrich` and SQL's lookup join are built on them.

@@ -123,13 +123,14 @@ class EnrichOperator(Operator):
 
 
 class EnrichBolt(StatefulBolt, operator=EnrichOperator):
-    """Emits `key`, the tuple as the dict `left`, and as `right` the row of `table` for that key, or None.
+    """Emits `key`, `left` (the tuple as a dict) and `right` (the row of `table` for that key, or None).
 
-    `on` names the field or fields of the key, or is a function of the tuple. One query serves a batch of tuples, on a
-    thread. An answer is used for `cache_s`, and each task keeps those of `cache_rows` keys at most. While the table is
-    unavailable, tuples wait. A subclass may give these four as class attributes, and may define `match`.
+    `on` names the key field or fields, or is a function of the tuple. Lookups are batched into one query, which runs on
+    a thread. Results are cached for `cache_s`, for at most `cache_rows` keys per task. While the table is unavailable,
+    tuples wait. A subclass may set these four options as class attributes, and may define `match`.
 
-    A call that fails or times out is halved, and the size that has worked is remembered. `Asking` has more options.
+    If a call fails or times out, the batch is split in half, and the size that worked is remembered. See `Asking` for
+    more options.
     """
 
     outputs: Any = ("key", "left", "right")
@@ -164,7 +165,7 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
         vars(self).update({name: value for name, value in given.items() if value is not None})
 
     def prepare(self, context: TopologyContext) -> None:
-        """A subclass that has its own must call this one. Raises UsageError if an input lacks a field of the key."""
+        """If you override this method, call it via `super()`. Raises UsageError if an input lacks a key field."""
         names = [] if callable(self.on) else [self.on] if isinstance(self.on, str) else self.on
         for source in context.plan.components[context.component].inputs:
             fields = context.fields(source.component, source.stream)
@@ -182,13 +183,13 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
             self._answers.open(context)
 
     def cleanup(self) -> None:
-        """A subclass that has its own must call this one."""
+        """If you override this method, call it via `super()`."""
         self._table.cleanup()
         if self._answers is not None:
             self._answers.close()
 
     def match(self, tup: Tuple, row: Any, /) -> None:
-        """Define this, and `outputs`, to emit other fields. `row` is None if the table has none for the tuple's key."""
+        """Override this and `outputs` to emit other fields. `row` is None if the table has no row for the key."""
         self.emit([self._key_of(tup), dict(zip(tup.fields, tup.values, strict=True)), row])
 
     def _elements_and_keys(self, tups: list[Tuple]) -> tuple[list[Any], list[Any]]:

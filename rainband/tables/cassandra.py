@@ -15,11 +15,13 @@ from rainband.tables.contract import Found
 
 
 class CassandraTable(ColumnStoreTable):
-    """The table `name`, which may begin with its keyspace. `key` is its partition key, and any clustering columns.
+    """The table `name`, optionally qualified with its keyspace.
 
-    `url` is like `cassandra://user:password@host/keyspace`, and `secret` names a secret with that URL. `cassandras://`
-    uses TLS, with the files in `tls`. A row is a dict of all columns or of `columns`, or an instance of `of`. A key of
-    several columns is a tuple.
+    `key` is its partition key, plus any clustering columns.
+
+    `url` has the form `cassandra://user:password@host/keyspace`. Alternatively, `secret` names a secret that contains
+    the URL. `cassandras://` connects over TLS, using the certificate files in `tls`. Each row is a dict of all columns
+    (or only those in `columns`), or an instance of `of`. A composite key is a tuple.
     """
 
     _system, _connection_class = CASSANDRA, CassandraConnection

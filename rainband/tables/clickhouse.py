@@ -26,11 +26,12 @@ HAS_FINER = re.compile(r"DateTime64\([789]")
 
 
 class ClickHouseTable(ColumnStoreTable):
-    """The table or view `name`, which may begin with its database. `key` should be the start of its ORDER BY.
+    """The table or view `name`, optionally qualified with its database. `key` should be a prefix of its ORDER BY.
 
-    `url` is like `clickhouse://user:password@host/database`, and `secret` names a secret with that URL.
-    `clickhouses://` uses TLS, with the files in `tls`. A row is a dict of all columns or of `columns`, or an instance
-    of `of`. A key of several columns is a tuple. Tables that merge rows are read with FINAL.
+    `url` has the form `clickhouse://user:password@host/database`. Alternatively, `secret` names a secret that contains
+    the URL. `clickhouses://` connects over TLS, using the certificate files in `tls`. Each row is a dict of all columns
+    (or only those in `columns`), or an instance of `of`. A composite key is a tuple. Tables that merge rows are read
+    with FINAL.
     """
 
     _system, _connection_class = CLICKHOUSE, ClickHouseConnection

@@ -16,7 +16,7 @@ Found = list[tuple[Any, Any]]
 
 
 class TableUnavailable(RainbandError):
-    """A table cannot answer, whatever the keys are. Rows wait until it does. A function of yours may raise it too."""
+    """A table cannot answer any lookup. Rows wait until it recovers. Your own lookup functions may raise this too."""
 
     code = "table_unavailable"
 
@@ -37,9 +37,9 @@ def is_whole(number: float | Decimal) -> bool:
 
 
 class ServerTable:
-    """The base class of tables in other systems. A subclass defines `find`.
+    """The base class for tables in external systems. Subclasses define `find`.
 
-    It connects when it is first asked, and again after a failure. Each task has its own copy.
+    It connects on the first lookup, and reconnects after a failure. Each task has its own copy.
     """
 
     def __init__(self, name: str, of: type[Any] | None = None) -> None:
@@ -49,14 +49,14 @@ class ServerTable:
             Fields(of=of)
 
     def prepare(self, context: TopologyContext) -> None:
-        """Raises UsageError if this host lacks the client or the secret."""
+        """Raises UsageError if the client library or the secret is missing on this host."""
         self.context = context
 
     def cleanup(self) -> None:
         """Close the connection."""
 
     def find(self, keys: Sequence[Any]) -> Found:
-        """All rows of these keys, which are distinct and not None. Raises TableUnavailable."""
+        """Return all rows for these keys, which are distinct and never None. Raises TableUnavailable."""
         raise NotImplementedError
 
     def __call__(self, keys: Sequence[Any]) -> dict[Any, Any]:

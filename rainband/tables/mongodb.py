@@ -21,10 +21,11 @@ KEY_BYTES_MAX = 8000  # so that they fit into it
 
 
 class MongoTable(ServerTable):
-    """The documents of `collection`. `key` is a field with an index, or a list of fields; then a key is a tuple.
+    """The documents of `collection`. `key` is an indexed field, or a list of fields if keys are tuples.
 
-    `url` is like `mongodb://user:password@host/shop`, and `secret` names a secret with that URL. A row is the document
-    as a dict, or an instance of `of`. The text of an ObjectId or a UUID also finds that value.
+    `url` has the form `mongodb://user:password@host/shop`. Alternatively, `secret` names a secret that contains the
+    URL. Each row is the document as a dict, or an instance of `of`. An ObjectId or UUID can also be looked up by its
+    string form.
     """
 
     def __init__(

@@ -18,10 +18,11 @@ from rainband.tables.contract import Found, ServerTable, TableUnavailable, is_wh
 
 
 class RedisTable(ServerTable):
-    """The row of a key is the hash `name:KEY`, as `RedisSink` writes it. A key of several parts is a tuple.
+    """Looks up each key in the hash `name:KEY`, as written by `RedisSink`. A composite key is a tuple.
 
-    `url` is like `redis://:password@host/0`, and `secret` names a secret with that URL. `rediss://` uses TLS, with the
-    files in `tls`. A row is a dict of text, or an instance of `of`, whose fields give the types.
+    `url` has the form `redis://:password@host/0`. Alternatively, `secret` names a secret that contains the URL.
+    `rediss://` connects over TLS, using the certificate files in `tls`. Each row is a dict of strings, or an instance
+    of `of`, whose fields define the types.
     """
 
     def __init__(

@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 
 
 class SqlTable(ServerTable):
-    """The table or view `name`, which may begin with its schema. `key` is a column with an index, or a list of columns.
+    """The table or view `name`, optionally qualified with its schema. `key` is an indexed column, or a list of columns.
 
-    `url` is an SQLAlchemy URL, and `secret` names a secret with that URL. A row is a dict of all columns or of
-    `columns`, or an instance of `of`. A key is converted to the type of its column, and the database compares it.
-    Text must be equal exactly, whatever the column's collation says. A key of several columns is a tuple.
+    `url` is a SQLAlchemy URL. Alternatively, `secret` names a secret that contains the URL. Each row is a dict of all
+    columns (or only those in `columns`), or an instance of `of`. Keys are converted to the column's type and compared
+    by the database. Strings must match exactly, regardless of the column's collation. A composite key is a tuple.
     """
 
     def __init__(

@@ -12,9 +12,10 @@ from rainband.windows.operator import WindowOperator
 
 
 class WindowedBolt(StatefulBolt, operator=WindowOperator):
-    """Calls `execute_window` once for each key and window, when the event clock reaches the window's end.
+    """Calls `execute_window` once per key and window, when the watermark reaches the end of the window.
 
-    If you define `execute`, it runs for each tuple in each of its windows. Otherwise the window keeps its tuples.
+    If you define `execute`, it is called for each tuple, once per window that contains it. Otherwise, the window
+    buffers its tuples.
 
     >>> class PerMinute(WindowedBolt):
     ...     outputs = ("minute", "views")
@@ -41,7 +42,7 @@ class WindowedBolt(StatefulBolt, operator=WindowOperator):
     _zone = State("")
 
     def execute_window(self, window: Window, /) -> None:
-        """Called once for each window. Its state is deleted afterwards."""
+        """Called once for each window. The window's state is deleted afterwards."""
         raise NotImplementedError(f"{type(self).__name__} must define execute_window(self, window)")
 
     if TYPE_CHECKING:

@@ -24,7 +24,7 @@ Span = tuple[float, float]
 
 
 class Window:
-    """A window that has ended, or is shown early. `tuples` is in order of time, and empty if the bolt has `execute`."""
+    """A window that has closed or fired early. `tuples` is sorted by time, and empty if the bolt defines `execute`."""
 
     __slots__ = ("_zone", "end", "start", "tuples")
 
@@ -36,7 +36,7 @@ class Window:
 
     @property
     def day(self) -> date:
-        """The date on which it starts, in the time zone of its calendar, or else in UTC."""
+        """The date on which the window starts, in the time zone of a calendar window, or otherwise in UTC."""
         return _date(self.start, self._zone)
 
     def __repr__(self) -> str:
@@ -44,7 +44,7 @@ class Window:
 
 
 class Aligned:
-    """Windows that are the same for all keys."""
+    """Windows whose boundaries are the same for all keys."""
 
     zone: tzinfo = UTC
     overlaps = False
@@ -55,17 +55,17 @@ class Aligned:
         raise NotImplementedError
 
     def first_ending_after(self, time: float) -> Span:
-        """The first window that has not ended at `time`. In a gap between windows it has not started either."""
+        """The first window that is still open at `time`. If `time` falls between windows, this is the next one."""
         return self.spans(time)[0]
 
     def pane(self, time: float) -> Span:
-        """The stretch around `time` in which no window starts or ends."""
+        """The interval around `time` in which no window starts or ends."""
         return self.spans(time)[0]
 
 
 @dataclass(frozen=True)
 class Tumbling(Aligned):
-    """Consecutive windows of `size_s` seconds, aligned to 1970 in UTC.
+    """Consecutive, non-overlapping windows of `size_s` seconds, aligned to the Unix epoch.
 
     >>> views = StreamBuilder("views").source([5, 50, 70], event_time=float).key_by(lambda at: "home")
     >>> [(one.start, one.value) for one in run_stream(views.window(Tumbling(60), lateness_s=0).count())]
@@ -88,7 +88,7 @@ class Tumbling(Aligned):
 
 @dataclass(frozen=True)
 class Sliding(Aligned):
-    """Windows of `size_s` seconds, of which one starts every `every_s` seconds. They overlap if that is less.
+    """Windows of `size_s` seconds that start every `every_s` seconds. They overlap if `every_s` is smaller.
 
     >>> views = StreamBuilder("views").source([5, 70], event_time=float).key_by(lambda at: "home")
     >>> [(one.start, one.value) for one in run_stream(views.window(Sliding(120, every_s=60), lateness_s=0).count())]
@@ -234,7 +234,7 @@ def _midnight(day: date, zone: tzinfo) -> float:
 
 @dataclass(frozen=True)
 class Sessions:
-    """Windows of tuples with gaps of less than `gap_s` between them. A session ends `gap_s` after its last tuple.
+    """Groups tuples that are less than `gap_s` apart. A session ends `gap_s` after its last tuple.
 
     >>> clicks = StreamBuilder("clicks").source([5, 20, 100], event_time=float).key_by(lambda at: "ann")
     >>> [(one.start, one.end) for one in run_stream(clicks.window(Sessions(gap_s=30), lateness_s=0).count())]
@@ -253,7 +253,7 @@ class Sessions:
 
 @dataclass(frozen=True)
 class Last:
-    """Windows of the last `count` tuples of a key, in order of arrival, after each `every` tuples and at the end."""
+    """A key's last `count` tuples, in arrival order. Fires every `every` tuples, and at the end of the input."""
 
     count: int
     every: int = 0
@@ -268,12 +268,12 @@ class Last:
 
 
 def before(end: float) -> float:
-    """The last time before `end`. The result of a window has this time."""
+    """The last instant before `end`, which is the event time of a window's result."""
     return math.nextafter(end, -math.inf)
 
 
 def describe(kind: object) -> str:
-    """A text that is the same for equal kinds of window, whether their sizes are written as 60 or as 60.0."""
+    """Return a string that is identical for equivalent windows, whether their size is written as 60 or 60.0."""
     if isinstance(kind, (Tumbling, Sliding, Sessions, Last)):
         return f"{type(kind).__name__}({', '.join([f'{size:.15g}' for size in astuple(kind)])})"
     return repr(kind) if isinstance(kind, Calendar) else "chosen for each tuple"

@@ -26,7 +26,9 @@ def time_of(tup: Tuple) -> float:
 
 
 class WindowOperator(Operator):
-    """The record of a window is its pair (start, end). That of a session is the time of the tuple that has opened it.
+    """The operator behind `WindowedBolt`.
+
+    A window's record is identified by (start, end), and a session's by the time of the tuple that opened it.
     """
 
     kept: ListEditor
@@ -72,7 +74,7 @@ class WindowOperator(Operator):
                 yield "early_s is set, but there is no early: define early(self, window)"
 
     def keys_and_windows(self, rows: Mapping[str, int], timers: int) -> tuple[int, int]:
-        """An open window has one timer. A key whose last session has ended has one more, which is not a window."""
+        """Each open window has one timer. A key whose last session has ended has an extra one, which is not counted."""
         return max(rows["_open"], rows["_sessions"], rows["_since"]), timers - rows["_last_closed"]
 
     def open(self, scope: Scope) -> None:
@@ -107,7 +109,7 @@ class WindowOperator(Operator):
             self.add_to_windows(tup, [self.checked_span(kind)], "")
 
     def checked_span(self, chosen: object) -> tuple[float, float]:
-        """The window that a method has chosen as a pair. Raises ValueRefused if it is not one."""
+        """Return the window chosen by a method as a (start, end) pair. Raises ValueRefused if it is not a pair."""
         if isinstance(chosen, Sequence) and len(chosen) == 2:
             start, end = self.scope.to_seconds(chosen[0]), self.scope.to_seconds(chosen[1])
             if start is not None and end is not None and start < end:
@@ -118,7 +120,7 @@ class WindowOperator(Operator):
         )
 
     def add_to_windows(self, tup: Tuple, spans: Sequence[Any], zone: str) -> None:
-        """Give the tuple to all of its windows that are open. `zone` is that of a window which a method has chosen."""
+        """Add the tuple to each of its open windows. `zone` is the time zone of a window chosen by a method."""
         clock = self.scope.clock
         end = math.inf
         for span in spans:
@@ -148,9 +150,9 @@ class WindowOperator(Operator):
             self.scope.note_changed(record)
 
     def add_to_session(self, tup: Tuple, gap_s: float) -> None:
-        """Add the tuple to a session (start, end, record, gap), and merge the sessions that it connects.
+        """Add the tuple to a session (start, end, record, gap), merging any sessions that it bridges.
 
-        A growing session does not move its timer. When the timer fires too early, `end_session` sets it again.
+        Extending a session does not move its timer. If the timer fires too early, `end_session` sets it again.
         """
         bolt, scope, time = self.bolt, self.scope, tup.time
         others = [one for one in bolt._sessions if time >= one[1] or time + gap_s <= one[0]]
@@ -178,7 +180,7 @@ class WindowOperator(Operator):
         self.note_changed(record)
 
     def add_to_last(self, tup: Tuple, kind: Last) -> None:
-        """Add the tuple. `_tuples` starts with those that the next window repeats. `_since` counts the new ones."""
+        """Add the tuple. `_tuples` starts with those carried over to the next window, and `_since` counts new ones."""
         bolt = self.bolt
         bolt._tuples.append(tup)
         bolt._since += 1
@@ -194,9 +196,10 @@ class WindowOperator(Operator):
             self.set_rest_due(tup.time)
 
     def close_last(self, tup: Tuple, kind: Last) -> None:
-        """A window that has failed is tried again by its timer, and newer tuples queue up behind it.
+        """A failed window is retried by its timer, and newer tuples queue up behind it.
 
-        The fault may be in an older tuple. If only the newest was given up, each later one would fail in its place.
+        The failure may be caused by an older tuple. If only the newest were dead-lettered, every later tuple would fail
+        in its place.
         """
         if self.failed_keys and self.bolt.key in self.failed_keys:
             self.failed_keys.remove(self.bolt.key)
@@ -221,7 +224,7 @@ class WindowOperator(Operator):
             self.scope.delete(name)
 
     def give_up(self, at: float, name: Any) -> dict[str, Any]:
-        """Delete a window that failed for good. Otherwise a session would take late tuples, and never end."""
+        """Delete a window that has failed permanently. Otherwise a session would accept late tuples and never end."""
         window = self.end_window(at, name)
         assert window is not None
         state = self.scope.state()
@@ -243,7 +246,10 @@ class WindowOperator(Operator):
         self.bolt.execute_window(window)
 
     def end_window(self, at: float, name: Any) -> Window | None:
-        """The window that a timer ends, if any. It no longer counts as open, and the call is in its record."""
+        """Return the window that a timer closes, if any.
+
+        It no longer counts as open, and the call enters its record.
+        """
         bolt = self.bolt
         if isinstance(name, tuple):
             bolt._open -= 1
@@ -291,7 +297,7 @@ class WindowOperator(Operator):
         return window
 
     def last_window(self, kind: Last) -> Window:
-        """The window of the last tuples, as if it ended now."""
+        """Return the window of the most recent tuples, as if it ended now."""
         repeated = max(0, kind.count - kind.every)
         tuples = list(self.bolt._tuples)[-(repeated + self.bolt._since) :][-kind.count :]
         times = [tup.time for tup in tuples]
@@ -304,7 +310,7 @@ class WindowOperator(Operator):
         return kind
 
     def window_of(self, start: float, end: float) -> Window:
-        """The window of the current record."""
+        """Return the window that the current record belongs to."""
         bolt = self.bolt
         zone = ZoneInfo(bolt._zone or "UTC") if callable(bolt.window) else getattr(bolt.window, "zone", UTC)
         return Window(start, end, sorted(self.kept.read(), key=time_of) if self.keeps_tuples else (), zone)

@@ -38,15 +38,16 @@ ABOUT_VALUE = re.compile(
 
 
 class CassandraSink(TableSink):
-    """Writes each tuple into the row of `table` that has its `key`, with each field in the column of the same name.
+    """Upserts each tuple into `table` by `key`, matching fields to columns by name.
 
-    `key` names the columns of the table's primary key. A tuple deletes its row instead if its fields have the values in
-    `delete_if`, such as `{"op": "delete"}`, and all rows if they have those in `truncate_if`. A repeated write changes
-    nothing, and never replaces a newer one.
+    `key` names the columns of the table's primary key. A tuple deletes its row instead if its fields match `delete_if`,
+    such as `{"op": "delete"}`, and all rows if they match `truncate_if`. Repeating a write is idempotent, and never
+    overwrites a newer one.
 
-    `url` is like `cassandra://user:password@host/keyspace`, and `secret` names a secret with that URL. `cassandras://`
-    uses TLS, with the files in `tls`. With `owns_table=True`, a new topology first truncates the table. Otherwise a
-    sink with `delete_if` reports that the table has rows already, unless `owns_table=False`.
+    `url` has the form `cassandra://user:password@host/keyspace`. Alternatively, `secret` names a secret that contains
+    the URL. `cassandras://` connects over TLS, using the certificate files in `tls`. With `owns_table=True`, a new
+    topology truncates the table first. Otherwise, a sink with `delete_if` warns if the table already contains rows,
+    unless you set `owns_table=False`.
     """
 
     _store = "Cassandra"

@@ -28,16 +28,16 @@ ABOUT_ROW = re.compile(
 
 
 class ClickHouseSink(TableSink):
-    """Inserts each tuple into `table`, with each field in the column of the same name.
+    """Inserts each tuple into `table`, matching fields to columns by name.
 
-    Each row is written exactly once if the table has a deduplication window. Otherwise the sink says so. With `key`,
-    the table must be a ReplacingMergeTree, and a tuple replaces the row with the same key. It deletes that row instead
-    if its fields have the values in `delete_if`, such as `{"op": "delete"}`, and all rows if they have those in
-    `truncate_if`.
+    Each row is written exactly once if the table has a deduplication window. If it has none, the sink warns you. With
+    `key`, the table must be a ReplacingMergeTree, and a tuple replaces the row with the same key. It deletes that row
+    instead if its fields match `delete_if`, such as `{"op": "delete"}`, and all rows if they match `truncate_if`.
 
-    `url` is like `clickhouse://user:password@host/database`, and `secret` names a secret with that URL.
-    `clickhouses://` uses TLS, with the files in `tls`. With `owns_table=True`, a new topology first empties the table.
-    Otherwise a sink with `delete_if` reports that the table has rows already, unless `owns_table=False`.
+    `url` has the form `clickhouse://user:password@host/database`. Alternatively, `secret` names a secret that contains
+    the URL. `clickhouses://` connects over TLS, using the certificate files in `tls`. With `owns_table=True`, a new
+    topology empties the table first. Otherwise, a sink with `delete_if` warns if the table already contains rows,
+    unless you set `owns_table=False`.
     """
 
     _store = "ClickHouse"

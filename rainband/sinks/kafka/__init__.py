@@ -24,16 +24,16 @@ PARTITIONERS = {"murmur2": "murmur2_random"}
 
 
 class KafkaSink(Sink):
-    """Writes each tuple to `topic`, as a JSON object or in `format`. Override `encode` for a format of your own.
+    """Writes each tuple to `topic`, as a JSON object or in `format`. Override `encode` for a custom format.
 
-    A consumer with `isolation.level=read_committed` sees each row once. The values of the fields `key` become the key
-    of the message, and `partitioner="murmur2"` puts a key where Java's producers do. `headers` names fields that become
-    headers, or maps names to fixed values. With `timestamp=True`, a message has the event time of its tuple.
-    `transactional_prefix` begins the transactional ids. `settings` are passed to librdkafka. `secret` names a secret
-    with more settings, one `name=value` per line.
+    A consumer with `isolation.level=read_committed` sees each row once. The values of the `key` fields become the
+    message key, and `partitioner="murmur2"` assigns keys to the same partitions as Java producers do. `headers` names
+    fields that become headers, or maps names to fixed values. With `timestamp=True`, each message is stamped with its
+    tuple's event time. `transactional_prefix` is the prefix of the transactional ids. `settings` are passed to
+    librdkafka. `secret` names a secret that contains additional settings, one `name=value` per line.
 
-    A tuple whose fields have the values in `delete_if`, such as `{"op": "delete"}`, becomes a tombstone: a message with
-    its key and no value. Those fields are not written.
+    A tuple whose fields match `delete_if`, such as `{"op": "delete"}`, becomes a tombstone: a message with its key and
+    no value. Those fields are not written.
     """
 
     blocking = True
@@ -90,7 +90,7 @@ class KafkaSink(Sink):
         return self.topic, "Kafka", self.servers
 
     def encode(self, tup: Tuple) -> bytes | None:
-        """The value of the message for `tup`. With None, a compacted topic deletes the key."""
+        """Return the message value for `tup`. Returning None deletes the key from a compacted topic."""
         value: bytes | None = self.__values([tup])[0]
         return value
 

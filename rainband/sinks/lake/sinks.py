@@ -121,7 +121,7 @@ class LakeSink(TableSink):
             writer.delete_all()
 
     def needs_replaced_rows(self) -> bool:
-        """A subclass with its own `write` may. A truncate needs the order of rows of different keys."""
+        """A subclass that overrides `write` may need them. Truncation also depends on the order of rows across keys."""
         return not self.writes_columns() or bool(self._deletions.truncate_if)
 
     def writes_columns(self) -> bool:
@@ -136,9 +136,10 @@ class LakeSink(TableSink):
             writer.publish()
 
     def staged_batches(self) -> Iterator[tuple[Batch, Any]]:
-        """The batches that are staged but not in the table, of any topology, each with its rows as an Arrow table.
+        """Return the staged but uncommitted batches of all topologies, each with its rows as an Arrow table.
 
-        It needs no topology, so it uses only `settings`, and no secret. Raises UsageError if there is no such table.
+        This runs without a topology, so it uses only `settings` and not the secret. Raises UsageError if the table does
+        not exist.
         """
         from rainband.sinks.lake.staged import uncommitted
 
@@ -146,7 +147,7 @@ class LakeSink(TableSink):
             yield from uncommitted(table)
 
     def discard_staged(self, batches: Sequence[str]) -> None:
-        """Delete these of the `staged_batches`, so that their rows never reach the table."""
+        """Delete the given `staged_batches`, so that their rows never reach the table."""
         from rainband.sinks.lake.staged import batches_in, file_of
 
         with self._existing_table() as table:
@@ -154,7 +155,10 @@ class LakeSink(TableSink):
             folder.remove([file_of(batch) for batch in batches_in(folder) if batch in batches])
 
     def commit_staged(self) -> list[str]:
-        """Commit all `staged_batches`, as the next sink on this table would. Returns notices, such as of lost rows."""
+        """Commit all `staged_batches`, as the next sink on this table would.
+
+        Returns notices, such as about lost rows.
+        """
         from rainband.sinks.lake.writer import LakeWriter
 
         notices: list[str] = []
@@ -225,14 +229,14 @@ def _as_setting(value: object) -> str:
 
 
 class IcebergSink(LakeSink):
-    """Writes each tuple once to the Iceberg table `table`, such as "shop.orders". Needs the extra `iceberg`.
+    """Writes each tuple exactly once to the Iceberg table `table`, such as "shop.orders". Requires the `iceberg` extra.
 
-    `url` is the URI of the catalog, `warehouse` its place for new tables, and `catalog` its name. `settings` has
-    further properties of PyIceberg, and so has the secret named `secret`, with one `name=value` on each line.
+    `url` is the catalog's URI, `catalog` is its name, and `warehouse` is where it creates new tables. `settings` holds
+    additional PyIceberg properties. `secret` names a secret with more of them, one `name=value` per line.
 
-    Rows are committed after `commit_s` seconds, or when they have `commit_bytes` in memory. `key`, `delete_if`,
-    `truncate_if` and `owns_table` are as in `SqlSink`. A missing table is created with the types of the model `of`, and
-    with `partition_by`, such as `["zone", "day(at)", "bucket(16, id)"]`.
+    Rows are committed after `commit_s` seconds, or once they take up `commit_bytes` in memory. `key`, `delete_if`,
+    `truncate_if` and `owns_table` work as in `SqlSink`. A missing table is created with the types of the model `of`,
+    and partitioned by `partition_by`, such as `["zone", "day(at)", "bucket(16, id)"]`.
     """
 
     _library = "pyiceberg", "iceberg"
@@ -282,10 +286,10 @@ class IcebergSink(LakeSink):
 
 
 class DeltaSink(LakeSink):
-    """Writes each tuple once to the table of Delta Lake at `path`, a folder or a URL. Needs the extra `delta`.
+    """Writes each tuple exactly once to the Delta Lake table at `path`, a folder or URL. Requires the `delta` extra.
 
-    `settings` has the storage options of `deltalake`, and so has the secret named `secret`, with one `name=value` on
-    each line. The other arguments are those of `IcebergSink`, but `partition_by` names only fields.
+    `settings` holds storage options for `deltalake`. `secret` names a secret with more of them, one `name=value` per
+    line. The other arguments are the same as for `IcebergSink`, except that `partition_by` accepts only field names.
     """
 
     _library = "deltalake", "delta"

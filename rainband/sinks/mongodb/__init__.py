@@ -50,15 +50,16 @@ def refusal_of(reason: str) -> Step:
 
 
 class MongoSink(TableSink):
-    """Inserts each tuple once into `collection`, as a document with its fields.
+    """Inserts each tuple exactly once into `collection`, as a document with its fields.
 
-    With `key`, a tuple replaces the document with the same key. It deletes that document instead if its fields have the
-    values in `delete_if`, such as `{"op": "delete"}`, and all documents if they have those in `truncate_if`. `url` is
-    like `mongodb://user:password@host/shop`, and `secret` names a secret with that URL. `owns_table` is as in SqlSink.
+    With `key`, a tuple replaces the document with the same key. It deletes that document instead if its fields match
+    `delete_if`, such as `{"op": "delete"}`, and all documents if they match `truncate_if`. `url` has the form
+    `mongodb://user:password@host/shop`. Alternatively, `secret` names a secret that contains the URL. `owns_table`
+    works as in `SqlSink`.
 
-    With `document_field`, the document is the dict in that field, and the key. In the fields `object_ids`, the text of
-    an ObjectId is stored as one. A time that is finer than a millisecond is refused, unless you allow `cut_times`.
-    Integers in the fields `longs` are stored with 64 bits even if they are small.
+    With `document_field`, the document consists of the dict in that field, plus the key. Strings in the `object_ids`
+    fields are stored as ObjectIds. Timestamps with sub-millisecond precision are rejected unless you set `cut_times`.
+    Integers in the `longs` fields are always stored as 64-bit values.
     """
 
     _store = "MongoDB"
@@ -137,7 +138,7 @@ class MongoSink(TableSink):
             writer.mongo.close()
 
     def statement(self, row: dict[str, Any]) -> tuple[str, dict[str, Any]]:
-        """The command for a row, and its part of that. Raises ValueError or TypeError."""
+        """Return the command for a row, and the row's entry in that command. Raises ValueError or TypeError."""
         if self.delete_if:
             deletions = self._deletions
             marks = {name: row.pop(name) for name in self.delete_if}

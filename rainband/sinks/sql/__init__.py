@@ -28,19 +28,19 @@ CHEAP_DATABASES = ("sqlite", "postgresql", "postgres", "mysql", "mariadb")
 
 
 class SqlSink(TableSink):
-    """Inserts each tuple once into `table`, with each field in the column of the same name.
+    """Inserts each tuple exactly once into `table`, matching fields to columns by name.
 
-    With `key`, a tuple updates the row with the same key. It deletes that row instead if its fields have the values in
-    `delete_if`, such as `{"op": "delete"}`, and all rows if they have those in `truncate_if`. `url` is an SQLAlchemy
-    URL, such as `sqlite:////data/shop.db`, and `secret` names a secret with that URL. `schema`, or a dot in `table`,
-    chooses the schema.
+    With `key`, a tuple updates the row with the same key. It deletes that row instead if its fields match `delete_if`,
+    such as `{"op": "delete"}`, and all rows if they match `truncate_if`. `url` is a SQLAlchemy URL, such as
+    `sqlite:////data/shop.db`. Alternatively, `secret` names a secret that contains the URL. `schema`, or a dot in
+    `table`, selects the schema.
 
-    A table that does not exist is created, with the types of the model `of`, or else with columns that are widened
-    when a value does not fit. Lists and arrays fit the vector columns of pgvector, and `vectors` has the dimensions of
-    those to create, such as `{"embedding": 1536}`.
+    If the table does not exist, it is created with the types of the model `of` or, without a model, with columns that
+    are widened as needed. Lists and arrays can be written to pgvector columns, and `vectors` gives the dimensions of
+    the ones to create, such as `{"embedding": 1536}`.
 
-    With `owns_table=True`, a new topology first deletes all rows of the table. Otherwise a sink with `delete_if`
-    reports that the table has rows already, unless `owns_table=False` says that others write there too.
+    With `owns_table=True`, a new topology empties the table first. Otherwise, a sink with `delete_if` warns if the
+    table already contains rows. Set `owns_table=False` to suppress the warning if the table has other writers.
 
     >>> import sqlite3
     >>> sink = SqlSink("prices", url="sqlite:///shop.db", key=["item"])
@@ -127,11 +127,17 @@ class SqlSink(TableSink):
         return TableWriter(self.engine, table, Fields(of=self.__of).types, *self._deletions)
 
     def needs_replaced_rows(self) -> bool:
-        """A subclass may, such as one with its own `write`. A truncate needs the order of rows of different keys."""
+        """A subclass may need them, for example if it overrides `write`.
+
+        Truncation also depends on the order of rows across keys.
+        """
         return type(self) is not SqlSink or bool(self._deletions.truncate_if)
 
     def has_cheap_commits(self) -> bool:
-        """Other databases may be warehouses, which charge for each statement. A secret is known only once prepared."""
+        """Other databases may be warehouses that charge per statement.
+
+        A URL in a secret is known only after `prepare`.
+        """
         if not super().has_cheap_commits():
             return False
         engine = getattr(self, "engine", None)
@@ -139,7 +145,7 @@ class SqlSink(TableSink):
         return not database or database in CHEAP_DATABASES
 
     def writes_columns(self) -> bool:
-        """A subclass with its own `write` may do something else."""
+        """A subclass that overrides `write` may behave differently."""
         return type(self).write is SqlSink.write
 
     def write(self, tups: Sequence[Tuple], batch: str) -> None:

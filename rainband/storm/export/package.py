@@ -33,10 +33,11 @@ PENDING = 256  # Storm has no limit of its own, and pipes are slow enough for a 
 
 
 def export_storm(topology: Topology, directory: str | Path, *, python: str = "python3") -> list[str]:
-    """Write topology.yaml and topology.jar into the directory. Returns what will be different on Storm.
+    """Write topology.yaml and topology.jar to the directory, and return the ways in which Storm will behave
+    differently.
 
-    `python` is the interpreter on Storm's hosts, which needs rainband. Raises InvalidTopology with all that Storm
-    cannot do, and UsageError.
+    `python` is the interpreter on the Storm hosts, which must have rainband installed. Raises InvalidTopology, listing
+    everything that Storm does not support, or UsageError.
     """
     import yaml
 

@@ -30,11 +30,11 @@ def load_flux(
     resources: str | Path | None = None,
     options: Mapping[str, Any] | None = None,
 ) -> Topology:
-    """The topology in a Flux file. `options` override its `config`.
+    """Load a topology from a Flux file. `options` overrides the file's `config`.
 
-    `${name}` comes from the properties file `filter`, and with `env_filter` `${ENV-NAME}` from the environment. Shell
-    components run in `resources`. The file's folder is the topology's code, or `resources` if that lies elsewhere.
-    Raises UsageError, InvalidConfig or InvalidTopology.
+    `${name}` is substituted from the properties file `filter`. With `env_filter`, `${ENV-NAME}` is substituted from the
+    environment. Shell components run in `resources`. The topology's code is the directory that contains the file, or
+    `resources` if that is located elsewhere. Raises UsageError, InvalidConfig or InvalidTopology.
     """
     file = Path(path).resolve()
     values = {} if filter is None else read_properties(Path(filter))

@@ -50,10 +50,10 @@ class ProjectConfig(msgspec.Struct):
 def load_streamparse(
     path: str | Path, *, environment: str | None = None, options: Mapping[str, Any] | None = None
 ) -> Topology:
-    """The topology in a file of a streamparse project. It has the name of the file, and src/ is its code.
+    """Load a topology from a file in a streamparse project. It is named after the file, and its code is src/.
 
-    `options` override the `config` of its class, which overrides the options of `environment` in config.json. Raises
-    UsageError, InvalidConfig or InvalidTopology.
+    `options` overrides the `config` of the topology class, which in turn overrides the options of `environment` in
+    config.json. Raises UsageError, InvalidConfig or InvalidTopology.
     """
     file = Path(path).resolve()
     root = _root_of(file)

@@ -508,7 +508,7 @@ class BoltTask(TaskRunner):
             counts.update(acked=int(emitter.acked), failed=int(emitter.failed), second_acks=int(emitter.second_acks))
         return counts
 
-    # Checkpoints: see saving.py
+    # Checkpoints: see worker/checkpointing/state_keeper.py
 
     @property
     def is_complete(self) -> bool:

@@ -91,7 +91,7 @@ class LocalSpout(LocalTask):
     def late_by_s(self) -> float:
         return self.runner.emitter.progress.disorder_s
 
-    # Checkpoints: see saving.py
+    # Checkpoints: see worker/checkpointing/state_keeper.py
 
     @property
     def can_seek(self) -> bool:

@@ -76,7 +76,7 @@ class LocalTask:
             **counts,
         )
 
-    # Checkpoints: see saving.py
+    # Checkpoints: see worker/checkpointing/state_keeper.py
 
     @property
     def late_by_s(self) -> float:
