@@ -24,6 +24,8 @@ def in_seconds(value: Any) -> Any:
 
     Whole seconds become an int, because some options take nothing else.
 
+    >>> from datetime import timedelta
+    >>> from rainband.durations import in_seconds
     >>> in_seconds(timedelta(minutes=2)), in_seconds((0, timedelta(milliseconds=500)))
     (120, (0, 0.5))
     """

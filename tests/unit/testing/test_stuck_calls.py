@@ -175,7 +175,7 @@ def test_a_worker_may_end_while_the_watchdog_looks() -> None:
     unused: Any = None
     host = LocalSupervisor("host", "", (), 0, 0.0, make_worker=unused, send=unused)
     slots: Any = {6700: Ending()}
-    host.local_slots = slots
+    host._used = slots
     found: list[Any] = [worker for _, worker in host.workers()]
     assert found == ["worker"]
 

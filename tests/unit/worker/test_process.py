@@ -138,6 +138,7 @@ def test_a_worker_whose_host_has_another_address_ends(
     taken: list[Assignment] = []
     worker = SimpleNamespace(slot=process.slot, assignment=Assignment("t-1", 1, TopologyStatus.ACTIVE, (), hosts))
     worker.apply_assignment = lambda assignment, now: taken.append(assignment)
+    worker.loop = SimpleNamespace(note_work=lambda now: None)
     process.shell.worker = cast(Worker, worker)
     process._obey(Assign(Assignment("t-1", 2, TopologyStatus.ACTIVE, placements, hosts)), 5.0)
     assert (bool(taken), process.shell.stop_wanted, process.shell.stop_at) == (applied, not applied, stop_at)
