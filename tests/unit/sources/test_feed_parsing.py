@@ -90,7 +90,7 @@ def reading(*pieces, **how):
     source.context = SimpleNamespace(now=lambda: -rest.count(None))
     made = source.open("", None)
     made.body = SimpleNamespace(
-        take=lambda: rest.pop(0) if rest else None, has_data=True, has_asked=True, has_answer=True
+        take=lambda wait_s: rest.pop(0) if rest else None, has_data=True, has_asked=True, has_answer=True
     )
     return made
 
