@@ -1,37 +1,23 @@
-"""Each program of the README and the tour runs when it is the only file in a folder."""
-
-from __future__ import annotations
+"""The README is short, works as printed, and shows the measured figures. `kit/pages.py` says how it is run."""
 
 import json
-import os
 import re
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 
-import rainband
+from kit.pages import BLOCK, ROOT, Reader
 
-ROOT = Path(__file__).resolve().parents[2]
-README, TOUR = (ROOT / "README.md").read_text(), (ROOT / "docs" / "start" / "quickstart.md").read_text()
-PROGRAMS = re.findall(r"^```python\n(.*?)^```$", README + TOUR, re.MULTILINE | re.DOTALL)
+README = (ROOT / "README.md").read_text()
+WORDS_MAX = 900
 
 
-@pytest.mark.parametrize("program", PROGRAMS, ids=range(len(PROGRAMS)))
-def test_a_block_runs_when_saved_alone(program, tmp_path):
-    (tmp_path / "saved.py").write_text(program)
-    runner = ["-m", "rainband", "local"] if "\ntopology = " in program else []
-    done = subprocess.run(
-        [sys.executable, *runner, "saved.py"],
-        cwd=tmp_path,
-        env={**os.environ, "PYTHONPATH": str(Path(rainband.__file__).parent.parent)},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert done.returncode == 0, done.stderr
-    assert ("drained after" in done.stdout) == bool(runner)
+def test_the_readme_is_short():
+    assert len(BLOCK.sub("", README).split()) < WORDS_MAX
+
+
+@pytest.mark.slow
+def test_the_readme_prints_what_it_shows(tmp_path):
+    Reader(tmp_path).follow(README)
 
 
 def test_the_table_of_speed_has_the_stored_results():

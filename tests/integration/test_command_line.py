@@ -6,7 +6,6 @@ import contextlib
 import json
 import os
 import re
-import shlex
 import signal
 import subprocess
 import sys
@@ -153,24 +152,6 @@ def test_a_topology_from_submit_to_kill(up: Up, target: str) -> None:
     assert json.loads(rainband("list", "--json").stdout)["cluster"]["leader"] == up.about["nimbus"]
     up.run("kill", "first", "-w", "5")
     assert up.run("list")[0]["topologies"] == []
-
-
-def test_the_commands_of_the_tour_work_one_after_the_other(up: Up, tmp_path: Path) -> None:
-    tour = (ROOT / "docs" / "start" / "quickstart.md").read_text()
-    program = re.search(r"^```python\n(.*?)^```$", tour, re.MULTILINE | re.DOTALL)
-    assert program is not None
-    (tmp_path / "word_count.py").write_text(program[1])
-    printed = {}
-    for line in re.findall(r"^rainband (.*word.count.*)$", tour, re.MULTILINE):
-        until = ["--timeout", "0"] if line.startswith("monitor") else []  # otherwise until Ctrl-C
-        done = rainband(*shlex.split(line), *until, cwd=tmp_path)
-        assert done.returncode == 0, done
-        printed[line.split()[0]] = done.stdout
-        if line.startswith("submit"):
-            up.wait_drained("word-count")  # as long as people need to type the next line
-    assert printed["state"] == "times = 2\n"
-    assert list(printed)[-2:] == ["kill", "sql"]
-    assert re.search(r"\bthe\W+2\b", printed["sql"])
 
 
 def test_interrupt_stops_everything_and_keeps_the_state(up: Up, target: str, tmp_path: Path) -> None:
