@@ -13,7 +13,15 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pyarrow as arrow
-from deltalake import CommitProperties, DeltaTable, Schema, TableFeatures, Transaction, write_deltalake
+from deltalake import (
+    CommitProperties,
+    DeltaTable,
+    PostCommitHookProperties,
+    Schema,
+    TableFeatures,
+    Transaction,
+    write_deltalake,
+)
 from deltalake.exceptions import CommitFailedError, DeltaError, TableNotFoundError
 from deltalake.fs import DeltaStorageHandler
 from pyarrow import compute
@@ -27,6 +35,7 @@ from rainband.sinks.written_files import NO_VALUE
 
 OWN = "rainband"  # in the description of a commit
 HISTORY_MAX = 1000  # commits, each of which is a file to read
+CLEANUP_INTERVAL = 100  # versions. The search for expired files of the log lists all of it
 PROPERTIES = {
     "delta.setTransactionRetentionDuration": "interval 365 days",
     "delta.checkpointInterval": "10",  # as in Spark. Each commit reads the log since the last checkpoint
@@ -53,6 +62,7 @@ class DeltaLakeTable:
         self.table: Any = None
         self.marks: dict[str, int] = {}
         self.searched: int | None = None  # the version up to which `was_rolled_back` has read the log
+        self.committed: tuple[str, int] | None = None  # the table and the version after the last commit made here
         self.checked: object = None  # the protocol and the properties that `check` has accepted last
 
     def load(self) -> bool:
@@ -161,6 +171,8 @@ class DeltaLakeTable:
     def was_rolled_back(self) -> bool:
         """The log is read backwards, to the first commit of a sink that has been looked at before."""
         searched, self.searched = self.searched, self.table.version()
+        if searched is not None and self.committed == (self.identity(), searched + 1) and self.searched == searched + 1:
+            return False  # the only new commit is this writer's, and the history would list the whole log
         kept = float("inf")  # what later commits have left of the table is this version
         for commit in self.table.history(HISTORY_MAX):
             operation, details = commit.get("operation", ""), commit.get("operationParameters") or {}
@@ -195,17 +207,20 @@ class DeltaLakeTable:
         now_ms = int(datetime.now(UTC).timestamp() * 1000)  # by which a mark expires
         marks = [Transaction(last.writer, last.number, now_ms)] if last else None
         properties, rows = CommitProperties({OWN: str(last or "")}, app_transactions=marks), change.rows
+        version = self.table.version()
+        cleans_up = version % CLEANUP_INTERVAL == 0
+        hooks = PostCommitHookProperties(cleanup_expired_logs=None if cleans_up else False)
+        options: dict[str, Any] = {"commit_properties": properties, "post_commithook_properties": hooks}
         with self._committing():
             if change.keys is not None:
-                version = self.table.version()
-                self._merge(rows, change.keys, properties)
-                if self.table.version() != version:
-                    return
-                rows = rows.slice(0, 0)  # a merge that changes nothing commits no mark
-            mode: Any = "overwrite" if change.truncates else "append"
-            write_deltalake(self.table, rows, mode=mode, commit_properties=properties)
+                self._merge(rows, change.keys, options)
+                rows = rows.slice(0, 0)
+            if change.keys is None or self.table.version() == version:  # a merge that changes nothing commits no mark
+                mode: Any = "overwrite" if change.truncates else "append"
+                write_deltalake(self.table, rows, mode=mode, **options)
+        self.committed = self.identity(), self.table.version()
 
-    def _merge(self, rows: Any, keys: Any, properties: CommitProperties) -> None:
+    def _merge(self, rows: Any, keys: Any, options: dict[str, Any]) -> None:
         gone = keys.filter(compute.invert(has_keys(keys, rows.select(keys.column_names).cast(keys.schema))))
         parts = [each.append_column(DELETED, arrow.repeat(each is gone, len(each))) for each in (rows, gone)]
         same_key = " AND ".join([f"old.{name} = new.{name}" for name in map(_quoted, keys.column_names)])
@@ -213,7 +228,7 @@ class DeltaLakeTable:
         source = arrow.concat_tables(parts, promote_options="default")
         source = source.cast(arrow.schema([field.with_nullable(True) for field in source.schema]))
         # Unless the source is streamed, its least and greatest keys spare the merge most files.
-        merge = self.table.merge(source, same_key, "new", "old", streamed_exec=False, commit_properties=properties)
+        merge = self.table.merge(source, same_key, "new", "old", streamed_exec=False, **options)
         merge.when_matched_delete(is_gone).when_matched_update(values).when_not_matched_insert(values, f"NOT {is_gone}")
         merge.execute()
 
