@@ -15,7 +15,7 @@ from rainband.errors import ClusterUnavailable, RainbandError, Refused, UsageErr
 
 @click.command("backup")
 @click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
-@click.option("--without-state", is_flag=True, help="Pause nothing. A restore then needs scheduled savepoints.")
+@click.option("--without-state", is_flag=True, help="Do not pause. A restore then requires scheduled savepoints.")
 @options.nimbus_option
 @options.settings_options
 @options.json_option
@@ -29,10 +29,11 @@ def backup_command(
     as_json: bool,
     verbose: bool,
 ) -> int:
-    """Write all topologies of the running cluster to FILE, with their code, settings, versions, positions and state.
+    """Back up all of the cluster's topologies to FILE, with their code, settings, versions, positions and state.
 
-    Each stateful topology pauses for a savepoint. If one of these fails, FILE stays as it is, and the rest is written
-    to FILE.incomplete. If Nimbus has lost an earlier version, FILE is written without it, and the exit code is not 0.
+    Each stateful topology pauses for a savepoint. If a savepoint fails, FILE is left unchanged, and everything else is
+    written to FILE.incomplete. If Nimbus has lost an earlier version, FILE is written without it, and the exit code is
+    non-zero.
     """
     from rainband.client.backups import write_backup
     from rainband.client.blobs import RetryingControl, expect
@@ -72,11 +73,11 @@ def backup_command(
 @click.command("restore")
 @click.argument("file")
 @click.argument("names", nargs=-1)
-@click.option("--savepoints", "url", default="", metavar="URL", help="Where the scheduled savepoints are, from here.")
-@click.option("--state-url", default="", metavar="URL", help="Where topology.state.url is, from here.")
-@click.option("--lineage", default="", metavar="ID", help="Which of several topologies with one name to restore.")
+@click.option("--savepoints", "url", default="", metavar="URL", help="Scheduled savepoints, as seen from this host.")
+@click.option("--state-url", default="", metavar="URL", help="topology.state.url, as seen from this host.")
+@click.option("--lineage", default="", metavar="ID", help="Which topology to restore if several share a name.")
 @click.option("--start-over", multiple=True, metavar="NAME", help="Restore NAME without state and positions.")
-@click.option("--inactive", is_flag=True, help="Leave sources and sinks alone until: rainband activate")
+@click.option("--inactive", is_flag=True, help="Do not touch sources or sinks until rainband activate.")
 @options.nimbus_option
 @options.settings_options
 @options.json_option
@@ -95,11 +96,11 @@ def restore_command(
     as_json: bool,
     verbose: bool,
 ) -> int:
-    """Start the topologies of the backup FILE on a new cluster, or only those with these NAMES.
+    """Restore the topologies in the backup FILE on a new cluster, or only those listed in NAMES.
 
-    Each continues from its newest checkpoint at topology.state.url, or else from its newest scheduled savepoint or the
-    backup. FILE may also be that URL, which needs no backup, or one scheduled savepoint. Topologies that the cluster
-    already has are left alone, so you can repeat the command.
+    Each one resumes from its newest checkpoint at topology.state.url or, failing that, from its newest scheduled
+    savepoint or the backup. FILE may also be that URL, in which case no backup is needed, or a single scheduled
+    savepoint. Topologies that already exist on the cluster are skipped, so it is safe to repeat the command.
     """
     from rainband.checkpoints.run_folder import RunFolder
     from rainband.client.backups import Restorer, read_backup, with_lineage

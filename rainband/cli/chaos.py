@@ -27,15 +27,15 @@ PAUSE = "10s"
 
 @click.group("chaos")
 def chaos_command() -> None:
-    """Attack a running topology on purpose, and see that nothing is lost."""
+    """Inject failures into a running topology to check that nothing is lost."""
 
 
 @chaos_command.command("kill-worker")
 @click.argument("name")
 @click.option("--component", metavar="COMP", help="Kill a worker that runs this component (default: any).")
-@click.option("--every", metavar="TIME", help="Kill again after each TIME (10s, 2m), until --times or Ctrl-C.")
-@click.option("--times", type=click.IntRange(1), metavar="N", help="How many kills (default: 1, or any with --every).")
-@click.option("--seed", type=int, help="Choose the same victims again.")
+@click.option("--every", metavar="TIME", help="Repeat every TIME (10s, 2m), until --times or Ctrl-C.")
+@click.option("--times", type=click.IntRange(1), metavar="N", help="Number of kills (default: 1; --every: no limit).")
+@click.option("--seed", type=int, help="Random seed, to pick the same workers again.")
 @options.cluster_options
 @options.timeout_option(RECOVERY_S, "How long to wait for each replacement.")
 @options.json_option

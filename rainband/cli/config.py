@@ -17,9 +17,9 @@ from rainband.errors import UsageError, did_you_mean
 def config_command(
     key: str | None, config_file: str | None, settings: tuple[str, ...], as_json: bool, verbose: bool
 ) -> None:
-    """Show every setting, or only KEY, with its value here, its default, its limits and its meaning.
+    """Show every setting, or only KEY, with its current value, default, limits and description.
 
-    A setting comes from -c KEY=VALUE, else from its RAINBAND_ variable, else from --config FILE, else from the program.
+    In order of precedence, a setting comes from -c KEY=VALUE, its RAINBAND_ variable, --config FILE, or the program.
     """
     from rainband.config.masking import masked
     from rainband.config.options import OPTIONS

@@ -30,11 +30,11 @@ SLOTS = 4
 while_option = click.option("--while", "parent", type=int, hidden=True, help="Stop when this parent process has ended.")
 env_option = click.option(
     "--pass-env", "passed", multiple=True, metavar="NAME",
-    help="Give workers this environment variable, or all that match, such as 'AWS_*' (supervisor.worker.env).",
+    help="Pass workers this environment variable, or all that match, such as 'AWS_*' (supervisor.worker.env).",
 )  # fmt: skip
 resource_option = click.option(
     "--resource", "resources", multiple=True, metavar="NAME=AMOUNT",
-    help="What a supervisor offers, such as gpu=2, cpu=8 or memory_mb=16000 (repeatable; supervisor.resources).",
+    help="Supervisor resources, such as gpu=2, cpu=8 or memory_mb=16000 (repeatable; supervisor.resources).",
 )  # fmt: skip
 
 
@@ -105,7 +105,7 @@ def nimbus_command(
     as_json: bool,
     verbose: bool,
 ) -> None:
-    """Run the master, which decides which supervisor runs what. Ctrl-C stops it. Topologies keep running."""
+    """Run Nimbus, the master that assigns work to supervisors. Ctrl-C stops it, but topologies keep running."""
     shared = state if state is not None and "://" in state else None
     directory = state if shared is None else None
     config = daemon_config(config_file, settings, nimbus_port=port, nimbus_state=shared, state_dir=directory)
@@ -149,7 +149,7 @@ def supervisor_command(
     as_json: bool,
     verbose: bool,
 ) -> None:
-    """Run this machine's workers. Ctrl-C stops the supervisor. Its workers keep running until the next start."""
+    """Run this machine's workers. Ctrl-C stops the supervisor, but its workers keep running until it starts again."""
     config = daemon_config(
         config_file, settings, state_dir=state, nimbus_seeds=list(seeds) or None, supervisor_secrets_dir=secrets,
         supervisor_worker_env=passed or None,
@@ -168,7 +168,7 @@ def supervisor_command(
     "--slots", type=click.IntRange(1, 1000), metavar="N",
     help="Slots per supervisor (default: 4, or its share of supervisor.slots.ports).",
 )  # fmt: skip
-@click.option("--port", type=click.IntRange(0, 65535), help="Port of Nimbus (nimbus.port; 0: any free port).")
+@click.option("--port", type=click.IntRange(0, 65535), help="Nimbus port (nimbus.port; 0: any free port).")
 @click.option("--state", type=click.Path(), metavar="DIRECTORY", help="Where to keep all state (state.dir).")
 @options.secrets_option
 @env_option

@@ -28,8 +28,8 @@ SHOWN = 100
 @click.option("--late", is_flag=True, help="List the late rows instead.")
 @click.option("--component", metavar="NAME", help="Only the dead letters of this component.")
 @click.option("--limit", type=click.IntRange(0), help=f"List only the oldest (default: {SHOWN}, with --json all).")
-@click.option("--replay", is_flag=True, help="Give the dead letters to their component again, once.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask before a replay into a keyed sink or a window.")
+@click.option("--replay", is_flag=True, help="Replay the dead letters to their component, once.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask before replaying into a keyed sink or a window.")
 @options.cluster_options
 @options.json_option
 @options.verbose_option
@@ -46,8 +46,8 @@ def dead_letters_command(
 ) -> int:
     """List the dead letters of topology NAME that no bolt subscribes to, oldest first.
 
-    Correct the code with submit --replace, then use --replay. A row that fails again becomes a new dead letter. The
-    exit code is 1 if some could not be replayed.
+    Deploy a fix with submit --replace, then use --replay. A row that fails again becomes a new dead letter. The exit
+    code is 1 if any could not be replayed.
     """
     if replay and late:
         raise UsageError("late rows cannot be replayed, because their time has passed", "Export them with --json")

@@ -95,7 +95,7 @@ def user_components(worker: WorkerHeartbeat) -> list[str]:
 @options.json_option
 @options.verbose_option
 def demo_command(kill_worker: str | None, limit: int | None, keep: bool, as_json: bool, verbose: bool) -> int:
-    """Count every word of Python's standard library on a new cluster, then check the counts.
+    """Count every word in Python's standard library on a new cluster, then check the counts.
 
     Starts Nimbus, 2 supervisors and 3 workers on free ports of this machine, with a temporary directory, and stops them
     at the end. A separate script, which does not import rainband, counts the same words with a plain Counter.

@@ -40,7 +40,7 @@ class Finding(NamedTuple):
 def doctor_command(
     seeds: tuple[str, ...], config_file: str | None, settings: tuple[str, ...], as_json: bool, verbose: bool
 ) -> int:
-    """Check this machine: Python, packages, the build, ports, disk, and whether a Nimbus answers."""
+    """Check this machine: Python, packages, the build, ports, disk, and whether Nimbus responds."""
     config = daemon_config(config_file, settings, nimbus_seeds=list(seeds) or None)
     findings = [finding for check in CHECKS for finding in check(config)]
     for finding in findings:

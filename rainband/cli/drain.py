@@ -17,18 +17,18 @@ if TYPE_CHECKING:
 
 @click.command("drain")
 @click.argument("supervisor")
-@click.option("--undo", is_flag=True, help="Let the supervisor get tasks again.")
-@click.option("--stopping", is_flag=True, help="For stop hooks: move what has room, and undo at its next start.")
+@click.option("--undo", is_flag=True, help="Let the supervisor receive tasks again.")
+@click.option("--stopping", is_flag=True, help="For stop hooks: move what fits, and undo on the next start.")
 @options.cluster_options
-@options.timeout_option(TIMEOUT_S, "How long to wait; after that the drain continues.")
+@options.timeout_option(TIMEOUT_S, "How long to wait; the drain continues regardless.")
 @options.json_option
 @options.verbose_option
 def drain_command(
     supervisor: str, undo: bool, stopping: bool, client: Client, timeout_s: float, as_json: bool, verbose: bool
 ) -> None:
-    """Move all tasks and their state away from SUPERVISOR, which is an id or a host of `rainband list -v`.
+    """Move all tasks and their state off SUPERVISOR, which is an id or a host from `rainband list -v`.
 
-    Once this has succeeded, the host and its disk are no longer needed. It gets no tasks until --undo.
+    Once this succeeds, the host and its disk are no longer needed. It receives no tasks until you run --undo.
     """
     if undo and stopping:
         raise UsageError("--undo and --stopping exclude each other")

@@ -15,7 +15,7 @@ from rainband.drpc.client import DEFAULT, PORT, DRPCClient
 @click.command("drpc")
 @click.option("--host", default="127.0.0.1", metavar="ADDRESS", help="Address to listen on (default: loopback).")
 @click.option("--port", default=PORT, type=click.IntRange(0, 65535), help=f"Port (default: {PORT}; 0: any free port).")
-@click.option("--max-waiting", default=1000, type=click.IntRange(1), help="Most requests at a time (default: 1000).")
+@click.option("--max-waiting", default=1000, type=click.IntRange(1), help="Concurrent request limit (default: 1000).")
 @options.settings_options
 @options.json_option
 @options.verbose_option
@@ -28,7 +28,7 @@ def drpc_command(
     as_json: bool,
     verbose: bool,
 ) -> None:
-    """Pass requests to /drpc/FUNCTION[/ARGS] on to topologies, until Ctrl-C. It accepts the tokens of the web UI."""
+    """Forward requests for /drpc/FUNCTION[/ARGS] to topologies, until Ctrl-C. Accepts the same tokens as the web UI."""
     from rainband.cli.daemons import daemon_config, log_to_stderr, stopped_by_signals
     from rainband.drpc.server import DRPCServer
 

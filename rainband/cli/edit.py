@@ -49,10 +49,12 @@ def edit_command(
     as_json: bool,
     verbose: bool,
 ) -> None:
-    """Draw the flows in FOLDER in the browser, see their rows at each step, and deploy them. A flow is a .sql file.
+    """Build the flows in FOLDER in the browser, preview their rows at each step, and deploy them.
 
-    It prints an address with a token, which is valid until Ctrl-C. Unless a cluster runs, it starts one like
-    `rainband up`, and Ctrl-C stops that too.
+    A flow is a .sql file.
+
+    Prints a URL with a token that is valid until Ctrl-C. If no cluster is running, it starts one as `rainband up` does,
+    and Ctrl-C stops that too.
     """
     import rainband.editor  # noqa: F401  # before a cluster starts: it may lack libraries
     from rainband.cli import daemons

@@ -19,8 +19,8 @@ FLUX_ARTIFACTS = "org.apache.storm:flux-core:2.8.3"
 @click.argument("engine", type=click.Choice(["storm"]), metavar="storm")
 @click.argument("target", metavar="FILE[:NAME]")
 @click.argument("arguments", metavar="[-- ARGS]", nargs=-1, type=click.UNPROCESSED)
-@click.option("-o", "--output", metavar="DIR", help="Where to write (default: the topology's name with -storm).")
-@click.option("--python", default="python3", metavar="PATH", help="The Python on Storm's hosts that has rainband.")
+@click.option("-o", "--output", metavar="DIR", help="Output directory (default: the topology's name plus -storm).")
+@click.option("--python", default="python3", metavar="PATH", help="The Storm hosts' Python, with rainband installed.")
 @options.workers_option
 @options.settings_options
 @options.json_option

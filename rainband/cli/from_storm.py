@@ -51,9 +51,9 @@ def kind_of(file: Path) -> str | None:
 def storm_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The options for such files. The command gets `storm`, a StormTarget, which is None for other files."""
 
-    @click.option("--environment", metavar="NAME", help="streamparse: the environment of config.json.")
-    @click.option("--filter", metavar="FILE", help="Flux: properties to put in for ${name}.")
-    @click.option("--env-filter", is_flag=True, help="Flux: put in environment variables for ${ENV-NAME}.")
+    @click.option("--environment", metavar="NAME", help="streamparse: the environment in config.json.")
+    @click.option("--filter", metavar="FILE", help="Flux: properties to substitute for ${name}.")
+    @click.option("--env-filter", is_flag=True, help="Flux: substitute environment variables for ${ENV-NAME}.")
     @click.option("--resources", metavar="DIR", help="Flux: the folder with the scripts of shell components.")
     @wraps(command)
     def with_storm(*, target: str, settings: tuple[str, ...], **others: Any) -> Any:

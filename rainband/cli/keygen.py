@@ -15,14 +15,14 @@ from rainband.errors import UsageError
 @click.argument("directory", type=click.Path(file_okay=False, path_type=Path))
 @click.option(
     "--replaces", type=click.Path(file_okay=False, path_type=Path), metavar="DIRECTORY",
-    help="Also write zookeeper.auth, with the credentials for ZooKeeper that the old key there has given.",
+    help="Also write zookeeper.auth, with the ZooKeeper credentials derived from the directory's old key.",
 )  # fmt: skip
 @options.json_option
 @options.verbose_option
 def keygen_command(directory: Path, replaces: Path | None, as_json: bool, verbose: bool) -> None:
     """Write a new cluster key into DIRECTORY, which is created if necessary. Only you can read the key.
 
-    Copy the directory to every machine of the cluster and to everybody who submits topologies, and set keys.dir to it.
+    Copy the directory to every machine in the cluster and to everyone who submits topologies, and set keys.dir to it.
     """
     from rainband.messaging.keys import KEY_FILE, Keys
 

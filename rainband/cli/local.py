@@ -52,8 +52,8 @@ SAVE_S = 2.0  # less than the time that ExitDeadline grants
 @click.argument("arguments", metavar="[-- ARGS]", nargs=-1, type=click.UNPROCESSED)
 @options.workers_option
 @click.option("--processes", is_flag=True, help="Run real daemons and workers on loopback, not one process.")
-@click.option("--state", metavar="DIR", help="Keep state and positions here, and continue from them next time.")
-@click.option("--bounded", is_flag=True, help="Read each source up to where it ends now, commit nothing, and exit.")
+@click.option("--state", metavar="DIR", help="Keep state and positions here, and resume from them next time.")
+@click.option("--bounded", is_flag=True, help="Read each source to its current end, commit nothing, and exit.")
 @state_options
 @requirements_options
 @options.secrets_option
@@ -84,18 +84,19 @@ def local_command(
     bounded: bool = False,
     built: Topology | None = None,
 ) -> int:
-    """Run the topology NAME (default: topology) of FILE here, until every spout has finished and nothing is pending.
+    """Run the topology NAME (default: topology) from FILE locally, until every spout has finished and nothing is
+    pending.
 
-    FILE may be a module, such as myapp.web. Ctrl-C stops it earlier. The exit code is 1 after dead letters, or if
-    there were errors and the rows are not tracked. It is 6 if the topology was not drained in time.
+    FILE may be a module, such as myapp.web. Ctrl-C stops it earlier. The exit code is 1 if rows were dead-lettered, or
+    if there were errors and the rows are not tracked. It is 6 if the topology was not drained in time.
 
     ARGS are passed to a function, such as `def topology(path)`. They are not in sys.argv.
 
-    If FILE has no such name, it is the builder whose run() it calls.
+    If FILE does not define NAME, the builder on which it calls run() is used.
 
-    FILE may also be a topology of a streamparse project, or a Flux file (.yaml).
+    FILE may also be a topology in a streamparse project, or a Flux file (.yaml).
 
-    With --state, the next run continues after Ctrl-C or a crash. Its code may differ, as with submit --replace.
+    With --state, the next run resumes after Ctrl-C or a crash. Its code may differ, as with submit --replace.
 
     With --bounded, all windows close at the end of the input, and sinks write as usual.
     """

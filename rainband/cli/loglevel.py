@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 @click.command("loglevel")
 @click.argument("name")
 @click.argument("level", type=click.Choice(get_args(LogLevel), case_sensitive=False))
-@click.option("--for", "duration", metavar="TIME", default="10m", show_default=True, help="When the old level returns.")
+@click.option("--for", "duration", metavar="TIME", default="10m", show_default=True, help="How long the change lasts.")
 @click.option("--logger", default="", help="Only this logger and those below it, such as myapp.parse (default: all).")
 @options.cluster_options
 @options.json_option
@@ -29,7 +29,8 @@ def loglevel_command(
 ) -> None:
     """Change the log level of the workers of topology NAME for a limited time.
 
-    This is for messages that your code writes with Python's logging module. `--for 0` restores the old level at once.
+    This applies to messages that your code logs with Python's logging module. `--for 0` restores the old level
+    immediately.
     """
     seconds = parse_duration(duration)
     found = client.topology(name).set_log_level(level, seconds, logger)

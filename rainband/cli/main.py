@@ -30,7 +30,7 @@ SECTIONS = {
         "activate": ("topologies", "Resume a topology's spouts."),
         "deactivate": ("topologies", "Pause a topology's spouts."),
         "kill": ("topologies", "Stop a topology and remove it."),
-        "export": ("export", "Pack a stateless topology for a Storm cluster."),
+        "export": ("export", "Package a stateless topology for a Storm cluster."),
     },
     "Inspect": {
         "list": ("topologies", "List the topologies on the cluster."),

@@ -30,14 +30,14 @@ PIPE_COLUMNS = 1000  # what goes to a program or a file is not wrapped, so that 
 @click.command("monitor")
 @click.argument("name")
 @options.cluster_options
-@options.timeout_option(None, "End after this long (default: until Ctrl-C).")
+@options.timeout_option(None, "Stop after this time (default: at Ctrl-C).")
 @options.json_option
-@click.option("--since", metavar="TIME", help="Show the past instead, such as the last 30m or 24h, a day at most.")
-@click.option("-v", "--verbose", count=True, help="Show its components and workers, too; -vv each task.")
+@click.option("--since", metavar="TIME", help="Show history instead, such as the last 30m (at most 24h).")
+@click.option("-v", "--verbose", count=True, help="Also show components and workers; -vv shows each task.")
 def monitor_command(
     name: str, client: Client, timeout_s: float | None, as_json: bool, since: str | None, verbose: int
 ) -> None:
-    """Show what topology NAME does, each second, and what limits it."""
+    """Show what topology NAME is doing, and what is limiting it, once a second."""
     from rainband.client.running import crash_loop
 
     running = client.topology(name)
@@ -116,9 +116,9 @@ class Screen:
 @options.json_option
 @options.verbose("Show tracebacks, too.")
 def errors_command(name: str, component: str | None, client: Client, as_json: bool, verbose: bool) -> None:
-    """Show the errors of topology NAME, or of one COMPONENT: each cause once, by its newest error.
+    """Show the errors of topology NAME, or of one COMPONENT, with only the newest error for each cause.
 
-    In a topology of SQL, COMPONENT may also be a table or a view.
+    In a SQL topology, COMPONENT may also be a table or a view.
     """
     running = client.topology(name)
     errors = running.errors() if component is None else _errors_of(running, component)
@@ -168,7 +168,7 @@ def _local_time(at: float) -> str:
 @options.json_option
 @options.verbose_option
 def stacks_command(name: str, client: Client, as_json: bool, verbose: bool) -> None:
-    """Show the Python stacks of every worker of topology NAME: where is it right now?"""
+    """Show the Python stacks of every worker of topology NAME, to see what each is doing right now."""
     stacks = client.topology(name).stacks()
     if as_json:
         print_json({"name": name, "stacks": stacks})

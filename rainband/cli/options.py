@@ -59,7 +59,7 @@ def verbose(text: str) -> Callable[[F], F]:
     return click.option("-v", "--verbose", is_flag=True, help=text)
 
 
-verbose_option = verbose("Print more, and errors with their traceback.")
+verbose_option = verbose("Print more detail, including tracebacks for errors.")
 
 
 def timeout_option(default: float | None, text: str) -> Callable[[F], F]:
@@ -72,7 +72,7 @@ def timeout_option(default: float | None, text: str) -> Callable[[F], F]:
 
 for_option = click.option(
     "--for", "for_s", type=Duration(), metavar="SECONDS", callback=_seconds,
-    help="Stop after this time, and count that as success: for spouts that never finish.",
+    help="Stop after this time and report success; for spouts that never finish.",
 )  # fmt: skip
 wait_option = click.option(
     "-w", "--wait", "wait_s", type=Duration(), metavar="SECONDS", callback=_seconds,

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 def probe_command(name: str, client: Client, timeout_s: float | None, as_json: bool, verbose: bool) -> int:
     """Send a marker from every spout of topology NAME through its queues, and print the latency of each path.
 
-    Your code does not see the markers. If one is stuck, this says where and why, and exits with 1.
+    Your code does not see the markers. If one is stuck, the command reports where and why, and exits with code 1.
     """
     found = client.topology(name).probe(timeout_s)
     if as_json:

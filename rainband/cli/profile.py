@@ -28,7 +28,7 @@ SHARE_MIN = 0.03  # lines that take less of a component's time are left out
 def profile_command(
     name: str, component: str | None, duration: str, client: Client, as_json: bool, verbose: bool
 ) -> None:
-    """Show the lines of your code in which the components of topology NAME spend their time, or only COMPONENT.
+    """Show which lines of your code take the most time in topology NAME, or only in COMPONENT.
 
     While this runs, the workers sample their own stacks, which slows them down slightly.
     """

@@ -21,7 +21,7 @@ NONE = "none"
 
 
 def requirements_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    wheels = "Install the requirements from this folder, without internet."
+    wheels = "Install the requirements from this folder, offline."
     packages = f"Packages that the topology needs (default: those in the script's header; {NONE}: install nothing)."
     command = click.option("--wheels", metavar="DIR", help=wheels)(command)
     return click.option("--requirements", metavar="FILE", help=packages)(command)

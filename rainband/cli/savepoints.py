@@ -26,9 +26,9 @@ if TYPE_CHECKING:
 def savepoint_command(
     name: str, file: Path, wait_s: float | None, client: Client, as_json: bool, verbose: bool
 ) -> None:
-    """Write the whole state of topology NAME to FILE: state, timers, open windows and positions. It keeps running.
+    """Write a snapshot of topology NAME to FILE: state, timers, open windows and positions. It keeps running.
 
-    Its spouts pause until no tuple is in flight and everything is copied. To continue from FILE, on this cluster or
+    Its spouts pause until no tuple is in flight and everything is copied. To resume from FILE, on this cluster or
     another one: rainband submit TOPOLOGY.py --from FILE
     """
     clock = SystemClock()
@@ -49,7 +49,7 @@ def savepoint_command(
 def checkpoints_command(name: str, client: Client, as_json: bool, verbose: bool) -> None:
     """Show the latest checkpoints of topology NAME: time, duration, size, and how many tuples were in flight.
 
-    If a checkpoint failed, the last column has the reason. Its changes are part of the next one.
+    If a checkpoint failed, the last column shows the reason. Its changes are included in the next one.
     """
     found = client.topology(name).checkpoints()
     if as_json:

@@ -39,8 +39,8 @@ NOTE_IS_LAST = threading.Event()  # a note was printed last, so a live table mus
 
 @click.command("sql")
 @click.argument("text", metavar="QUERY|FILE.sql")
-@click.option("--explain", is_flag=True, help="Show the components and their state, and run nothing.")
-@click.option("--parallelism", type=click.IntRange(1), help="Tasks of each step (default: 1).")
+@click.option("--explain", is_flag=True, help="Show the components and their state without running anything.")
+@click.option("--parallelism", type=click.IntRange(1), help="Tasks per step (default: 1).")
 @options.secrets_option
 @options.settings_options
 @options.timeout_option(None, "Stop after this time (default: at the end of the input).")
@@ -57,12 +57,12 @@ def sql_command(
     as_json: bool,
     verbose: bool,
 ) -> int:
-    """Run SQL statements here, and print the rows of the SELECT: as a table, or with --json one on each line.
+    """Run SQL statements locally, and print the rows of the SELECT as a table, or one per line with --json.
 
-    A result that changes is a table that updates in a terminal, and otherwise a log of insertions and deletions.
+    An updating result is shown as a live table in a terminal, and otherwise as a log of insertions and deletions.
 
     For example: rainband sql "SELECT zone, avg(fare) FROM 'trips.csv' GROUP BY zone". The exit code is 2 if the query
-    is refused, and 1 if there were dead letters.
+    is rejected, and 1 if rows were dead-lettered.
     """
     from rainband import LocalCluster
 

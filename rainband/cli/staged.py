@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 @click.option("--url", default="", metavar="URI", help="The URI of the Iceberg catalog.")
 @click.option("--catalog", metavar="NAME", help="The name of the Iceberg catalog (default: default).")
 @click.option("--setting", "settings", multiple=True, metavar="NAME=VALUE", help="One of the sink's settings.")
-@click.option("--settings-file", type=click.File(), help="Further settings, one per line, as in the sink's secret.")
+@click.option("--settings-file", type=click.File(), help="Additional settings, one per line, as in the sink's secret.")
 @click.option("--rows", "shows_rows", is_flag=True, help="Print the rows as JSON lines.")
 @click.option("--commit", is_flag=True, help="Commit the rows to the table.")
 @click.option("--discard", is_flag=True, help="Delete the rows, so that they never reach the table.")

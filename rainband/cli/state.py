@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 @click.argument("name")
 @click.argument("component")
 @click.argument("key", nargs=-1)
-@click.option("--all", "show_all", is_flag=True, help="Show every key with its state, one on each line.")
-@options.timeout_option(30.0, "How long to wait for workers that start or move.")
+@click.option("--all", "show_all", is_flag=True, help="Show every key with its state, one per line.")
+@options.timeout_option(30.0, "How long to wait for workers that are starting or moving.")
 @options.cluster_options
 @options.json_option
 @options.verbose_option
@@ -38,10 +38,10 @@ def state_command(
     as_json: bool,
     verbose: bool,
 ) -> None:
-    """Show the state that the bolt COMPONENT of topology NAME has for KEY. Attributes with their default are left out.
+    """Show the state of the bolt COMPONENT in topology NAME for KEY. Attributes with default values are omitted.
 
-    Pass each field of the key, and for a window its start after the key. For global_grouping and shared state, pass no
-    key. 17 means the number, or the text if there is nothing for the number. '"17"' means the text.
+    Pass each field of the key, followed by the window's start for windowed state. For global_grouping and shared state,
+    pass no key. 17 is looked up as a number and, if that finds nothing, as a string. '"17"' is always a string.
 
     The fields in topology.tap.mask are hidden.
     """

@@ -124,8 +124,8 @@ def announce_status(was: object, inactive: bool, name: str, report: Callable[[st
 def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The options that say what a new version does with the state of the old one."""
     option = partial(click.option, multiple=True)
-    command = option("--rename-state", metavar="OLD=NEW", help="State that has a new name (repeatable).")(command)
-    dropped = "State to leave out (repeatable). With '*', it starts over like a new topology."
+    command = option("--rename-state", metavar="OLD=NEW", help="State to rename (repeatable).")(command)
+    dropped = "State to discard (repeatable). With '*', start over like a new topology."
     return option("--drop-state", metavar="COMPONENT[.NAME]", help=dropped)(command)
 
 
@@ -134,10 +134,10 @@ def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.argument("arguments", metavar="[-- ARGS]", nargs=-1, type=click.UNPROCESSED)
 @click.option("--name", help="Name to run it under (default: the topology's own).")
 @click.option("--replace", is_flag=True, help="Replace the running topology; keep its state and positions.")
-@click.option("--from", "start_from", metavar="FILE", help="Continue from this savepoint.")
-@click.option("--dry-run", is_flag=True, help="Say what would continue, start over or be refused; change nothing.")
+@click.option("--from", "start_from", metavar="FILE", help="Resume from this savepoint.")
+@click.option("--dry-run", is_flag=True, help="Show what would resume, start over or be rejected; change nothing.")
 @click.option("--verify", "verify_s", type=options.Duration(click.FloatRange(0, 86_400, min_open=True)),
-              metavar="SECONDS", help="Watch the new version for so long. If it fails, roll back and exit with 1.")
+              metavar="SECONDS", help="Watch the new version for this long. If it fails, roll back and exit with 1.")
 @click.option("--verify-strict", is_flag=True, help="With --verify: exit with 6 if no row has reached the new bolts.")
 @inactive_option
 @state_options
@@ -174,22 +174,23 @@ def submit_command(
     verbose: bool,
     storm: StormTarget | None,
 ) -> int:
-    """Run the topology NAME (default: topology) of FILE on the cluster.
+    """Run the topology NAME (default: topology) from FILE on the cluster.
 
     NAME is a Topology, or a function of ARGS that returns one. FILE may be a module, such as myapp.web. Its directory
     (for a module, the current directory) is uploaded, without the files that .gitignore and .rainbandignore exclude.
-    Returns when all workers run and every open and prepare has returned, or with exit code 6 if that takes too long.
+    The command returns once all workers are running and every open and prepare call has returned, or exits with code 6
+    if that takes too long.
 
-    FILE may also be a topology of a streamparse project, or a Flux file (.yaml).
+    FILE may also be a topology in a streamparse project, or a Flux file (.yaml).
 
     With --replace, the running topology of the same name keeps running until the new code has been loaded on the
-    cluster. Then its spouts pause until nothing is pending, for at most --wait seconds. The new spouts continue from
-    there if they have position and seek. The new bolts get the state of the old ones. `rainband rollback` undoes it.
-    The new version is active even if the old one was deactivated, unless you add --inactive. It keeps
+    cluster. Then its spouts pause until nothing is pending, for at most --wait seconds. The new spouts resume from
+    there if they define position and seek. The new bolts inherit the state of the old ones. `rainband rollback` undoes
+    the replacement. The new version is active even if the old one was deactivated, unless you add --inactive. It keeps
     topology.state.url and the topology.savepoint.* settings, unless you override them or set them to none.
 
-    State belongs to a component and an attribute. If the new topology lacks one of them, it is refused until you drop
-    or rename that state.
+    State belongs to a component and an attribute. If the new topology lacks either, it is rejected until you drop or
+    rename that state.
     """
     from rainband.client.running import crash_loop
     from rainband.client.verification import watch

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 @click.argument("name")
 @click.argument("component")
 @click.option("--where", metavar="CONDITION", default="", help="A filter, such as 'word == \"rain\" and count > 3'.")
-@click.option("--emitted", is_flag=True, help="Show the tuples that it emits (always so for a spout).")
+@click.option("--emitted", is_flag=True, help="Show the tuples that it emits (always on for a spout).")
 @click.option("--count", type=click.IntRange(1), help="Stop after this many tuples (default: at Ctrl-C).")
 @options.cluster_options
 @options.timeout_option(None, "Stop after this time (default: at Ctrl-C).")
@@ -40,7 +40,7 @@ def tap_command(
 ) -> None:
     """Show the tuples that COMPONENT of topology NAME receives, live.
 
-    Each worker sends at most 100 tuples per second. The number of omitted ones is printed at the end. Fields that are
+    Each worker sends at most 100 tuples per second. The number of omitted tuples is printed at the end. Fields that are
     listed in topology.tap.mask are shown as ***.
     """
     tap = client.topology(name).tap(component, where, emitted=emitted, count=count, timeout_s=timeout_s)

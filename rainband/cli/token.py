@@ -13,8 +13,8 @@ from rainband.errors import UsageError
 @click.command("token")
 @click.argument("action", type=click.Choice(["create", "list", "revoke"]))
 @click.option("--role", type=click.Choice(["read", "operate", "deploy", "query"]), default="read", show_default=True,
-              help="read: only look; operate: also change what runs; deploy: also edit flows; "
-                   "query: only ask for state.")  # fmt: skip
+              help="read: view only; operate: also control topologies; deploy: also edit flows; "
+                   "query: only query state.")  # fmt: skip
 @click.option("--name", metavar="NAME", help="Name of the token in the audit log (default: its role).")
 @click.option("--expires", "valid_s", type=options.Duration(click.FloatRange(1, LONGEST_S)), metavar="DURATION",
               help="How long the token is valid, such as 12h or 90d (default: until it is revoked).")  # fmt: skip
@@ -36,7 +36,7 @@ def token_command(
 ) -> None:
     """Create, list or revoke tokens for the web UI and the REST API. Other machines need one to use them.
 
-    A new token is printed only once, because only its hash is stored, in ui.tokens.file.
+    A new token is printed only once, because only its hash is stored in ui.tokens.file.
     """
     from rainband.config.settings import Config
     from rainband.config.sources import expand_home

@@ -26,7 +26,7 @@ HISTORY_S = 600.0
 @click.argument("name", required=False)
 @options.cluster_options
 def top_command(name: str | None, client: Client) -> None:
-    """Show live what topology NAME does, until you press q. NAME is optional if only one topology runs."""
+    """Show a live view of topology NAME until you press q. NAME is optional if only one topology is running."""
     from rich.console import Console
     from rich.live import Live
 

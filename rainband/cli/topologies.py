@@ -31,9 +31,9 @@ if TYPE_CHECKING:
 @options.json_option
 @options.verbose("Show each supervisor, too.")
 def list_command(client: Client, as_json: bool, verbose: bool) -> None:
-    """Show the topologies of the cluster, its supervisors and its slots.
+    """Show the cluster's topologies, supervisors and slots.
 
-    DONE means that the spouts have finished, and everything is processed. The topology stays until you kill it.
+    DONE means that the spouts have finished and everything has been processed. The topology stays until you kill it.
     """
     topologies, cluster = client.topologies(), client.cluster()
     looks = [(t, *look) for t in topologies if (look := _look(client, t)) is not None]
@@ -128,12 +128,12 @@ def _report(as_json: bool, name: str, did: str) -> None:
 
 @click.command("activate")
 @click.argument("name")
-@click.option("--accept-tables", is_flag=True, help="Declare the tables right that health has named since a restore.")
+@click.option("--accept-tables", is_flag=True, help="Accept the tables flagged by health since a restore as correct.")
 @options.cluster_options
 @options.json_option
 @options.verbose_option
 def activate_command(name: str, accept_tables: bool, client: Client, as_json: bool, verbose: bool) -> None:
-    """Let the spouts of topology NAME continue."""
+    """Resume the spouts of topology NAME."""
     client.topology(name).activate(accept_tables=accept_tables)
     _report(as_json, name, "activated")
 
@@ -155,7 +155,7 @@ def deactivate_command(name: str, client: Client, as_json: bool, verbose: bool) 
 @options.workers_option
 @options.parallelism_option
 @options.cluster_options
-@options.timeout_option(None, "How long to wait until the change is done (default: the wait and 45 s).")
+@options.timeout_option(None, "How long to wait for the change to finish (default: the wait plus 45 s).")
 @options.json_option
 @options.verbose_option
 def rebalance_command(
@@ -168,13 +168,13 @@ def rebalance_command(
     as_json: bool,
     verbose: bool,
 ) -> None:
-    """Change the number of workers or executors of topology NAME. Without -n and -e, balance its load again.
+    """Change the number of workers or executors of topology NAME. Without -n and -e, redistribute its load.
 
-    No tuple is lost or replayed. Prints which tasks moved to another worker. A bolt that moves starts with prepare. It
+    No tuple is lost or replayed. Prints which tasks moved to another worker. A bolt that moves is prepared again. It
     keeps its state, but loses its other attributes.
 
-    If -e asks for more executors than a component has tasks, it gets more tasks. Then all workers restart, from a
-    savepoint or from the positions of the spouts.
+    If -e asks for more executors than a component has tasks, it gets more tasks. All workers then restart, from a
+    savepoint or from the spouts' positions.
     """
     from rainband.records.statistics import CUT_SHORT
     from rainband.topology.plan import Plan
@@ -255,7 +255,7 @@ def described_moves(moved: Mapping[str, Sequence[int]], plan: Plan) -> str:
 @options.wait_option
 @options.yes_option
 @options.cluster_options
-@options.timeout_option(None, "How long to wait (default: the wait and 30 s); after that the kill continues.")
+@options.timeout_option(None, "How long to wait (default: the wait plus 30 s); the kill continues regardless.")
 @options.json_option
 @options.verbose_option
 def kill_command(

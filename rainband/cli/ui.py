@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 @click.option("--host", metavar="ADDRESS", help="Address to listen on (ui.host).")
 @click.option("--port", type=click.IntRange(0, 65535), help="Port to listen on (ui.port; 0: any free port).")
 @click.option("--flows", type=click.Path(exists=True, file_okay=False), metavar="DIRECTORY",
-              help="Also serve the editor for the flows there, to tokens with the role deploy.")  # fmt: skip
+              help="Also serve the editor for the flows in this folder, to tokens with the deploy role.")  # fmt: skip
 @options.nimbus_option
 @options.settings_options
 @options.json_option

@@ -50,8 +50,8 @@ def versions_command(name: str, client: Client, as_json: bool, verbose: bool) ->
 
 @click.command("rollback")
 @click.argument("name")
-@click.option("--to", type=int, metavar="VERSION", help="The version to return to (default: the one before).")
-@click.option("--with-state", is_flag=True, help="Also return to the state and positions with which it ended.")
+@click.option("--to", type=int, metavar="VERSION", help="The version to roll back to (default: the previous one).")
+@click.option("--with-state", is_flag=True, help="Also restore the state and positions that it ended with.")
 @inactive_option
 @state_options
 @options.wait_option
@@ -72,10 +72,10 @@ def rollback_command(
     as_json: bool,
     verbose: bool,
 ) -> None:
-    """Replace topology NAME by the code and settings of an earlier version, which continues with the current state.
+    """Roll topology NAME back to the code and settings of an earlier version, keeping the current state.
 
-    With --with-state, all rows since the end of that version are read again, and sinks repeat their results. A rollback
-    makes a new version, so another one undoes it. It also ends a pause, unless you add --inactive.
+    With --with-state, all rows since that version ended are read again, and sinks repeat their results. A rollback
+    creates a new version, so a second rollback undoes it. It also resumes a paused topology, unless you add --inactive.
     """
     from rainband.topology.plan import Plan
 

@@ -29,11 +29,11 @@ R = TypeVar("R", bound=Response)
 
 
 class Client:
-    """A connection to the leading Nimbus among `seeds` ("host:port"). Threads may share it. Use `with`, or `close()`.
+    """A connection to the Nimbus leader among `seeds` ("host:port"). It is thread-safe. Use `with`, or call `close()`.
 
-    Every method raises ClusterUnavailable if no Nimbus answers within `timeout_s` seconds, or if no process listens
-    there for 3 s, and NotAllowed if Nimbus has other keys. If the leader stops during a submit, the submit waits
-    longer, for it or for the next leader.
+    Every method raises ClusterUnavailable if no Nimbus responds within `timeout_s` seconds, or if nothing is listening
+    for 3 s, and NotAllowed if Nimbus uses different keys. If the leader stops during a submit, the submit waits longer
+    for it to return or for a new leader.
     """
 
     def __init__(self, *seeds: str, keys: Keys | None = None, timeout_s: Seconds = TIMEOUT_S) -> None:
@@ -66,20 +66,21 @@ class Client:
     ) -> Running:
         """Upload the topology with its code and start it. Returns as soon as Nimbus has accepted it.
 
-        With `replace`, it takes over from the running topology of the same name, if there is one. Its spouts continue
-        where the old ones stopped, if they have `position` and `seek`. The old topology runs until the new one is
+        With `replace`, it takes over from the running topology of the same name, if there is one. Its spouts resume
+        where the old ones stopped, if they define `position` and `seek`. The old topology runs until the new one is
         accepted. Then its spouts pause until nothing is pending, for at most `wait_s` seconds (default: the message
         timeout). Returns when the new topology has taken over, and raises NotReached if that takes 30 s longer.
 
-        With `start_from`, the topology continues from that savepoint. With `replace`, it gets the state of the old
-        topology in the same way. If no component takes some of the state, the start is refused. `drop_state` lists
-        state to leave out. `rename_state` maps old names to new ones. Both take components or "COMPONENT.NAME". If the
-        state of a spout is dropped, it reads from the beginning. "*" drops everything, as for a new topology.
+        With `start_from`, the topology resumes from that savepoint. With `replace`, it inherits the old topology's
+        state in the same way. If any of that state has no matching component, the submit is rejected. `drop_state`
+        lists state to discard. `rename_state` maps old names to new ones. Both accept component names or
+        "COMPONENT.NAME". If the state of a spout is dropped, it reads from the beginning. "*" drops everything, as for
+        a new topology.
 
-        `config` overrides the topology's own settings. `sources` has rows that replace those of spouts. `project` is
-        the directory with the code to upload (default: that of the file that built the topology). `progress(sent,
-        total)` is called with numbers of bytes.
-        Raises InvalidTopology, InvalidConfig, TopologyExists or VersionMismatch.
+        `config` overrides the topology's own settings. `sources` supplies rows to use in place of the real spouts.
+        `project` is the code directory to upload (default: the directory of the file that built the topology).
+        `progress(sent, total)` is called with byte counts. Raises InvalidTopology, InvalidConfig, TopologyExists or
+        VersionMismatch.
         """
         from rainband.topology.graph import checked_topology
 
@@ -107,11 +108,11 @@ class Client:
         drop_state: Sequence[str] = (),
         rename_state: Mapping[str, str] | None = None,
     ) -> list[Outcome]:
-        """What `submit` would do with each component. Nothing is paused, so values in running state are not loaded."""
+        """Report what `submit` would do with each component. Nothing is paused, so live state values are not loaded."""
         return dry_run(self._rpc, topology, replace, start_from, Adjustments(drop_state, rename_state or {}))
 
     def topology(self, name: str) -> Running:
-        """The topology of that name. Raises TopologyNotFound."""
+        """Return the topology with that name. Raises TopologyNotFound."""
         with contextlib.suppress(TopologyUnreadable):  # return it nevertheless, so that it can be killed
             name = self._call(GetTopology(name), TopologySummary).name
         return Running(name, self._rpc)
@@ -127,16 +128,16 @@ class Client:
     def drain(
         self, supervisor: str, *, stopping: bool = False, timeout_s: Seconds = drains.TIMEOUT_S
     ) -> tuple[TopologySummary, ...]:
-        """Move all tasks and their state away from a supervisor, given by id or host. Returns the topologies moved.
+        """Move all tasks and their state off a supervisor, given by id or host. Returns the topologies that were moved.
 
-        Raises Refused if one of them has no room elsewhere, and NotReached if the drain has begun but is not done. With
-        `stopping`, whatever has room moves, and the drain ends when the supervisor restarts.
+        Raises Refused if one of them does not fit elsewhere, and NotReached if the drain has started but not finished.
+        With `stopping`, whatever fits is moved, and the drain is lifted when the supervisor restarts.
         """
         request = Drain(supervisor, stopping=stopping)
         return drains.drain(self._rpc, request, in_seconds(timeout_s), SystemClock().now, threading.Event().wait)
 
     def undrain(self, supervisor: str) -> None:
-        """Let a drained supervisor get tasks again."""
+        """Allow a drained supervisor to receive tasks again."""
         drains.drain(self._rpc, Drain(supervisor, "undo"), drains.TIMEOUT_S, SystemClock().now, threading.Event().wait)
 
     def close(self) -> None:

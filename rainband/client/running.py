@@ -129,10 +129,12 @@ def check_executor_counts(parallelism: object) -> dict[str, int]:
 
 
 class Running:
-    """The handle of the topology `name`. Every method raises TopologyNotFound if the topology has been removed, and
-    ClusterUnavailable if Nimbus does not answer.
+    """A handle to the topology `name`.
 
-    Methods that wait call `pause(seconds)` between two requests. It sleeps, or lets the time of a virtual `clock` pass.
+    Every method raises TopologyNotFound if the topology has been removed, and ClusterUnavailable if Nimbus does not
+    respond.
+
+    Methods that wait call `pause(seconds)` between requests, which either sleeps or advances a virtual `clock`.
     """
 
     def __init__(
@@ -153,10 +155,11 @@ class Running:
         return f"{type(self).__name__}({self.name!r})"
 
     def show(self, component: str | None = None, *, emitted: bool = False, rows: int = 10) -> LiveView:
-        """In a notebook, display the graph, the rates and the newest rows of a component, and update them each second.
+        """In a notebook, display the graph, the rates and a component's newest rows, updated every second.
 
-        The rows are those of `tap`, by default at the end of the topology. The handle alone in a cell does the same.
-        The earlier display of this handle stops. Under a virtual clock nothing is updated.
+        The rows come from `tap`, by default at the end of the topology. Evaluating the handle on its own in a cell has
+        the same effect. Any earlier display of this handle stops updating. With a virtual clock, the display is not
+        updated.
         """
         view = LiveView(self, component, emitted, rows)
         if self._view is not None:
@@ -174,18 +177,18 @@ class Running:
         import_module("IPython.display").display({"text/plain": repr(self)}, raw=True)
 
     def statistics(self) -> Statistics:
-        """What the topology has done so far, according to the last heartbeats, which are at most a second old."""
+        """The topology's statistics so far, based on the latest heartbeats, which are at most a second old."""
         return self._call(GetStatistics(self.name), Statistics)
 
     def errors(self, component: str | None = None) -> tuple[ErrorRecord, ...]:
-        """The newest errors of user code, or those of one component, oldest first."""
+        """The most recent errors in user code, optionally for one component only, oldest first."""
         return self._call(GetErrors(self.name, component), Errors).errors
 
     def history(self, seconds: Seconds = 3600.0) -> tuple[HistoryPoint, ...]:
         """What the topology did in the last `seconds`, oldest first.
 
-        There are at most 360 points of at least 10 s each, from the last 24 hours. Times in which the topology did not
-        run have no points. The history stays after the topology is removed.
+        There are at most 360 points of at least 10 s each, from the last 24 hours. There are no points for periods in
+        which the topology was not running. The history is kept after the topology is removed.
         """
         return self._call(GetHistory(self.name, in_seconds(seconds)), History).points
 
@@ -202,7 +205,7 @@ class Running:
         """Wait until `reached(statistics)` is true, and return those statistics.
 
         After `timeout_s` seconds it raises NotReached, with `complaint`, the last statistics and the last errors. It
-        keeps waiting if Nimbus does not answer for a while. Raises TopologyFailed if the topology fails before.
+        keeps waiting if Nimbus is temporarily unavailable. Raises TopologyFailed if the topology fails first.
         """
 
         def is_reached(statistics: Statistics) -> object:
@@ -214,11 +217,11 @@ class Running:
         return self._wait(is_reached, in_seconds(timeout_s), complaint)
 
     def failure(self) -> str | None:
-        """Why the topology has failed: one line, and the traceback if there is one. None if it has not."""
+        """Why the topology failed, as one line plus the traceback if there is one. None if it has not failed."""
         return self.statistics().failure or None
 
     def wait_running(self, timeout_s: Seconds) -> Statistics:
-        """Wait until every worker runs, which means that all `open` and `prepare` have returned."""
+        """Wait until every worker is running, meaning that all `open` and `prepare` calls have returned."""
         return self._wait(is_running, in_seconds(timeout_s), "not all workers were running")
 
     def wait_drained(self, timeout_s: Seconds) -> Statistics:
@@ -226,18 +229,18 @@ class Running:
         return self.wait_until(lambda statistics: statistics.drained, in_seconds(timeout_s), "it was not drained")
 
     def activate(self, *, accept_tables: bool = False) -> None:
-        """Let the spouts continue. A topology that has failed starts again from its last checkpoint.
+        """Resume the spouts. A failed topology restarts from its last checkpoint.
 
-        `accept_tables` declares the tables right that its health has named since it went back to an older state.
+        `accept_tables` confirms that the tables flagged by the health check since a return to older state are correct.
         """
         self._control.call(Activate(self.name, accept_tables=accept_tables))
 
     def lineage(self) -> Lineage | None:
-        """The `id` of its line of state, and that of the `parent` it has branched from. None before release 0.4.0."""
+        """The `id` of the state's lineage, and of the `parent` that it branched from. None before release 0.4.0."""
         return self._call(GetVersions(self.name), Versions).lineage
 
     def table_notes(self) -> list[str]:
-        """What a start from an older state means for its tables: which are rewritten, and which may be wrong."""
+        """How starting from older state affects the topology's tables: which are rewritten, and which may be wrong."""
         return table_notes(self._control, self.name)
 
     def deactivate(self) -> None:
@@ -251,15 +254,16 @@ class Running:
         wait_s: Seconds | None = None,
         timeout_s: Seconds | None = None,
     ) -> Statistics:
-        """Change the number of workers, or of executors by component. Without either, balance the load again.
+        """Change the number of workers, or of executors per component. With neither, redistribute the load.
 
         Spouts pause until nothing is pending, for at most `wait_s` seconds (default: the message timeout). A bolt task
-        that moves to another worker starts there with `prepare` and its state, but loses its other attributes. Returns
-        when the new assignment runs. Raises NotReached if that takes more than `timeout_s` seconds (default: the wait
-        and 45 s, after large state has been copied), and UsageError if an argument is not a number.
+        that moves to another worker is prepared again and keeps its state, but loses its other attributes. Returns when
+        the new assignment is running. Raises NotReached if that takes more than `timeout_s` seconds (default: the wait
+        plus 45 s, after large state has been copied), and UsageError if an argument is not a number.
 
-        A component gets more tasks if it has fewer than executors. Then all workers restart, from a savepoint or from
-        the positions of the spouts. Raises Refused if that is impossible, and the topology continues as it was.
+        A component gets more tasks if it would otherwise have fewer tasks than executors. All workers then restart,
+        from a savepoint or from the spouts' positions. If that is impossible, Refused is raised and the topology keeps
+        running unchanged.
         """
         timeout_s = in_seconds(timeout_s)
         executors = check_executor_counts(parallelism)
@@ -279,11 +283,11 @@ class Running:
         return after
 
     def savepoint(self, path: Path | str, wait_s: Seconds | None = None) -> Checkpoint:
-        """Write everything that the topology remembers to one file: state, timers, open windows and positions.
+        """Write a snapshot of the topology to one file: state, timers, open windows and positions.
 
-        Spouts pause until no tuple is in flight, for at most `wait_s` seconds (default: the message timeout). Tuples
-        that are still in flight then are written, too. Afterwards the topology continues. Another one can start from
-        the file with `submit(topology, start_from=path)`, on this or another cluster.
+        Spouts pause until no tuple is in flight, for at most `wait_s` seconds (default: the message timeout). Any
+        tuples still in flight after that are included in the file. The topology then resumes. Another topology can
+        start from the file with `submit(topology, start_from=path)`, on this or another cluster.
         """
         token = secrets.token_hex(16)
         found = self._save(check_path(path), check_seconds(in_seconds(wait_s)), token)
@@ -310,15 +314,15 @@ class Running:
     def kill(
         self, wait_s: Seconds | None = None, timeout_s: Seconds | None = None, *, savepoint: Path | str | None = None
     ) -> None:
-        """Remove the topology. Returns when it is removed.
+        """Remove the topology, and return once it is gone.
 
-        First its spouts pause until nothing is pending, for at most `wait_s` seconds (default: the message timeout).
-        With `savepoint`, everything that the topology remembers is written to that file before it ends. If the file
-        cannot be written, the topology keeps running.
+        Its spouts first pause until nothing is pending, for at most `wait_s` seconds (default: the message timeout).
+        With `savepoint`, the topology's full state is written to that file before it ends. If the file cannot be
+        written, the topology keeps running.
 
-        Raises NotReached if the topology is still there after `timeout_s` seconds (default: the wait and 30 s). Its
-        removal continues nevertheless. It is also raised if a sink could not commit its staged rows within the wait.
-        Raises UsageError if `wait_s` is not a number.
+        Raises NotReached if the topology still exists after `timeout_s` seconds (default: the wait plus 30 s); the
+        removal continues regardless. NotReached is also raised if a sink could not commit its staged rows within the
+        wait. Raises UsageError if `wait_s` is not a number.
         """
         with_fresh_savepoint(lambda: self._kill(in_seconds(wait_s), in_seconds(timeout_s), savepoint))
 
@@ -359,8 +363,8 @@ class Running:
     def wait_replaced(self, topology_id: str, timeout_s: Seconds | None = None) -> Statistics:
         """Wait until the topology with this id, submitted with `replace`, has taken over from the old one.
 
-        Raises NotReached if that takes more than `timeout_s` seconds (default: the wait and 30 s). The replacement
-        continues nevertheless.
+        Raises NotReached if that takes more than `timeout_s` seconds (default: the wait plus 30 s). The replacement
+        continues regardless.
         """
         timeout_s = in_seconds(timeout_s)
         if timeout_s is None:
@@ -382,11 +386,11 @@ class Running:
         rename_state: Mapping[str, str] | None = None,
         active: bool = True,
     ) -> Version:
-        """Replace the topology by its version `to` (default: the one before), and return that version.
+        """Roll the topology back to version `to` (default: the previous one), and return that version.
 
-        The old code continues with the current state, as in `Client.submit(replace=True)`. `with_state` also returns to
-        the state and positions with which that version ended, so sinks repeat all results since then. Its spouts run,
-        even if the topology was deactivated, unless `active` is False. Raises Refused, and then nothing has changed.
+        The old code resumes with the current state, as in `Client.submit(replace=True)`. `with_state` also restores the
+        state and positions that the version ended with, so sinks repeat all results since then. The spouts run even if
+        the topology was deactivated, unless `active` is False. If Refused is raised, nothing has changed.
         """
         if with_state and (drop_state or rename_state):
             raise UsageError("a version's own state needs no dropping or renaming", "Leave these options out")
@@ -400,40 +404,41 @@ class Running:
         return kept.version
 
     def state(self, component: str, *key: Any, timeout_s: Seconds = STATE_S) -> dict[str, Any]:
-        """The state that a bolt has for a key, by attribute, `{}` if none.
+        """Return a bolt's state for a key, by attribute, or `{}` if it has none.
 
-        Pass every part of the key, and for a window its start after the key. Pass no key for `global_grouping` and for
-        shared state. If this program has not imported the classes of its values, they are as JSON would show
-        them. Raises UsageError if the component has no state. While the key's worker starts or moves, as in a deploy,
-        it waits up to `timeout_s`, and then raises NotReached.
+        Pass every part of the key, followed by the window's start for windowed state. Pass no key for `global_grouping`
+        and for shared state. If this program has not imported the values' classes, the values are returned in their
+        JSON form. Raises UsageError if the component has no state. While the key's worker is starting or moving, as
+        during a deploy, this waits up to `timeout_s`, and then raises NotReached.
         """
         return self.state_reader(component, masked=False, timeout_s=in_seconds(timeout_s)).of_keys([key])[0]
 
     def scan(
         self, component: str, *, masked: bool = True, timeout_s: Seconds = STATE_S
     ) -> Iterator[tuple[tuple[Any, ...], dict[str, Any]]]:
-        """Iterate over all keys of a bolt that have state, as pairs (key, state). A key is the tuple of its parts.
+        """Iterate over a bolt's state as (key, state) pairs. Each key is a tuple of its parts.
 
-        It reads pages of keys while the topology runs, and continues after a crash or a deploy. A key that has state
-        all that time comes exactly once. `masked` hides the fields in `topology.tap.mask`. The rest is as in `state`.
+        Keys are read page by page while the topology runs, and the scan continues after a crash or a deploy. A key that
+        has state throughout the scan is returned exactly once. `masked` hides the fields in `topology.tap.mask`. In
+        other respects, it works like `state`.
         """
         return self.state_reader(component, masked=masked, timeout_s=in_seconds(timeout_s)).scan()
 
     def state_reader(self, component: str, *, masked: bool, timeout_s: Seconds, as_json: bool = False) -> StateReader:
-        """What `state` and `scan` ask with."""
+        """The reader that `state` and `scan` use."""
         timeout_s = in_seconds(timeout_s)
         showing = Showing(as_json, masked)
         return StateReader(self._control, self._clock.now, self._pause, self.name, component, showing, timeout_s)
 
     def dead_letters(self, late: bool = False, component: str | None = None, limit: int | None = None) -> StoredLetters:
-        """The stored dead letters, or the `late` rows, oldest first. Those that a bolt subscribes to are not stored."""
+        """The stored dead letters, or the `late` rows, oldest first. Rows that a bolt subscribes to are not stored."""
         return self._letters(component).stored(late, check_whole_number("limit", limit))
 
     def replay_dead_letters(self, component: str | None = None, force: bool = False) -> Replayed:
-        """Give each stored dead letter to its component again, once. Returns when no crash can undo that.
+        """Replay each stored dead letter to its component, once. Returns when the replay is durable.
 
-        Without `force`, raises NeedsConsent if they would reach a keyed sink, where old rows replace newer ones, or
-        if some are older than a deploy that has read the sources again.
+        Unless you pass `force`, this raises NeedsConsent if the rows would reach a keyed sink, where they could
+        overwrite newer ones, or if some of them predate a deploy that re-read the sources.
         """
         started_over_at = self._call(GetVersions(self.name), Versions).started_over_at
         return self._letters(component).replay(force, self._clock.now, started_over_at)
@@ -446,20 +451,23 @@ class Running:
         return LetterClient(ask, self.summary, self.statistics, component or "")
 
     def checkpoints(self) -> tuple[CheckpointSummary, ...]:
-        """The latest checkpoints of a topology with state, oldest first, including those that failed."""
+        """The latest checkpoints of a stateful topology, oldest first, including those that failed."""
         return self._call(GetCheckpoints(self.name), Checkpoints).checkpoints
 
     def stacks(self, timeout_s: Seconds = ANSWERS_S) -> dict[str, str]:
-        """The Python stacks of all threads, by worker ("host:port pid N"). They have `timeout_s` seconds to answer."""
+        """The Python stacks of all threads, by worker ("host:port pid N").
+
+        Workers have `timeout_s` seconds to respond.
+        """
         # A worker that is stuck in open or prepare answers, too: the supervisor makes it write its stacks.
         starting = sum(worker.state is WorkerState.STARTING for worker in self.statistics().workers)
         answers = self._ask_workers(AskStacks(secrets.token_hex(16)), in_seconds(timeout_s), starting)
         return {worker: answer.text for worker, answer in answers.items() if isinstance(answer, StacksText)}
 
     def profile(self, seconds: Seconds = 5.0) -> Profile:
-        """The lines of user code in which the tasks spend the next `seconds`, and how often each was seen.
+        """Profile user code for the next `seconds`, and return the lines seen, with their sample counts.
 
-        Meanwhile the workers sample their own stacks, up to 200 times a second.
+        During that time, the workers sample their own stacks up to 200 times a second.
         """
         question = AskProfile(secrets.token_hex(16), check_seconds(in_seconds(seconds)) or 0.0)
         return joined_profiles(self._ask_workers(question, question.seconds + ANSWERS_S).values())
@@ -467,17 +475,18 @@ class Running:
     def set_log_level(self, level: LogLevel, for_s: Seconds = 600.0, logger: str = "") -> dict[str, str]:
         """Change the level of a logger in all workers for a limited time (default: the root logger).
 
-        Returns its new level by worker ("host:port pid N"). 0 seconds restore its original level. Workers that start
-        later are not affected.
+        Returns its new level by worker ("host:port pid N"). A duration of 0 restores the original level. Workers that
+        start later are not affected.
         """
         order = SetLogLevel(secrets.token_hex(16), level, check_seconds(in_seconds(for_s)) or 0.0, logger)
         found = self._ask_workers(order, ANSWERS_S)
         return {worker: answer.level for worker, answer in found.items() if isinstance(answer, CurrentLogLevel)}
 
     def trace(self, count: int = 10, timeout_s: Seconds = ANSWERS_S) -> Trace:
-        """The `count` rows that have been pending the longest, each with the tasks where its tuples wait, and why.
+        """The `count` rows that have been pending the longest, each with the tasks where its tuples are waiting, and
+        why.
 
-        Workers have `timeout_s` seconds to answer. One that does not, for example because a call in it never returns,
+        Workers have `timeout_s` seconds to respond. One that does not, for example because a call in it never returns,
         is listed in `silent`.
         """
         timeout_s = in_seconds(timeout_s)
@@ -530,9 +539,10 @@ class Running:
     ) -> Tap:
         """Iterate over the tuples that a component receives from now on, or with `emitted` over those that it emits.
 
-        A tap of a spout always shows what it emits. `where` is a condition on the fields, such as `word == "rain" and
-        count > 3`. The iteration ends after `count` tuples, after `timeout_s` seconds, or when the topology is drained.
-        Each worker sends at most 100 tuples per second. Fields listed in `topology.tap.mask` are hidden.
+        A tap on a spout always shows what it emits. `where` is a condition on the fields, such as
+        `word == "rain" and count > 3`. The iteration ends after `count` tuples, after `timeout_s` seconds, or when the
+        topology is drained. Each worker sends at most 100 tuples per second. Fields listed in `topology.tap.mask` are
+        hidden.
 
         Raises UsageError if there is no such component or field.
         """

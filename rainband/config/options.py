@@ -64,128 +64,129 @@ LONGEST_S = 10 * 365 * 86400.0
 
 
 def _options() -> Iterator[Option]:
-    yield Option("topology.name", "str", None, "replaces the name that the builder gives the topology")
+    yield Option("topology.name", "str", None, "overrides the topology name set in the builder")
     yield _whole("topology.workers", 1, 1, 10_000, "number of worker processes")
-    yield _whole("topology.autoscale.workers.max", None, 1, 10_000, "turns autoscaling on, up to so many workers")
-    yield _whole("topology.autoscale.workers.min", 1, 1, 10_000, "autoscaling removes no workers below this number")
-    window = "how long a load must last before autoscaling adds to a topology; it removes after three times as long"
+    yield _whole("topology.autoscale.workers.max", None, 1, 10_000, "enables autoscaling, up to this many workers")
+    yield _whole("topology.autoscale.workers.min", 1, 1, 10_000, "autoscaling never goes below this many workers")
+    window = "how long a load must last before autoscaling scales up; scaling down waits three times as long"
     yield Option("topology.autoscale.window.secs", "float", 20.0, window, TOPOLOGY, "seconds", 4, 86400)
-    yield _seconds("topology.probe.interval.secs", None, "how often Nimbus probes the topology, for its metrics")
-    yield _seconds("topology.probe.timeout.secs", 15.0, "the marker of a probe counts as stuck after this time")
-    ackers = "number of ackers; none: one in each worker with a spout; 0: each tuple counts as acked when it is emitted"
+    yield _seconds("topology.probe.interval.secs", None, "how often Nimbus probes the topology for its metrics")
+    yield _seconds("topology.probe.timeout.secs", 15.0, "a probe marker counts as stuck after this time")
+    ackers = "number of ackers; none: one per worker that has a spout; 0: tuples count as acked when emitted"
     yield _whole("topology.acker.executors", None, 0, 4095, ackers)
-    yield _seconds("topology.message.timeout.secs", 30.0, "a tuple tree fails if it is not finished after this time")
+    yield _seconds("topology.message.timeout.secs", 30.0, "a tuple tree fails if it is not complete within this time")
     yield Option("topology.enable.message.timeouts", "bool", True, "whether tuple trees time out")
     yield _whole(
-        "topology.max.spout.pending", 65536, 1, 2**31, "most pending tuple trees of a spout task", "trees", COMPONENT
+        "topology.max.spout.pending", 65536, 1, 2**31, "maximum pending tuple trees per spout task", "trees", COMPONENT
     )
     yield _seconds("topology.tick.tuple.freq.secs", None, "how often a bolt's tick() is called", COMPONENT)
     buffer = "how many tuples a worker may send to a task before the task has executed some of them"
     yield _whole("topology.executor.receive.buffer.size", 4096, 1, 2**31, buffer, "tuples")
-    large = "how much of large tuples may wait for a task, per worker; with a batch timeout, at least a batch"
+    large = "queue size limit for large tuples, per task and worker; with a batch timeout, at least a batch"
     yield _whole("topology.executor.receive.buffer.bytes", 4 << 20, 1024, 2**40, large, "bytes")
     yield _whole(
-        "topology.max.task.parallelism", None, 1, 10_000, "most executors of a component", scope=COMPONENT
+        "topology.max.task.parallelism", None, 1, 10_000, "maximum executors per component", scope=COMPONENT
     )
-    yield _whole("topology.tasks", None, 1, 10_000, "tasks of a component that is given no number", scope=COMPONENT)
-    yield _seconds("topology.subprocess.timeout.secs", 30.0, "a silent shell component is restarted then", COMPONENT)
+    yield _whole("topology.tasks", None, 1, 10_000, "default number of tasks per component", scope=COMPONENT)
+    unresponsive = "an unresponsive shell component is restarted after this time"
+    yield _seconds("topology.subprocess.timeout.secs", 30.0, unresponsive, COMPONENT)
     asked = "what each executor reserves on its host: cpu in cores, memory_mb, and named resources"
     yield Option("topology.component.resources", "amounts", None, asked, COMPONENT)
-    yield Option("topology.resources.required", "bool", True, "false: run even if its resources do not fit")
+    yield Option("topology.resources.required", "bool", True, "false: run even if the resources are unavailable")
     yield Option("topology.debug", "bool", False, "log every tuple that is emitted or executed", COMPONENT)
-    yield Option("topology.exclusive", "bool", False, "has no effect any more; use context.fencing_token")
+    yield Option("topology.exclusive", "bool", False, "no longer has any effect; use context.fencing_token")
     yield Option("topology.tap.mask", "strs", (), "fields that are hidden in taps, dead letters, errors and statistics")
-    idle = "how long to wait before asking an idle spout again; a source that wakes it gathers rows at least so long"
+    idle = "delay before polling an idle spout again; also the minimum batching time for a source that wakes its spout"
     yield _milliseconds("topology.spout.wait.ms", 1.0, idle)
-    throttle = "interval of topology.max.error.report.per.interval"
+    throttle = "the interval for topology.max.error.report.per.interval"
     yield _seconds("topology.error.throttle.interval.secs", 10.0, throttle)
-    yield _whole("topology.max.error.report.per.interval", 5, 1, 10_000, "most errors per interval and component")
-    interval = "time between two checkpoints of state; unless it is set, results for cheap sinks get one after 0.1 s"
+    yield _whole("topology.max.error.report.per.interval", 5, 1, 10_000, "error limit per interval and component")
+    interval = "time between checkpoints; if unset, results for sinks with cheap commits are checkpointed after 0.1 s"
     yield _seconds("topology.checkpoint.interval.secs", 1.0, interval)
     delivery = "exactly-once: sinks write when a checkpoint is complete; at-least-once: as rows arrive"
     deliveries = ("exactly-once", "at-least-once")
     yield Option("topology.sink.delivery", "str", "exactly-once", delivery, COMPONENT, choices=deliveries)
-    yield _seconds("topology.event.hold.secs", None, "how long one tuple may hold back event time")
+    yield _seconds("topology.event.hold.secs", None, "how long one tuple may hold back the watermark")
     yield Option("topology.state.url", "str", None, "where all hosts store state, e.g. s3://BUCKET/PATH")
-    yield Option("topology.savepoint.url", "str", None, "folder or s3://BUCKET/PATH for savepoints on a schedule")
-    yield _seconds("topology.savepoint.interval.secs", 3600.0, "time between two scheduled savepoints")
+    yield Option("topology.savepoint.url", "str", None, "folder or s3://BUCKET/PATH for scheduled savepoints")
+    yield _seconds("topology.savepoint.interval.secs", 3600.0, "time between scheduled savepoints")
     yield _whole("topology.savepoint.kept", 24, 1, 100_000, "how many scheduled savepoints are kept")
-    yield Option("topology.requirements", "strs", (), "packages that supervisors install for it, as lines for pip")
-    drpc = "the DRPC servers whose requests it answers"
+    yield Option("topology.requirements", "strs", (), "pip requirements that supervisors install for the topology")
+    drpc = "the DRPC servers whose requests the topology serves"
     yield Option("topology.drpc.servers", "strs", ("127.0.0.1:3774",), drpc)
-    budget = "memory for state in each worker; the rest lives on its disk; none: all in memory"
+    budget = "memory for state per worker; the rest spills to disk; none: keep all state in memory"
     yield _whole("topology.state.memory.mb", None, 1, 1 << 24, budget, "MB")
     pickled = "types, as module:Class, whose values may be sent as pickles"
     yield Option("topology.pickle.types", "strs", (), pickled)
-    yield _whole("topology.max.value.bytes", 64 << 20, 1024, 1023 << 20, "largest encoded value in a tuple", "bytes")
-    letters = "how much each task stores of its dead letters, and as much of its late rows"
+    yield _whole("topology.max.value.bytes", 64 << 20, 1024, 1023 << 20, "size limit for a serialized value", "bytes")
+    letters = "storage limit per task for dead letters, and separately for late rows"
     yield _whole("topology.dead.letters.max.bytes", 32 << 20, 0, 1 << 30, letters, "bytes", COMPONENT)
-    fails = "with state: fail the topology instead of making a dead letter"
+    fails = "in a stateful topology, fail the topology instead of dead-lettering a row"
     yield Option("topology.fail.on.dead.letter", "bool", False, fails, COMPONENT)
-    refused = "how long rows wait for a service that refuses every call (429, 503); none: no limit"
+    refused = "how long rows wait for a service that rejects every call (429, 503); none: no limit"
     yield _seconds("topology.service.wait.max.secs", None, refused, COMPONENT)
-    unconfirmed = "how much may be on the way to a worker before it confirms receipt"
+    unconfirmed = "how much data may be in flight to a worker before it confirms receipt"
     yield _whole("topology.transfer.buffer.bytes", 16 << 20, 65536, 2**40, unconfirmed, "bytes")
-    yield _whole("topology.batch.size", 1024, 1, 1_000_000, "most tuples per execute_batch", "tuples", COMPONENT)
-    batch_wait = "how long execute_batch waits for a full batch; 0: only while more tuples arrive"
+    yield _whole("topology.batch.size", 1024, 1, 1_000_000, "maximum tuples per execute_batch", "tuples", COMPONENT)
+    batch_wait = "how long execute_batch waits for a full batch; 0: only while tuples keep arriving"
     yield _milliseconds("topology.batch.timeout.ms", 0.0, batch_wait)
     yield Option(APP, "dict", {}, "your own settings: strings, numbers, lists and mappings", COMPONENT)
     yield from _daemon_options()
 
 
 def _daemon_options() -> Iterator[Option]:
-    yield Option("state.dir", "str", "~/.rainband", "directory of all that daemons keep across restarts", DAEMON)
-    yield Option("keys.dir", "str", None, "directory of the CURVE keys; required except on loopback", DAEMON)
-    yield Option("nimbus.seeds", "strs", ("127.0.0.1:6627",), "addresses of all Nimbuses", DAEMON)
+    yield Option("state.dir", "str", "~/.rainband", "directory for the data that daemons keep across restarts", DAEMON)
+    yield Option("keys.dir", "str", None, "directory with the CURVE keys; required except on loopback", DAEMON)
+    yield Option("nimbus.seeds", "strs", ("127.0.0.1:6627",), "addresses of all Nimbus instances", DAEMON)
     yield Option("nimbus.host", "str", "127.0.0.1", "address that Nimbus listens on", DAEMON)
     yield _whole("nimbus.port", 6627, 0, 65535, "port that Nimbus listens on; 0: any free port", scope=DAEMON)
     states = ("sqlite", "memory", "zookeeper://HOST:PORT[,HOST:PORT]/PATH")
     yield Option("nimbus.state", "str", "sqlite", "where Nimbus stores the cluster's state", DAEMON, choices=states)
-    yield Option("nimbus.bundles.url", "str", None, "where all Nimbuses store code, e.g. s3://BUCKET/PATH", DAEMON)
-    yield Option("nimbus.zookeeper.auth.file", "str", None, "file of mode 0600 with user:password", DAEMON)
-    yield Option("nimbus.zookeeper.ca.file", "str", None, "certificates to trust; turns on TLS to ZooKeeper", DAEMON)
+    yield Option("nimbus.bundles.url", "str", None, "shared code storage for Nimbus, e.g. s3://BUCKET/PATH", DAEMON)
+    yield Option("nimbus.zookeeper.auth.file", "str", None, "file (mode 0600) that contains user:password", DAEMON)
+    yield Option("nimbus.zookeeper.ca.file", "str", None, "certificates to trust; enables TLS for ZooKeeper", DAEMON)
     yield Option("nimbus.zookeeper.cert.file", "str", None, "client certificate, if ZooKeeper requires one", DAEMON)
-    yield Option("nimbus.zookeeper.key.file", "str", None, "key of the client certificate, of mode 0600", DAEMON)
-    session = "a leader that is silent for this time is replaced, up to one tick of ZooKeeper (2 s) later"
+    yield Option("nimbus.zookeeper.key.file", "str", None, "private key for the client certificate (mode 0600)", DAEMON)
+    session = "a leader that is unresponsive for this long is replaced, up to one ZooKeeper tick (2 s) later"
     yield Option("nimbus.zookeeper.session.secs", "float", 9.0, session, DAEMON, "seconds", 2, 60)
     yield _seconds("nimbus.monitor.freq.secs", 1.0, "how often Nimbus checks which supervisors are alive", DAEMON)
-    yield _seconds("nimbus.supervisor.timeout.secs", 30.0, "a supervisor that is silent for this time is lost", DAEMON)
-    launch = "a worker that has not reported after this time is started on another slot"
+    yield _seconds("nimbus.supervisor.timeout.secs", 30.0, "a supervisor is lost if unresponsive for this long", DAEMON)
+    launch = "a worker that has not reported within this time is started on another slot"
     yield _seconds("nimbus.task.launch.secs", 120.0, launch, DAEMON)
-    yield _seconds("nimbus.client.timeout.secs", 4.0, "how long a client tries all seeds", DAEMON)
+    yield _seconds("nimbus.client.timeout.secs", 4.0, "how long a client keeps trying the seeds", DAEMON)
     yield _seconds("nimbus.upload.expiry.secs", 600.0, "an incomplete upload is deleted after this time", DAEMON)
-    rate = "how many checkpoints a second all topologies together may take ahead of their interval"
+    rate = "cluster-wide limit on checkpoints per second that are taken ahead of their interval"
     yield _whole("nimbus.checkpoints.per.sec", 100, 1, 100_000, rate, scope=DAEMON)
-    yield _whole("nimbus.versions.kept", 5, 1, 50, "earlier versions of a topology kept for rollbacks", scope=DAEMON)
-    yield Option("supervisor.id", "str", None, "name of the supervisor; none: the one in its state directory", DAEMON)
-    yield Option("supervisor.host", "str", "127.0.0.1", "address that its workers listen on", DAEMON)
+    yield _whole("nimbus.versions.kept", 5, 1, 50, "earlier versions kept per topology, for rollbacks", scope=DAEMON)
+    yield Option("supervisor.id", "str", None, "supervisor name; none: use the name in its state directory", DAEMON)
+    yield Option("supervisor.host", "str", "127.0.0.1", "address that the supervisor's workers listen on", DAEMON)
     ports = (6700, 6701, 6702, 6703)
     yield Option("supervisor.slots.ports", "ints", ports, "one port for each slot", DAEMON, "", 1, 65535)
-    offered = "what the host offers to executors; its cpu and memory_mb are found out unless they are given"
+    offered = "resources that the host offers to executors; cpu and memory_mb are detected unless you set them"
     yield Option("supervisor.resources", "amounts", None, offered, DAEMON)
     yield _whole("supervisor.health.port", None, 1, 65535, "port for HTTP probes of /live and /ready", scope=DAEMON)
-    secrets = "directory with one file of mode 0600 for each secret that workers may read"
+    secrets = "directory with one file (mode 0600) for each secret that workers may read"
     yield Option("supervisor.secrets.dir", "str", None, secrets, DAEMON)
     passed = "environment variables that workers get from their supervisor, as names or patterns such as AWS_*"
     yield Option("supervisor.worker.env", "strs", (), passed, DAEMON)
-    yield _seconds("supervisor.heartbeat.frequency.secs", 1.0, "time between two heartbeats to Nimbus", DAEMON)
-    stuck = "after this time without a sign of life, restart a stopped worker, and report a stuck one"
+    yield _seconds("supervisor.heartbeat.frequency.secs", 1.0, "time between heartbeats to Nimbus", DAEMON)
+    stuck = "after this long without a heartbeat, a stopped worker is restarted and a stuck one is reported"
     yield _seconds("supervisor.worker.timeout.secs", 30.0, stuck, DAEMON)
     yield _seconds("supervisor.worker.start.timeout.secs", 120.0, "how long a new worker may take to report", DAEMON)
-    stop = "time that a worker has to stop before it is killed"
+    stop = "how long a worker has to shut down before it is killed"
     yield _seconds("supervisor.worker.shutdown.sleep.secs", 3.0, stop, DAEMON)
-    limit = "restart a worker that uses more memory than this, and more than its executors have reserved"
+    limit = "restart a worker that uses more memory than both this limit and what its executors have reserved"
     yield _whole("supervisor.worker.memory.mb", None, 32, 1 << 24, limit, "MB", DAEMON)
-    formats = "format of the logs of daemons and workers; json is one object per line"
+    formats = "log format for daemons and workers; json writes one object per line"
     yield Option("log.format", "str", "text", formats, DAEMON, choices=("text", "json"))
-    yield Option("log.to.output", "bool", False, "workers' logs and audit logs also go to the daemon's output", DAEMON)
-    logs = "logs of a topology are deleted when it has been gone from the host for this time"
+    yield Option("log.to.output", "bool", False, "also write worker logs and audit logs to the daemon's output", DAEMON)
+    logs = "a topology's logs are deleted this long after it has left the host"
     yield Option("logviewer.cleanup.age.mins", "float", 10080.0, logs, DAEMON, "minutes", 0, LONGEST_S / 60)
-    heartbeats = "time between two heartbeats of an idle worker; a busy one sends five times as many"
+    heartbeats = "time between an idle worker's heartbeats; a busy worker sends five times as many"
     yield _seconds("worker.heartbeat.frequency.secs", 1.0, heartbeats, DAEMON)
     yield Option("ui.host", "str", "127.0.0.1", "address that the web UI listens on", DAEMON)
     yield _whole("ui.port", 6680, 0, 65535, "port of the web UI; 0: any free port", scope=DAEMON)
-    tokens = "file with hashes of the tokens for the web UI, which requires one except on loopback"
+    tokens = "file with the hashes of web UI tokens; a token is required except on loopback"
     yield Option("ui.tokens.file", "str", "~/.rainband/tokens.json", tokens, DAEMON)
 
 

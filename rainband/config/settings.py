@@ -28,9 +28,9 @@ PER_SECOND = {"seconds": 1, "milliseconds": 1000}  # the units of the settings t
 
 
 class Config(Mapping[str, Any]):
-    """Immutable settings. Every known key has a value. `explicit` has only those that were set, not the defaults.
+    """Immutable settings. Every known key has a value; `explicit` contains only those that were set explicitly.
 
-    A Config copies all values, so a task may change what it reads from `app` without an effect on other tasks.
+    A Config copies all values, so a task can modify what it reads from `app` without affecting other tasks.
     """
 
     __slots__ = ("_values", "explicit")
@@ -62,7 +62,7 @@ class Config(Mapping[str, Any]):
         return app
 
     def plain(self) -> dict[str, Any]:
-        """Only the settings that were set, sorted by key, as plain values that can be encoded."""
+        """The explicitly set values only, sorted by key, as plain serializable values."""
         return {key: copy.deepcopy(self.explicit[key]) for key in sorted(self.explicit)}
 
     def __getitem__(self, key: str) -> Any:

@@ -130,7 +130,7 @@ def tls_files(who: str, tls: Mapping[str, str] | None) -> dict[str, str]:
 
 
 def settings_in(context: TopologyContext, secret: str) -> dict[str, str]:
-    """The settings in a secret that has one `name=value` on each line. There are none if `secret` is ""."""
+    """Parse a secret that has one `name=value` setting per line. Returns no settings if `secret` is ""."""
     pairs = [line.partition("=") for line in (context.secret(secret) if secret else "").splitlines()]
     return {name.strip(): value.strip() for name, equals, value in pairs if equals}
 

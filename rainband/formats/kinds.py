@@ -63,7 +63,16 @@ class Csv(Format):
 
 @dataclass(frozen=True)
 class Lines(Format):
-    """Text in a single field: one line of a file, without its line break, or a whole message."""
+    """Text in a single field: one line of a file, without its line break, or a whole message.
+
+    >>> with open("app.log", "w") as file:
+    ...     print("started", file=file)
+    ...     print("stopped", file=file)
+    >>> builder = TopologyBuilder("logs")
+    >>> builder.set_spout("log", FileSpout("app.log", format=Lines(), outputs=["line"]))
+    >>> complete_topology(builder.create_topology()).emitted("log")
+    [('started',), ('stopped',)]
+    """
 
     suffix = ".txt"
 

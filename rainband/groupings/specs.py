@@ -26,16 +26,21 @@ KEYED_KINDS = (FIELDS, PARTIAL_KEY)
 class CustomGrouping:
     """A custom routing rule: override `choose_tasks`, and pass an instance to `custom_grouping`.
 
-    Each emitting task gets its own copy. The instance must be picklable, and decide only from the values and from what
-    `prepare` was given.
+    Each emitting task gets its own copy. The instance must be picklable, and its choice must depend only on the values
+    and on the arguments to `prepare`.
     """
 
     def prepare(self, context: Any, tasks: Sequence[int]) -> None:
-        """Called once, before the first choice. `context` is the TopologyContext of the emitting task, `tasks` the
-        sorted ids of the receiving component's tasks."""
+        """Called once, before the first choice.
+
+        `context` is the TopologyContext of the emitting task, and `tasks` holds the sorted ids of the receiving
+        component's tasks.
+        """
 
     def choose_tasks(self, values: tuple[Any, ...]) -> Sequence[int]:
-        """The ids out of `tasks` that get a tuple with these values. Return a list, even for one; [] drops the tuple.
+        """Return the ids in `tasks` that should receive a tuple with these values.
+
+        Always return a list, even for a single task. An empty list drops the tuple.
         """
         raise NotImplementedError(f"{type(self).__name__} must define choose_tasks(values)")
 

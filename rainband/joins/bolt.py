@@ -10,7 +10,7 @@ from rainband.joins.operator import JoinOperator
 
 
 class JoinBolt(StatefulBolt, operator=JoinOperator):
-    """Calls `match` once for each pair. The results get the later event time of the two."""
+    """Calls `match` once for each pair. Results get the later of the two event times."""
 
     left: str | tuple[str, str] = ""
     """The left stream: a component, or a pair (component, stream)."""

@@ -105,10 +105,11 @@ class LatestOperator(Operator):
 
 
 class LatestBolt(StatefulBolt, operator=LatestOperator):
-    """Subscribe to `side` by all_grouping. `execute` gets the tuples of the other inputs, and reads `self.latest`.
+    """Keeps the newest value of a side input in `self.latest`. Subscribe to `side` with all_grouping.
 
-    Those wait until the first tuple of `side` is loaded, or if it comes from files, until all that exist at the start
-    are read. If `load` raises later, the old value stays.
+    `execute` receives the tuples of the other inputs. These wait until the first tuple of `side` has been loaded or, if
+    `side` comes from files, until all files that existed at startup have been read. If `load` raises later, the
+    previous value is kept.
     """
 
     side: str | tuple[str, str] = ""
@@ -125,7 +126,7 @@ class LatestBolt(StatefulBolt, operator=LatestOperator):
         return [self.side]
 
     def load(self, tup: Any) -> Any:
-        """Make the value of a tuple of `side`. It is called once for each task and version, and after a restart."""
+        """Convert a tuple of `side` into the latest value. Called once per task and version, and after a restart."""
         return tup
 
     def _element_of(self, tup: Tuple) -> Any:

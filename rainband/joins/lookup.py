@@ -29,7 +29,7 @@ class TableJoin(StatefulBolt):
     row = State[Tuple | None](None)
 
     def match(self, tup: Tuple, row: Tuple | None, /) -> None:
-        """Called for each tuple of the other inputs, with the row of its key or None."""
+        """Called for each tuple of the other inputs, with the row for its key or None."""
         raise NotImplementedError(f"{type(self).__name__} must define match(self, tup, row)")
 
     @cached_property
@@ -63,10 +63,10 @@ class TableJoin(StatefulBolt):
 
 
 class LatestJoinBolt(TableJoin):
-    """Calls `match` for each tuple, with the row of its key that was received last.
+    """Calls `match` for each tuple, with the most recently received row for its key.
 
-    Subscribe to the `table` and the other inputs by the same key. Their tuples wait until the table has caught up. The
-    table's event time holds no watermark back.
+    Subscribe to the `table` and the other inputs by the same key. Tuples from the other inputs wait until the table has
+    caught up. The table's event time does not hold back the watermark.
     """
 
     @property
@@ -143,7 +143,7 @@ class AsofOperator(Operator):
 
 
 class AsofJoinBolt(TableJoin, operator=AsofOperator):
-    """Calls `match` for each tuple, with the row of its key that was valid at the tuple's event time.
+    """Calls `match` for each tuple, with the row for its key that was valid at the tuple's event time.
 
     Subscribe to the `table` and the other inputs by the same key, and set `lateness_s`. A tuple waits until the
     watermarks of all inputs have passed its time.

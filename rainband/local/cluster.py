@@ -46,23 +46,24 @@ Sources = Mapping[str, Any]
 class LocalCluster:
     """A cluster on this machine, for development and tests. Use it in a `with` statement.
 
-    By default it runs in this process, on a background thread. With `virtual_clock=True` it runs in the caller's
+    By default, it runs in this process, on a background thread. With `virtual_clock=True`, it runs in the caller's
     thread, and time passes only in `advance` and in the waiting methods of the object that `submit` returns. The same
-    `seed` and the same calls then give the same run. Each call of a spout takes 1 ms of virtual time, and all other
-    code takes none. With `burst=n`, a spout gets n calls at one moment and then waits n ms, so that batches fill as
-    under load. With `processes=True` it starts the real daemons and workers on loopback, in a temporary directory.
+    `seed` and the same calls then produce the same run. Each call to a spout takes 1 ms of virtual time, and all other
+    code takes none. With `burst=n`, a spout is called n times at once and then waits n ms, so that batches fill up as
+    they would under load. With `processes=True`, it starts real daemons and workers on loopback, in a temporary
+    directory.
 
-    `record` keeps everything that components emit and execute. `raise_errors` raises the first error of user code from
-    the next call of this cluster or of a topology in it. `check_values` encodes every emitted value as for another
-    worker, and reports values that are changed after the emit; with "sample" only a few, which is much faster. These
-    three do not work with processes.
+    `record` keeps everything that components emit and execute. `raise_errors` re-raises the first error in user code
+    from the next call to this cluster or one of its topologies. `check_values` serializes every emitted value as if for
+    another worker, and reports values that are modified after being emitted; "sample" checks only a few, which is much
+    faster. These three options do not work with `processes=True`.
 
-    There are `supervisors` supervisors with `slots` slots each. `config` has settings for the daemons. `secrets` is a
-    mapping from name to secret, or a directory with one file for each, for `TopologyContext.secret`. Secrets in the
-    environment (RAINBAND_SECRET_*) work, too.
+    The cluster has `supervisors` supervisors with `slots` slots each. `config` holds settings for the daemons.
+    `secrets` supplies `TopologyContext.secret`, either as a mapping from name to secret or as a directory with one file
+    per secret. Secrets in the environment (RAINBAND_SECRET_*) work too.
 
-    With `state`, checkpoints and positions are kept in that directory. A topology continues where the last one of its
-    name has stopped, as after a replace, even if that process has crashed.
+    With `state`, checkpoints and positions are stored in that directory. A topology then resumes where the last one
+    with the same name stopped, as it would after a replace, even if that process crashed.
 
     >>> builder = TopologyBuilder("words")
     >>> builder.set_spout("words", IterableSpout(["rain", "rain"], outputs=["word"]))
@@ -148,11 +149,21 @@ class LocalCluster:
         drop_state: Sequence[str] = (),
         rename_state: Mapping[str, str] | None = None,
     ) -> LocalRunning:
-        """Start a topology. `config` overrides its own settings. `sources` has rows that replace those of its spouts.
+        """Start a topology.
 
-        With `replace` it takes over from the running topology of the same name. With `start_from` it continues from a
-        savepoint. These, `drop_state` and `rename_state` work as in `Client.submit`.
-        Raises InvalidTopology, InvalidConfig or TopologyExists.
+        `config` overrides its own settings. `sources` supplies rows to use in place of the real spouts.
+
+        With `replace`, it takes over from the running topology with the same name. With `start_from`, it resumes from a
+        savepoint. These options, `drop_state` and `rename_state` work as in `Client.submit`. Raises InvalidTopology,
+        InvalidConfig or TopologyExists.
+
+        >>> builder = TopologyBuilder("words")
+        >>> builder.set_spout("words", IterableSpout([], outputs=["word"]))
+        >>> with LocalCluster(virtual_clock=True, record=True) as cluster:
+        ...     running = cluster.submit(builder.create_topology(), sources={"words": [["rain"]]})
+        ...     _ = running.wait_drained(timeout_s=10)
+        ...     running.emitted("words")
+        [('rain',)]
         """
         wait_s = in_seconds(wait_s)
         self._check_open()
@@ -182,13 +193,13 @@ class LocalCluster:
         return running
 
     def topology(self, name: str) -> LocalRunning:
-        """The topology of that name, which must be running. Raises TopologyNotFound."""
+        """Return the running topology with that name. Raises TopologyNotFound."""
         running = LocalRunning(self, name)
         running.summary()
         return running
 
     def advance(self, seconds: Seconds) -> None:
-        """Let virtual time pass, and do everything that is due by then. Raises UsageError without a virtual clock."""
+        """Advance virtual time, running everything that falls due. Raises UsageError without a virtual clock."""
         seconds = in_seconds(seconds)
         if seconds < 0:
             raise UsageError(f"cannot advance the clock by {seconds} s: time only moves forward")
@@ -197,7 +208,9 @@ class LocalCluster:
         self.raise_error()
 
     def run(self, seconds: Seconds, until: Callable[[Engine], bool] | None = None) -> bool:
-        """Like `advance`, but return True as soon as `until(engine)` is true, and do not raise errors of user code."""
+        """Like `advance`, but returns True as soon as `until(engine)` is true, and does not raise errors from user
+        code.
+        """
         self._check_open()
         driver = self._driver
         if not isinstance(driver, VirtualDriver):
@@ -207,7 +220,7 @@ class LocalCluster:
 
     @property
     def has_processes(self) -> bool:
-        """Whether it runs real daemons. Then this process cannot look into its workers."""
+        """Whether the cluster runs real daemons, in which case this process cannot inspect its workers."""
         return self._processes is not None
 
     @property
@@ -222,10 +235,10 @@ class LocalCluster:
     def kill_worker(
         self, component: str | None = None, *, port: int | None = None, topology: str | None = None
     ) -> Slot:
-        """Kill the worker on `port`, or one that runs `component`, or any, as `kill -9` does. Returns its slot.
+        """Kill the worker on `port`, or one that runs `component`, or any worker, as `kill -9` would. Returns its slot.
 
-        No component is closed, and the tuples in the worker are lost. A new worker replaces it. Raises UsageError if
-        there is no such worker.
+        Its components are not closed, and its tuples are lost. A new worker replaces it. Raises UsageError if there is
+        no such worker.
         """
         self._check_open()
         if self._processes is not None:
@@ -233,14 +246,20 @@ class LocalCluster:
         return self.do(lambda engine: _kill_worker(engine, component, port, topology))
 
     def kill_host(self, name: str = "local-2") -> None:
-        """Kill a supervisor and all its workers, as if the machine lost power. Nimbus moves its work after 30 s."""
+        """Kill a supervisor and all its workers, as if the machine had lost power.
+
+        Nimbus reassigns its work after 30 s.
+        """
         self._check_open()
         if self._processes is not None:
             raise UsageError("kill_host does not work with processes=True")
         self.do(lambda engine: engine.kill_host(name))
 
     def call(self, request: Request) -> Response:
-        """Nimbus's answer to a request. Raises a RainbandError if it refuses, and with `raise_errors` user errors."""
+        """Send a request to Nimbus and return the response.
+
+        Raises a RainbandError if the request is rejected. With `raise_errors`, it also raises errors from user code.
+        """
         self._check_open()
         if self._processes is not None:
             return self._processes.call(request)
@@ -265,7 +284,10 @@ class LocalCluster:
         return self._driver.do(function)
 
     def submitted(self, name: str) -> SubmittedTopology:
-        """What this cluster knows about a topology beyond Nimbus, even after its end. Raises TopologyNotFound."""
+        """What this cluster records about a topology outside Nimbus, even after it has ended.
+
+        Raises TopologyNotFound.
+        """
 
         def find(engine: Engine) -> SubmittedTopology:
             found = [submitted for submitted in engine.submitted_topologies.values() if submitted.topology.name == name]
@@ -277,17 +299,17 @@ class LocalCluster:
         return self.do(find)
 
     def raise_error(self) -> None:
-        """With `raise_errors`, raise the first error of user code since the last one that was raised."""
+        """With `raise_errors`, raise the first error in user code since the last one that was raised."""
         if self._driver is not None and self._driver.engine.raised:
             raised = self._driver.engine.raised
             error, raised[:] = raised[0], []
             raise error
 
     def close(self, quiet: bool = False, *, timeout_s: Seconds = PATIENCE_S) -> None:
-        """Close every component and stop. Then do what `raise_error` does, unless `quiet`. May be called twice.
+        """Close every component and stop, then call `raise_error` unless `quiet` is set. Safe to call twice.
 
-        The rows that were put into a `PushSource` are first processed, checkpointed and written, and windows stay open.
-        If that makes no progress for `timeout_s`, an error in the log says how many rows are lost.
+        Rows that were put into a `PushSource` are first processed, checkpointed and written; windows stay open. If this
+        makes no progress for `timeout_s`, an error is logged with the number of rows lost.
         """
         timeout_s = in_seconds(timeout_s)
         if self._closed:
@@ -323,7 +345,7 @@ class Submitting:
 
 
 class LocalRunning(Running):
-    """A topology in a LocalCluster. With `record=True` it also knows what every component did."""
+    """A topology in a LocalCluster. With `record=True`, it also records what every component did."""
 
     def __init__(self, cluster: LocalCluster, name: str) -> None:
         super().__init__(name, cluster, clock=cluster.clock, pause=cluster.pause)
@@ -340,7 +362,7 @@ class LocalRunning(Running):
         return self._cluster.submitted(self.name).topology.plan
 
     def check_component(self, component: str | None) -> None:
-        """Raises UsageError if no component has that name. None is allowed."""
+        """Raise UsageError if no component has that name. None is allowed."""
         known = [name for name in self.plan.components if not name.startswith("__")]
         if component is not None and component not in known:
             fix = did_you_mean(component, known) or f"The components are {known}"
@@ -371,7 +393,7 @@ class LocalRunning(Running):
         return [event.subject for event in self._events(FAILED, component)]
 
     def instances(self, component: str) -> list[Any]:
-        """The running instances of a component, one per task. Do not change them."""
+        """The running instances of a component, one per task. Do not modify them."""
         self.check_component(component)
         topology_id = self.summary().topology_id
 
@@ -387,7 +409,7 @@ class LocalRunning(Running):
         return self._cluster.do(find)
 
     def state(self, component: str, *key: Any, timeout_s: Seconds = STATE_S) -> dict[str, Any]:
-        """The state that a bolt has for a key, by attribute, `{}` if none. For a window, add its start to the key."""
+        """A bolt's state for a key, by attribute, or `{}` if it has none. For a window, append its start to the key."""
         if self._cluster.has_processes:
             return super().state(component, *key, timeout_s=in_seconds(timeout_s))
         self.check_component(component)
@@ -402,7 +424,7 @@ class LocalRunning(Running):
         return self._cluster.do(find)
 
     def events(self) -> list[RecordedEvent]:
-        """Everything that was recorded so far, in order."""
+        """Everything recorded so far, in order."""
         recorder = self._cluster.submitted(self.name).recorder
         if not recorder.record:
             raise UsageError("nothing was recorded", "Use LocalCluster(record=True)")

@@ -1,4 +1,4 @@
-"""Sources: spouts that read from other systems, and the contract for more. They use only the public API of rainband.
+"""Sources are spouts that read from external systems. This package also has the interfaces for writing your own.
 
 A source only lists partitions and reads batches; `partitions.py` drives all of them. It hands each batch to the
 engine's *feed* (`worker/tasks/feeding.py`), which emits it whole where checkpoints replay, and says when it is safe to

@@ -32,9 +32,12 @@ class Gap(RainbandError):
 
 @dataclass
 class SourceContext:
-    """`task` has the secrets, settings and metrics. `decoder` makes rows with the spout's fields and format. `now`
-    gives seconds that only grow, and are virtual in tests. `is_alone`: this task reads all partitions. `feed` is
-    the spout's connection to the engine."""
+    """What a source receives when it starts.
+
+    `task` provides secrets, settings and metrics. `decoder` builds rows using the spout's fields and format. `now`
+    returns monotonic seconds, which are virtual in tests. `is_alone` is true if this task reads all partitions. `feed`
+    is the spout's connection to the engine.
+    """
 
     task: TopologyContext
     decoder: Decoder
@@ -43,23 +46,23 @@ class SourceContext:
     feed: Feed | None = None
 
     def wall(self) -> float:
-        """Seconds since 1970, which are virtual in tests."""
+        """Seconds since 1970. In tests, this is virtual time."""
         return datetime.now(UTC).timestamp() if self.feed is None else self.feed.wall()
 
     def wake(self, at_once: bool = False) -> None:
-        """Say that records have arrived, after they can be read. Any thread may call it, as often as it likes.
+        """Signal that records have arrived. Call this once they are readable, from any thread and as often as you like.
 
-        At a steady rate, the spout gathers records for a few milliseconds. Pass `at_once` if their sender waits.
+        At a steady rate, the spout batches records for a few milliseconds. Pass `at_once` if their sender is waiting.
         """
         if self.feed is not None:
             self.feed.wake(at_once)
 
     def settings_in(self, secret: str) -> dict[str, str]:
-        """The settings in a secret that has one `name=value` on each line. There are none if `secret` is ""."""
+        """Parse a secret that has one `name=value` setting per line. Returns no settings if `secret` is ""."""
         return settings_in(self.task, secret)
 
     def report_gap(self, what: str, rows: int = 0) -> None:
-        """Report that rows are gone, and how many if that is known. The counters `gaps` and `rows_missed` add up."""
+        """Report that rows were lost, and how many if known. This increments the counters `gaps` and `rows_missed`."""
         self.task.counter("gaps").inc()
         self.task.counter("rows_missed").inc(rows)
         self.task.report_error(Gap(what))
@@ -67,15 +70,17 @@ class SourceContext:
 
 @dataclass
 class Block:
-    """A batch of records, for a reader that knows more about them than a list says.
+    """A batch of records with metadata, for readers that need to return more than a plain list.
 
-    `decoder` gives one result for each record: its row, an error, or None to skip it. `origin` says where the record
-    with an index is from, and `raw` what its dead letter shows. `times` gives their event times, which count if the
-    spout names no field, and `ids` their message ids. `state` is kept in dead letters, for `Source.decode_again`.
+    `decoder` returns one result per record: its row, an error, or None to skip it. Given a record's index, `origin`
+    returns where it came from and `raw` returns what its dead letter shows. `times` provides event times, which are
+    used if the spout names no event-time field, and `ids` provides message ids. `state` is stored in dead letters for
+    `Source.decode_again`.
 
-    `layout` is their format if any parser of it reads them correctly, and `columns` the field of each column in CSV.
-    If records are whole tables, these have `more_rows` than there are records. Without `proves_decoding`, its rows
-    were only made up for bad records, so they do not show that the source can decode anything.
+    `layout` is the records' format, provided that any parser for that format reads them correctly, and `columns` maps
+    each CSV column to its field. If the records are whole tables, `more_rows` is the number of rows in excess of the
+    number of records. If `proves_decoding` is false, the rows are only placeholders for bad records, and are no
+    evidence that the source can decode anything.
     """
 
     records: Any
@@ -95,7 +100,7 @@ class Block:
         return len(self.records)
 
     def decode(self) -> list[Decoded]:
-        """For each record its row, its error, or None."""
+        """Return a row, an error or None for each record."""
         return self.decoder(self.records)
 
 
@@ -114,26 +119,30 @@ class Reader:
     """Set it when the server will soon send no more until a `commit`. Then the next checkpoint starts early."""
 
     def read(self, limit: int) -> Sequence[Any] | Block:
-        """Up to `limit` records, or none. They are messages in the spout's format, or else dicts, models or rows."""
+        """Return up to `limit` records, possibly none: messages in the spout's format, or else dicts, models or rows.
+        """
         raise NotImplementedError(f"{type(self).__name__} must define read(self, limit)")
 
     def wakeup(self) -> Wakeup | None:
-        """Called after a `read` without records, before the spout sleeps. With None, the reader is polled.
+        """Called after an empty `read`, before the spout sleeps. If this returns None, the reader is polled.
 
-        Return `Wakeup(readable=socket.fileno())`, `Wakeup(at=time)`, or `Wakeup()` if a thread calls `context.wake`.
-        It is also read twice a second, and after each `commit`.
+        Return `Wakeup(readable=socket.fileno())`, `Wakeup(at=time)`, or `Wakeup()` if a thread will call
+        `context.wake`. In any case, the reader is also read twice a second and after each `commit`.
         """
         return None
 
     def lag(self) -> int | None:
-        """How many records wait, if that is known. Called about once a second, also while nothing is read."""
+        """Return the number of unread records, if known.
+
+        Called about once a second, even while nothing is being read.
+        """
         return None
 
     def commit(self, position: Any) -> None:
-        """Called when all rows before `position` are safe: in a complete checkpoint, or without state, acked."""
+        """Called once all rows before `position` are safe: checkpointed or, in a stateless topology, acked."""
 
     def close(self) -> None:
-        """Release what it holds."""
+        """Release the reader's resources."""
 
 
 class Source:
@@ -155,17 +164,18 @@ class Source:
     context: SourceContext
 
     def reads_from(self) -> Mapping[str, str | Sequence[str]]:
-        """What its positions belong to, such as {"server": "db:5432", "table": ["a", "b"]}. Deploys compare it.
+        """Identify what the positions refer to, such as {"server": "db:5432", "table": ["a", "b"]}. Deploys compare it.
 
-        It is called when the topology is built, and shown to people. So it must not connect, or contain passwords.
+        This is called when the topology is built, and the result is shown to users. It must not open a connection or
+        include passwords.
         """
         return {}
 
     def stop_at_end(self) -> None:
-        """Called on a copy, before `start`, for a bounded run. Then each reader must end where its partition ends now.
+        """Prepare for a bounded run, in which each reader must stop at the current end of its partition.
 
-        `commit` is never called in such a run, and nothing else may change the system either. Raise UsageError if that
-        is not possible. It must not connect.
+        Called on a copy, before `start`, and must not open a connection. A bounded run never calls `commit`, and must
+        not modify the external system in any other way. Raise UsageError if that is not possible.
         """
         if not self.ends:
             if self.replays:
@@ -178,26 +188,33 @@ class Source:
         self.context = context
 
     def renamed(self, positions: Mapping[str, Any]) -> Mapping[str, str]:
-        """The present names of stored partitions that have changed with its address. Called before `resume`."""
+        """Return the new names of stored partitions that were renamed by a change of address.
+
+        Called before `resume`.
+        """
         return {}
 
     def resume(self, positions: Mapping[str, Any]) -> None:
-        """Called with the stored positions, if there are any. Those of other tasks may be among them."""
+        """Called with the stored positions, if there are any. These may include the positions of other tasks."""
 
     def partitions(self) -> Iterable[str] | None:
         """The names of all partitions, or None if they are not known yet."""
         return ["0"]
 
     def waits_for(self) -> Mapping[str, Iterable[str]] | None:
-        """For partitions of the last listing, those that must end first, such as {"new": ["old"]}. Called after it.
+        """Map each partition to those that must end before it, such as {"new": ["old"]}. Called after `partitions`.
 
-        Bolts get the rows of these before any of that partition, whichever tasks read them. One that is not listed
-        counts as ended. Keep listing one that has ended: opened at its last position, its reader must end again.
+        Bolts receive all rows of the earlier partitions first, regardless of which tasks read them. A partition that is
+        not listed counts as ended. Keep listing partitions that have ended: when one is reopened at its last position,
+        its reader must end again.
         """
         return None
 
     def task_of(self, partition: str, tasks: int) -> int:
-        """The index of the task that reads a partition. Names that differ in their last number are dealt in turn."""
+        """The index of the task that reads a partition.
+
+        Names that differ in their last number are assigned round-robin.
+        """
         number = LAST_NUMBER.search(partition)
         rest = partition[: number.start()] if number else partition
         return (crc32(rest.encode(errors="replace")) + (int(number[1]) if number else 0)) % tasks
@@ -208,15 +225,15 @@ class Source:
         return self.context.is_alone or self.task_of(partition, len(task.tasks())) == task.task_index
 
     def open(self, partition: str, position: Any) -> Reader:
-        """A reader that continues at `position`, which is None for a partition that was never read."""
+        """Return a reader that resumes at `position`, which is None if the partition has never been read."""
         raise NotImplementedError(f"{type(self).__name__} must define open(self, partition, position)")
 
     def decode_again(self, raw: Any, state: Any) -> Decoded:
-        """Decode the record of a dead letter that is replayed."""
+        """Decode the record of a dead letter that is being replayed."""
         return self.context.decoder.decode([raw])[0]
 
     def close(self) -> None:
-        """Called last, after the readers were closed."""
+        """Called last, after the readers have been closed."""
 
 
 def opened(source: Source, partition: str, position: Any) -> Reader:

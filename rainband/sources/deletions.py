@@ -17,9 +17,9 @@ class Tombstone(NamedTuple):
 
 @dataclass(frozen=True)
 class Deletions:
-    """A row is a deletion if its `op_field` says so, or if all its `value_fields` are None or a `Tombstone`.
+    """A row is a deletion if its `op_field` marks it as one, or if all its `value_fields` are None or a `Tombstone`.
 
-    `advice` says what to change if the spout does not emit its deletions.
+    `advice` explains what to change if the spout does not emit its deletions.
     """
 
     op_field: str = ""
@@ -27,7 +27,7 @@ class Deletions:
     advice: str = ""
 
     def kind_of(self, field: Callable[[str], Any]) -> str:
-        """DELETE, TRUNCATE or ''. `field(name)` is a value of the row, and raises if the row has no such field."""
+        """Return DELETE, TRUNCATE or ''. `field(name)` returns a value from the row, and raises if it is missing."""
         try:
             if self.op_field:
                 return op if (op := field(self.op_field)) in (DELETE, TRUNCATE) else ""

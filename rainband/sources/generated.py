@@ -51,14 +51,14 @@ EXAMPLES: dict[str, type[Any]] = {"orders": Order, "clicks": Click, "readings": 
 
 
 class GeneratedSpout(SourceSpout[Model]):
-    """Makes up `rate` rows a second, and finishes after `rows` if that is given. Each counts exactly once.
+    """Generates `rate` rows per second, and finishes after `rows` rows if that is set. Rows are processed exactly once.
 
-    The fields are those of an `example`, which is "orders", "clicks" or "readings", or your own in `outputs` or `of`.
-    Their values follow from their names and types, the `seed` and the number of the row. `choices` gives the values of
-    some fields instead, as a list, a range, or text such as "tea, jam" or "1..100".
+    The fields come from a built-in `example`: "orders", "clicks" or "readings". Alternatively, define your own with
+    `outputs` or `of`. Values are derived from the field's name and type, the `seed` and the row number. `choices`
+    overrides the values of individual fields with a list, a range, or a string such as "tea, jam" or "1..100".
 
-    The first field that is a datetime is the event time. It begins now, or at `start`. The rate is 10 by default, but
-    `rows` without a rate come at once, and begin on 2025-01-01.
+    The first datetime field is the event time, which starts now or at `start`. The rate defaults to 10. If you set
+    `rows` but no rate, all rows are emitted immediately, and event time starts on 2025-01-01.
 
     >>> builder = TopologyBuilder("prices")
     >>> builder.set_spout("prices", GeneratedSpout(outputs=["id", "item"], choices={"item": ["tea"]}, rows=2))

@@ -28,10 +28,12 @@ SAMPLE = 1000
 class IterableSpout(SourceSpout[Model]):
     """Emits `items`: a collection, a data frame, or a function that returns an iterator or an async iterator.
 
-    An item is a dict, a model, a sequence of values, or the value of the only field. One task reads them all, in order.
+    Each item is a dict, a model, a sequence of values, or the value of the only field. A single task reads all items,
+    in order.
 
-    A collection counts exactly once. A function is called again after it has raised, or when its worker has died. If it
-    then gives the same items, pass `repeatable=True`: those that were read are skipped, and it counts exactly once too.
+    A collection is processed exactly once. A function is called again if it raises or its worker dies. If it returns
+    the same items each time, pass `repeatable=True`: items that were already read are then skipped, which makes it
+    exactly-once too.
 
     >>> builder = TopologyBuilder("prices")
     >>> builder.set_spout("prices", IterableSpout([{"item": "tea", "cents": 300}]))

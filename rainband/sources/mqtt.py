@@ -27,12 +27,13 @@ WEEK_S = 7 * 24 * 3600
 
 
 class MqttSpout(MessageSpout[Model]):
-    """Subscribes with QoS 1 to a `topic` filter or a list of them, and acknowledges each message when its row is safe.
+    """Subscribes with QoS 1 to one or more `topic` filters, and acknowledges each message once its row is safe.
 
-    `url` is like `mqtt://user:password@host`, and `secret` names a secret with that URL. `mqtts://` uses TLS, with the
-    files in `tls`. Messages are JSON objects unless `format` says otherwise. `metadata` adds the fields "topic", "qos"
-    or "retain". While the spout is away, the broker keeps the session of `client_id` for `session_s`. It sends up to
-    `in_flight` unacknowledged messages. With `version="3.1.1"`, the broker's own settings decide both.
+    `url` has the form `mqtt://user:password@host`. Alternatively, `secret` names a secret that contains the URL.
+    `mqtts://` connects over TLS, using the certificate files in `tls`. Messages are JSON objects unless you set
+    `format`. `metadata` can add the fields "topic", "qos" or "retain". While the spout is disconnected, the broker
+    keeps the session for `client_id` for `session_s`. It sends up to `in_flight` unacknowledged messages. With
+    `version="3.1.1"`, the broker's own settings determine both limits.
     """
 
     def __init__(

@@ -25,11 +25,11 @@ BUFFERS: WeakValueDictionary[str, Buffer] = WeakValueDictionary()
 
 
 class PushSource(SourceSpout[Model]):
-    """Emits the rows that the program gives to `put`, from any thread or coroutine. It cannot run on a cluster.
+    """Emits the rows that your program passes to `put`, from any thread or coroutine. It cannot run on a cluster.
 
-    With `outputs` or `of`, a row is a dict, a model or a sequence of values. Otherwise it is emitted whole, as `value`.
-    Rows are kept until they are safe, so they outlive a deploy and the loss of a worker. Closing the LocalCluster
-    finishes them, but a crash of this process loses those since the last checkpoint.
+    With `outputs` or `of`, a row is a dict, a model or a sequence of values. Otherwise, the whole row is emitted in the
+    field `value`. Rows are kept until they are safe, so they survive a deploy or the loss of a worker. Closing the
+    LocalCluster finishes processing them, but if this process crashes, the rows since the last checkpoint are lost.
     """
 
     not_on_cluster = ONLY_HERE, USE_WEBHOOK
@@ -51,9 +51,9 @@ class PushSource(SourceSpout[Model]):
             self.event_time = partial(_time_of, event_time) if self.is_whole else event_time
 
     def put(self, row: Any) -> Room:
-        """Pass a row to the job, and wait while more than `size` rows are unread. In a coroutine, `await` it.
+        """Pass a row to the job, blocking while more than `size` rows are unread. In a coroutine, `await` it.
 
-        Raises UsageError after `end`, or if it has waited for 30 s in which no job was running.
+        Raises UsageError if called after `end`, or after waiting 30 s with no job running.
         """
         return self.buffer.put(row)
 
@@ -63,12 +63,15 @@ class PushSource(SourceSpout[Model]):
         return self.buffer
 
     def end(self) -> None:
-        """Say that no more rows will come. The job then drains, and its last windows close."""
+        """Signal the end of the input. The job then drains, and its last windows close."""
         self.buffer.has_ended = True
         self.buffer.wake_job(at_once=True)
 
     def close(self) -> None:
-        """For the program, the same as `end`. The runtime calls this on a task's own copy when the task ends."""
+        """When your program calls this, it is the same as `end`.
+
+        The runtime calls it on a task's copy when the task ends.
+        """
         super().close() if vars(self).get("is_open") else self.end()
 
     def open(self, context: TopologyContext) -> None:

@@ -18,12 +18,12 @@ PREFETCH_MAX = 65_535
 
 
 class RabbitSpout(MessageSpout[Model]):
-    """Reads `queue`, which must exist, and acknowledges each message when its row is safe: at least once.
+    """Reads `queue`, which must exist, with at-least-once delivery. Each message is acknowledged once its row is safe.
 
-    `url` is like `amqp://user:password@host/vhost`, and `secret` names a secret with that URL. `amqps://` uses TLS,
-    with the files in `tls`. Messages are JSON objects unless `format` says otherwise. `metadata` adds the fields
-    "routing_key", "exchange", "redelivered", "headers", "message_id" or "timestamp". Each task is a consumer with up to
-    `prefetch` unacknowledged messages.
+    `url` has the form `amqp://user:password@host/vhost`. Alternatively, `secret` names a secret that contains the URL.
+    `amqps://` connects over TLS, using the certificate files in `tls`. Messages are JSON objects unless you set
+    `format`. `metadata` can add the fields "routing_key", "exchange", "redelivered", "headers", "message_id" or
+    "timestamp". Each task is a consumer with up to `prefetch` unacknowledged messages.
     """
 
     def __init__(

@@ -24,12 +24,15 @@ COUNT_MAX = 10_000  # Redis serves nobody else meanwhile
 
 
 class RedisStreamSpout(MessageSpout[Model]):
-    """Reads a `stream` or a list of them, exactly once. Entries that were trimmed before they were read are reported.
+    """Reads a `stream`, or a list of streams, exactly once.
 
-    `url` is like `redis://:password@host/0`, and `secret` names a secret with that URL. `rediss://` uses TLS, with the
-    files in `tls`. The fields of an entry are those of the row; with `format`, its `field` holds a message. `metadata`
-    adds the fields "entry_id", "stream" or "timestamp". `start` says where a stream is begun: "earliest", "latest", at
-    a datetime, or behind an entry id.
+    Entries that were trimmed before they were read are reported.
+
+    `url` has the form `redis://:password@host/0`. Alternatively, `secret` names a secret that contains the URL.
+    `rediss://` connects over TLS, using the certificate files in `tls`. An entry's fields become the row's fields; with
+    `format`, the row is instead decoded from the entry's `field`. `metadata` can add the fields "entry_id", "stream" or
+    "timestamp". `start` specifies where to start reading: "earliest", "latest", a datetime, or an entry id to start
+    after.
     """
 
     def __init__(

@@ -31,11 +31,14 @@ LEFT_OUT = (
 
 
 class SourceSpout(ReliableSpout, Generic[Model]):
-    """Emits the rows of `source`. It spreads the partitions over its tasks, finds new ones, keeps their positions and
-    clocks, reports lag and outages, and makes dead letters of records that cannot be decoded.
+    """Emits the rows of `source`.
 
-    `outputs` names the fields. Or `of` is a dataclass, msgspec Struct, pydantic model or TypedDict that gives them,
-    converts and validates their values, and supplies defaults. `format` decodes records that are bytes.
+    It distributes partitions across its tasks, discovers new ones, tracks their positions and watermarks, reports lag
+    and outages, and dead-letters records that cannot be decoded.
+
+    `outputs` names the fields. Alternatively, `of` is a dataclass, msgspec Struct, pydantic model or TypedDict that
+    defines the fields, converts and validates their values, and supplies defaults. `format` decodes records that arrive
+    as bytes.
     """
 
     # These have two underscores and defaults, because subclasses and stored pickles of KafkaSpout are older than they.
@@ -76,20 +79,25 @@ class SourceSpout(ReliableSpout, Generic[Model]):
             self.delivery_guarantee = guarantee
 
     def make_source(self) -> Source:
-        """The source of a task, not started yet. A subclass may make it here, instead of passing it."""
+        """Return a task's source, not yet started.
+
+        A subclass may create it here instead of passing it to the constructor.
+        """
         if not isinstance(self.__source, Source):
             raise UsageError(f"{type(self).__name__} got {self.__source!r:.80}", "Pass an instance of a Source")
         return self.__source
 
     def source_to_read(self) -> Source:
-        """The result of `make_source`, as this spout reads it: whole, or bounded."""
+        """Return the result of `make_source` as this spout reads it: in full, or bounded."""
         source = self.make_source()
         return BoundedSource(source, self.__rows_max) if self.__is_bounded else source
 
     def bounded(self, rows_max: int | None = None) -> Self:
-        """A copy that reads up to where its source ends now, or at most `rows_max` records per task, and finishes.
+        """Return a copy that reads to the current end of its source, or at most `rows_max` records per task, then
+        finishes.
 
-        It commits, acknowledges and creates nothing. Raises UsageError if the source cannot be read so.
+        The copy does not commit, acknowledge or create anything. Raises UsageError if the source does not support
+        bounded reads.
         """
         spout = copy(self)
         spout.__is_bounded, spout.__rows_max = True, rows_max
@@ -97,20 +105,20 @@ class SourceSpout(ReliableSpout, Generic[Model]):
         return spout
 
     def as_table(self, is_only_reader: bool) -> tuple[Self, Deletions | None]:
-        """For a reader that keeps the newest row of each key: the spout to run, and what marks its deletions.
+        """Return the spout to run and its deletion markers, for a consumer that keeps the newest row per key.
 
-        The spout may be a changed copy. Its rows may differ only if that reader `is_only_reader`.
+        The spout may be a modified copy. Its rows may differ only if `is_only_reader` is true.
         """
         return self, None
 
     def source_model(self) -> type[Any] | None:
-        """The class that it was given as `of`."""
+        """The class that was passed as `of`."""
         return self.__model
 
     def converting_to(self, model: type[Any]) -> Self:
-        """For a spout without `of`: a copy that converts its values to the types of the model's fields.
+        """For a spout without `of`, return a copy that converts values to the types of the model's fields.
 
-        It keeps its other fields, because its event time and its other readers may need them. Raises UsageError.
+        The copy keeps its other fields, because its event time or other consumers may need them. Raises UsageError.
         """
         spout, wanted, names = copy(self), Fields(of=model), list(self.default_fields())
         spout.__converts_to = model
@@ -129,11 +137,14 @@ class SourceSpout(ReliableSpout, Generic[Model]):
         return self.make_source().reads_from()
 
     def guess_outputs(self, names: Sequence[str]) -> None:
-        """Take these fields, which the first records have. Where a later one lacks a field, its value is None."""
+        """Use these fields, which were found in the first records.
+
+        If a later record lacks a field, its value is None.
+        """
         self.outputs, self.__guessed = tuple(names), True
 
     def source_context(self, task: TopologyContext, without: Collection[str] = ()) -> SourceContext:
-        """What its source is started with. `without` are fields that the source fills itself."""
+        """Build the context that the source is started with. `without` lists fields that the source fills in itself."""
         names = [name for name in self.default_fields() if name not in without]
         fields = Fields(names, self.__model, optional=self.__guessed)
         if self.__converts_to is not None:
@@ -144,7 +155,7 @@ class SourceSpout(ReliableSpout, Generic[Model]):
         return SourceContext(task, Decoder(fields, self.__format, event_time))
 
     def engine_feed(self) -> Feed:
-        """Its connection to the engine, once it is open."""
+        """The spout's connection to the engine, available once it is open."""
         return self.__partitions.feed
 
     def open(self, context: TopologyContext) -> None:
@@ -175,7 +186,7 @@ class SourceSpout(ReliableSpout, Generic[Model]):
         return self.__partitions.unread
 
     def rows_of_letter(self, values: Sequence[object], state: Any) -> list[Row]:
-        """Decode the record of a dead letter again. Raises if it is still bad."""
+        """Decode a dead letter's record again. Raises if it is still invalid."""
         row = self.__partitions.source.decode_again(values[0], state[0])
         if isinstance(row, Exception):
             raise row

@@ -44,11 +44,13 @@ TABLES = re.compile(r'\b(?:from|join)\s+([\w."`]+)', re.IGNORECASE)
 
 
 class SqlSpout(SourceSpout[Model]):
-    """Runs `query` once, and finishes. With `growing`, it asks every `poll_s` for rows with higher values there.
+    """Runs `query` once, and finishes.
 
-    `growing` is a column of the result, such as an id or the time of the last change, or a list of columns. A row that
-    is committed after one with a higher value was read is not emitted, but reported as a gap. `url` is an SQLAlchemy
-    URL, and `secret` names a secret with that URL.
+    With `growing`, it instead polls every `poll_s` for rows with higher values in that column.
+
+    `growing` is a column of the result, such as an id or a last-modified time, or a list of columns. A row that is
+    committed after a row with a higher value has been read is not emitted, but is reported as a gap. `url` is a
+    SQLAlchemy URL. Alternatively, `secret` names a secret that contains the URL.
     """
 
     def __init__(

@@ -21,7 +21,10 @@ class Edit:
 
 
 class ListEditor(CallPart):
-    """For lists by key whose items never change in place. Edits are made in their order when the call has returned."""
+    """Edits per-key lists whose items are never modified in place.
+
+    Edits are applied in order after the call returns.
+    """
 
     def __init__(self, table: Table) -> None:
         CallPart.__init__(self, table.call)
@@ -29,12 +32,12 @@ class ListEditor(CallPart):
         self.edits: list[Edit] = []
 
     def read(self) -> list[Any]:
-        """The list of the current record as it was before the call. Do not change it."""
+        """The list of the current record as it was before the call. Do not modify it."""
         items = self.table.rows.get(self.call.row)
         return items if isinstance(items, list) else []
 
     def replace(self, start: int, end: int, items: list[Any]) -> None:
-        """Put `items` in place of those from `start` to before `end`."""
+        """Replace the items from `start` up to, but not including, `end` with `items`."""
         self.take_part()
         self.edits.append(Edit(self.call.row, start, end, items))
 

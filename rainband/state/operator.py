@@ -13,11 +13,12 @@ from rainband.topology.tuples import Tuple
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Operator:
-    """Takes the tuples and timers of a kind of StatefulBolt, and calls that bolt's own callbacks.
+    """Handles the tuples and timers of one type of StatefulBolt, and invokes that bolt's callbacks.
 
-    A kind of bolt names it: `class WindowedBolt(StatefulBolt, operator=WindowOperator)`. The bolt declares the state
-    and emits. The operator is a separate object, so its names never meet those of the bolt's subclasses. One is made
-    for each task, and others to check the topology. Each call is a transaction.
+    A bolt class specifies its operator: `class WindowedBolt(StatefulBolt, operator=WindowOperator)`. The bolt declares
+    the state and does the emitting. Because the operator is a separate object, its names never clash with those in the
+    bolt's subclasses. One operator is created per task, and others to validate the topology. Each call is a
+    transaction.
     """
 
     scope: Scope
@@ -38,30 +39,30 @@ class Operator:
         """If set, `on_interval` is called at this interval of real time."""
 
     def bolt_defines(self, callback: str) -> bool:
-        """Whether the user has defined this callback, and not only the kind of bolt that names the operator."""
+        """Whether the user has defined this callback, rather than just the bolt class that specifies the operator."""
         kind = type(self.bolt)
         base = next(base for base in kind.__mro__ if "__operator__" in vars(base))
         return getattr(kind, callback, None) is not getattr(base, callback, None)
 
     def problems(self) -> Iterable[str]:
-        """What is wrong with the bolt, each with its fix. `create_topology` reports it."""
+        """The problems with the bolt, each with a suggested fix. `create_topology` reports them."""
         return ()
 
     def inputs(self) -> Sequence[tuple[str, str]]:
-        """Pairs (component, stream), if the bolt must subscribe to exactly these."""
+        """The (component, stream) pairs, if the bolt must subscribe to exactly these."""
         return ()
 
     def layout(self) -> dict[str, str]:
-        """What the state means, such as {"window": "Tumbling(60)"}. A deploy that changes an entry is refused.
+        """Describe the meaning of the state, such as {"window": "Tumbling(60)"}. A deploy that changes it is rejected.
 
-        The entry "advice" is not compared. It says what to do instead of dropping the state. Nor is "growth", which
-        says which columns the state of a SQL query may gain. With an entry
-        "optional", a deploy may leave the bolt out without being told to drop its state.
+        Two entries are not compared: "advice", which explains what to do instead of dropping the state, and "growth",
+        which specifies the columns that a SQL query's state may gain. If there is an "optional" entry, a deploy may
+        remove the bolt without explicitly dropping its state.
         """
         return {}
 
     def keys_and_windows(self, rows: Mapping[str, int], timers: int) -> tuple[int, int]:
-        """For reports: the number of keys and of open windows, from the `rows` of each state and the `timers`."""
+        """Count keys and open windows for reports, given the `rows` of each state and the `timers`."""
         return max(rows.values(), default=0), 0
 
     def open(self, scope: Scope) -> None:
@@ -69,44 +70,49 @@ class Operator:
         self.scope = scope
 
     def receive(self, tup: Tuple) -> None:
-        """Take one tuple. The call has its key and its time."""
+        """Process one tuple. The call runs with that tuple's key and time."""
         self.receive_batch([tup])
 
     def receive_batch(self, tups: list[Tuple]) -> None:
-        """Define this to take many tuples, of any keys and times, in one call. `scope.select` turns to one of them.
+        """Define this to process many tuples, with any keys and times, in one call.
 
-        If it raises, `receive` is given each of them.
+        `scope.select` switches between them.
+
+        If it raises, each tuple is passed to `receive` individually.
         """
         raise NotImplementedError(f"{type(self).__name__} must define receive or receive_batch")
 
     def on_timer(self, at: float, name: Any) -> None:
-        """The clock has passed a timer that `scope.set_timer` has set."""
+        """Called when the watermark passes a timer set by `scope.set_timer`."""
         raise NotImplementedError(f"{type(self).__name__} must define on_timer(self, at, name)")
 
     def on_real_timer(self, at: float, name: Any) -> None:
-        """Real time has reached a timer that `scope.set_real_timer` has set."""
+        """Called when real time reaches a timer set by `scope.set_real_timer`."""
 
     def on_input_timer(self, at: float, name: Any) -> None:
-        """The clock of a side input has passed a timer that `scope.set_input_timer` has set."""
+        """Called when a side input's watermark passes a timer set by `scope.set_input_timer`."""
 
     def on_checkpoint(self, name: Any) -> None:
-        """A checkpoint is complete that contains a call of `scope.after_checkpoint(name)`."""
+        """Called when a checkpoint that includes a call to `scope.after_checkpoint(name)` completes."""
 
     def sides_are_ready(self) -> bool:
         """Until this returns True, only the tuples of side inputs are received. It may read shared state."""
         return True
 
     def letter_tuple(self, tup: Tuple) -> Tuple:
-        """`receive` has failed for good. Return the tuple that its dead letter shows, and that a replay brings back."""
+        """Called when `receive` has failed permanently. Return the tuple to store in the dead letter and to replay."""
         return tup
 
     def give_up(self, at: float, name: Any) -> dict[str, Any]:
-        """`on_timer` has failed for good. Remove what it would have removed, and return that for its dead letter."""
+        """Called when `on_timer` has failed permanently.
+
+        Remove what it would have removed, and return that for the dead letter.
+        """
         return self.scope.state()
 
     def replay(self, at: float, name: Any, state: dict[str, Any]) -> None:
-        """Do the work of a timer that was given up. `state` is what `give_up` has returned."""
+        """Redo the work of a dead-lettered timer. `state` is the value that `give_up` returned."""
         self.on_timer(at, name)
 
     def on_interval(self, record: Any) -> None:
-        """Called for each record that `scope.note_changed` was given since the last interval."""
+        """Called for each record that was passed to `scope.note_changed` since the last interval."""

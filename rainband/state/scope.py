@@ -21,7 +21,7 @@ def refuse_dead_letter(tup: Tuple, reason: str) -> None:
 
 
 class Scope:
-    """The current call of one task, as an operator sees it. A *record* is a set of all states of a key."""
+    """A task's current call, as seen by an operator. A *record* is one set of all of a key's states."""
 
     context: TopologyContext
     """The context of the task. It is there from the bolt's `prepare` on."""
@@ -66,7 +66,7 @@ class Scope:
 
     @property
     def has_key(self) -> bool:
-        """Whether the call has a key. Tuples that come by all_grouping have none."""
+        """Whether the call has a key. Tuples that arrive via all_grouping have none."""
         return self._call.key is not ABSENT
 
     def enter(self, record: object) -> None:
@@ -81,7 +81,7 @@ class Scope:
         return True
 
     def delete(self, record: object) -> None:
-        """Delete a record. The call works on it afterwards."""
+        """Delete a record. It becomes the call's current record."""
         self._call.enter(record)
         for table in self._keyed:
             table.erase()
@@ -94,7 +94,7 @@ class Scope:
         return {name: value for name, value in values.items() if value is not ABSENT}
 
     def set_state(self, values: Mapping[str, Any]) -> None:
-        """Assign to the states of the current record. Names that the bolt does not declare are left out."""
+        """Assign to the states of the current record. Names that the bolt does not declare are ignored."""
         for table in self._keyed:
             if table.name in values:
                 table.assign(None, values[table.name])
@@ -109,11 +109,11 @@ class Scope:
             table.join(record, other)
 
     def set_timer(self, at: float, name: object) -> None:
-        """Have `on_timer(at, name)` called for this key when the clock has passed `at`."""
+        """Schedule `on_timer(at, name)` for this key, for when the watermark passes `at`."""
         self._timers.set(name, at)
 
     def has_timer(self, name: object) -> bool:
-        """Whether this key has a timer of that name."""
+        """Whether this key has a timer with that name."""
         return self._timers.has(name)
 
     def set_timer_before(self, at: float, name: object) -> None:
@@ -123,14 +123,14 @@ class Scope:
             self._timers.set(name, at)
 
     def hold(self, name: object, at: object) -> None:
-        """Keep the clocks of the bolts below from passing `at`, so that later calls can still emit with that time.
+        """Hold downstream watermarks at `at`, so that later calls can still emit tuples with that time.
 
-        A key has one hold of each name. Holding again moves it.
+        A key has one hold per name. Holding again with the same name moves it.
         """
         self._waits.hold(name, at)
 
     def release(self, name: object) -> None:
-        """Remove a hold of this key. It lasts until the tuples that this call emits have been executed."""
+        """Release one of the current key's holds, once the tuples emitted by this call have been executed."""
         self._waits.release(name)
 
     def now(self) -> float:
@@ -138,7 +138,7 @@ class Scope:
         return self._waits.wall()
 
     def set_real_timer(self, at: object, name: object) -> None:
-        """Have `on_real_timer(at, name)` called for this key when `now()` has reached `at`."""
+        """Schedule `on_real_timer(at, name)` for this key, for when `now()` reaches `at`."""
         self._waits.set_real_timer(at, name)
 
     def cancel_real_timer(self, name: object) -> None:
@@ -146,11 +146,11 @@ class Scope:
         self._waits.cancel_real_timer(name)
 
     def after_checkpoint(self, name: object) -> None:
-        """Have `on_checkpoint(name)` called for this key when a checkpoint that contains this call is complete."""
+        """Schedule `on_checkpoint(name)` for this key, for when a checkpoint that includes this call completes."""
         self._waits.after_checkpoint(name)
 
     def input_clock(self, source: object) -> float:
-        """The clock of one of the bolt's `side_inputs`. It is infinite once that input has ended."""
+        """The watermark of one of the bolt's `side_inputs`. It is infinite once that input has ended."""
         return self._waits.side(source).timers.clock
 
     def has_caught_up(self, source: object) -> bool:
@@ -158,7 +158,7 @@ class Scope:
         return self._waits.side(source).has_caught_up
 
     def set_input_timer(self, source: object, at: object, name: object) -> None:
-        """Have `on_input_timer(at, name)` called for this key when the clock of a side input has passed `at`."""
+        """Schedule `on_input_timer(at, name)` for this key, for when a side input's watermark passes `at`."""
         self._waits.set_input_timer(source, at, name)
 
     def cancel_input_timer(self, source: object, name: object) -> None:
@@ -166,9 +166,9 @@ class Scope:
         self._waits.cancel_input_timer(source, name)
 
     def note_changed(self, record: object) -> None:
-        """Show this record of the key at the next interval."""
+        """Mark this record of the key as changed, so that it is reported at the next interval."""
         self.changed.add((self._call.key, record))
 
     def to_seconds(self, moment: object) -> float | None:
-        """A moment as seconds since 1970, or None if it is not a time."""
+        """Convert a point in time to seconds since 1970. Returns None if the value is not a time."""
         return to_seconds(moment)

@@ -111,6 +111,10 @@ class StreamBuilder(TopologyBuilder):
 
         If you pass `of`, either here or to the spout, the elements are instances of that class, and their values are
         converted to the types of its fields. `event_time` is a field or a function of an element.
+
+        >>> words = StreamBuilder("words").source(["rain", "sun"])
+        >>> list(run_stream(words.map(str.upper)))
+        ['RAIN', 'SUN']
         """
         if name:
             return self._source(source, of, name, parallelism, event_time)

@@ -182,7 +182,12 @@ class Stream(Generic[T]):
     @overload
     def key_by(self, f: str | Sequence[str], /, *more: str, **options: Unpack[Options]) -> KeyedStream[Any, T]: ...
     def key_by(self, f: object, /, *more: str, **options: Unpack[Options]) -> KeyedStream[Any, T]:
-        """Key each element by the result of `f`, or by the field with that name. Several fields form a tuple key."""
+        """Key each element by the result of `f`, or by the field with that name. Several fields form a tuple key.
+
+        >>> words = StreamBuilder("words").source(["Rain", "sun", "rain"])
+        >>> sorted(dict(run_stream(words.key_by(str.lower).count())).items())
+        [('rain', 2), ('sun', 1)]
+        """
         function = function_of((f, *more) if more else f, "key_by")
         return KeyedStream(self.builder, Step("key_by", self.steps, self.shape, function, **options))
 

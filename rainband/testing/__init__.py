@@ -1,4 +1,4 @@
-"""testing: run a topology in milliseconds, with the same code as in production.
+"""Test a topology in milliseconds, using the same code as in production.
 
 How it works. `complete_topology` submits a topology to a LocalCluster with a virtual clock, and lets time pass until
 the topology is drained. `run_bolt` does the same with a topology of two components: a spout that emits the given rows,

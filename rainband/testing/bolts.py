@@ -42,7 +42,7 @@ BOUND = (
 
 
 class BoltRun(list[tuple[Any, ...]]):
-    """A list of the tuples that the bolt emitted on its default stream. The attributes have everything else."""
+    """The list of tuples that the bolt emitted on its default stream. Other results are available as attributes."""
 
     def __init__(self, running: LocalRunning, completed: Completed) -> None:
         super().__init__(running.emitted(BOLT) if DEFAULT in running.plan.components[BOLT].streams else ())
@@ -57,11 +57,11 @@ class BoltRun(list[tuple[Any, ...]]):
 
     @property
     def late(self) -> list[tuple[Any, ...]]:
-        """The values of the tuples that were too late for the bolt."""
+        """The values of the tuples that arrived too late for the bolt."""
         return [tuple(values) for _, _, values, *_ in self.emitted("late")]
 
     def state(self, *key: Any) -> dict[str, Any]:
-        """The state that the bolt has for a key at the end, by attribute. For a window, add its start to the key."""
+        """The bolt's final state for a key, by attribute. For a window, append its start to the key."""
         return self._completed.state(BOLT, *key)
 
     @property
@@ -92,17 +92,17 @@ def run_bolt(
     secrets: Mapping[str, str] | None = None,
     burst: int = 1,
 ) -> BoltRun:
-    """Run this bolt instance with `rows`, as if a component called `component` had emitted them.
+    """Run this bolt instance on `rows`, as if a component called `component` had emitted them.
 
-    The tuples have the given `fields` (by default value0, value1 ...). For a StatefulBolt, `key` names the fields that
-    are the key (without it, the key is `()`), and `event_time` the field with the time at which a row happened.
+    The tuples have the given `fields` (by default value0, value1 ...). For a StatefulBolt, `key` names the key fields
+    (without it, the key is `()`), and `event_time` names the field that holds the event time.
 
-    The bolt runs in virtual time: `prepare`, `execute` for all rows, `ticks` times `tick`, `on_end` and `cleanup`.
-    Returns what it emitted on its default stream.
+    The bolt runs in virtual time. The calls are `prepare`, `execute` for each row, `tick` (`ticks` times), `on_end` and
+    `cleanup`. Returns what the bolt emitted on its default stream.
 
-    With `burst=n`, n rows come at once, so that `execute_batch` gets full batches.
+    With `burst=n`, n rows arrive at once, so that `execute_batch` gets full batches.
 
-    Raises InvalidTopology if the bolt could not be part of a topology, and the first error of the bolt unless
+    Raises InvalidTopology if the bolt could not be part of a topology. Also raises the bolt's first error, unless
     `raise_errors=False`.
 
     >>> list(run_bolt(Max("cents"), [["tea", 300]], fields=["item", "cents"], key=["item"]))

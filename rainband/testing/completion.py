@@ -72,11 +72,11 @@ class Completed:
         return self._running.failed(component)
 
     def late(self, component: str) -> list[tuple[Any, ...]]:
-        """The values of the tuples that were too late for the bolt."""
+        """The values of the tuples that arrived too late for the bolt."""
         return [tuple(values) for _, _, values, *_ in self._running.emitted(component, "late")]
 
     def state(self, component: str, *key: Any) -> dict[str, Any]:
-        """The state that a bolt has for a key at the end, by attribute. For a window, add its start to the key."""
+        """A bolt's final state for a key, by attribute. For a window, append its start to the key."""
         self._running.check_component(component)
         found: dict[str, Any] = {}
         for task in self._stateful.get(component, ()):
@@ -86,7 +86,8 @@ class Completed:
     def errors(self, component: str | None = None) -> tuple[ErrorRecord, ...]:
         """All reported errors, or those of one component, oldest first.
 
-        With `raise_errors`, errors of user code are raised and are not here. Other reports are, such as a missing ack.
+        With `raise_errors`, errors in user code are raised instead of being listed here. Other reports, such as a
+        missing ack, are still listed.
         """
         self._running.check_component(component)
         return tuple([error for error in self._errors if component in (None, error.component)])
@@ -115,15 +116,17 @@ def complete_topology(
 ) -> Completed:
     """Run a topology in virtual time until it is drained: every spout has called `finish()` and nothing is pending.
 
-    `sources` has rows that replace those of spouts: `{"lines": [["a b"], ["a"]]}`, or `{"lines": {"default": [...],
-    "bad": [...]}}` for several streams. `secrets` has the secrets for `TopologyContext.secret`, by name. If a spout
-    never calls `finish()`, the run ends when nothing has happened for 30 virtual seconds.
+    `sources` supplies rows to use in place of the real spouts: `{"lines": [["a b"], ["a"]]}`, or
+    `{"lines": {"default": [...], "bad": [...]}}` for several streams. `secrets` maps names to secrets for
+    `TopologyContext.secret`. If a spout never calls `finish()`, the run ends when nothing has happened for 30 virtual
+    seconds.
 
-    Rows come one at a time, so `execute_batch` gets small batches. With `burst=n`, n rows come at once, as under load.
+    Rows arrive one at a time, so `execute_batch` gets small batches. With `burst=n`, n rows arrive at once, as they
+    would under load.
 
-    Raises the first error of user code. With `raise_errors=False` it does not raise, but replays failed tuples or gives
-    them up, as in production. Raises NotReached if the topology is not drained after `timeout_s` virtual seconds, or if
-    one call has not returned after as many real seconds. The message names the cause.
+    Raises the first error in user code. With `raise_errors=False`, failed tuples are instead replayed or dead-lettered,
+    as in production. Raises NotReached if the topology is not drained after `timeout_s` virtual seconds, or if a single
+    call has not returned after the same number of real seconds. The message gives the cause.
 
     >>> builder = TopologyBuilder("sales")
     >>> builder.set_spout("orders", IterableSpout([], outputs=["item", "cents"]))

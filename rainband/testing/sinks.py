@@ -44,17 +44,19 @@ def check_sink(
     values: Sequence[object] | None = None,
     faults_s: Seconds = 6.0,
 ) -> list[str]:
-    """Write batches to an empty destination, with retries and deaths. Raises AssertionError if a row is wrong.
+    """Write batches to an empty destination, with simulated retries and crashes. Raises AssertionError on a wrong row.
 
-    The tuples have the fields `id`, an int, and `text`. `read` returns the (id, text) of all rows at the destination.
-    Rows may be there twice unless `exactly_once`. `refused` is a value for `text` that the sink can never write.
+    The tuples have the fields `id` (an int) and `text`. `read` must return (id, text) for every row at the destination.
+    Duplicates are allowed unless `exactly_once` is set. `refused` is a value for `text` that the sink can never write.
 
-    For about `faults_s` seconds it interrupts `write` after each of its calls to the outside: once by a death, and once
-    by a second copy of the task that writes the same batch and the next. It cannot interrupt a call of a library or
-    another thread, a death still runs `finally` and `cleanup`, and no row replaces another one by its key.
+    For about `faults_s` seconds, it interrupts `write` after each external call: once with a crash, and once with a
+    second copy of the task that writes the same batch and the next one. It cannot interrupt a call inside a library or
+    on another thread, a simulated crash still runs `finally` and `cleanup`, and rows that replace others by key are not
+    tested.
 
-    Each of `values`, as `text`, must arrive unchanged or be refused. Without `values` it tries awkward ones of its own.
-    Returns, and logs as warnings, what it could not check, and doubts that may be due to `read`.
+    Each of `values` is written as `text`, and must either arrive unchanged or be rejected. Without `values`, a built-in
+    set of tricky values is used. Anything that could not be checked, and any discrepancy that may be due to `read`, is
+    returned and logged as a warning.
     """
     check = _Check(sink, read, exactly_once, secrets)
     with asyncio.Runner() as loop:

@@ -48,14 +48,15 @@ def check_source(
     timeout_s: Seconds = 60.0,
     add_row: Callable[[], Sequence[object]] | None = None,
 ) -> None:
-    """Raises AssertionError unless `spout` gives each of the `rows` once, which you have put into its source.
+    """Raise AssertionError unless `spout` emits each of `rows` exactly once. Put those rows into its source first.
 
-    `bad` is the number of other records there that must become dead letters. A `SourceSpout` is read in small batches,
-    and started anew from its stored positions after each. Then any spout runs with two tasks in a topology with state,
-    which is replaced by one with three. A source that cannot go back runs only once, so a queue is read only once.
+    `bad` is the number of additional records in the source that must be dead-lettered. A `SourceSpout` is first read in
+    small batches, and restarted from its stored positions after each one. Any kind of spout is then run with two tasks
+    in a stateful topology, which is replaced by one with three tasks. A source that cannot rewind is run only once, so
+    a queue is consumed only once.
 
-    If its readers define `wakeup`, pass `add_row`. It must put one more row into the source, and return that row. It is
-    called last, while the readers wait, and one of them must then wake the spout.
+    If the source's readers define `wakeup`, pass `add_row`, a function that puts one more row into the source and
+    returns it. It is called last, while the readers are idle, and one of them must then wake the spout.
     """
     timeout_s = in_seconds(timeout_s)
     expected, total = [tuple(row) for row in rows], len(rows) + bad

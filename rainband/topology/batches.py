@@ -7,24 +7,29 @@ GENERATION_SPAN = 10**12
 
 
 class Batch(str):
-    """The name of a batch, such as `shop-1-store-4-17`. A repeated write of a batch has the same name."""
+    """Identifies a batch, such as `shop-1-store-4-17`. A batch keeps its name when a write is retried."""
 
     previous = ""
     """The name of the last batch that this task has written, also before a restart or a deploy, if that is known."""
 
     @property
     def writer(self) -> str:
-        """The task that has made the batch. Each submission of a topology has its own writers."""
+        """The task that created the batch. Each submission of a topology has its own writers."""
         return self.rpartition("-")[0]
 
     @property
     def number(self) -> int:
-        """It grows with each batch of a writer, with gaps. So the last number says which batches were written."""
+        """Increases with each of a writer's batches, with gaps, so the last number identifies the batches already
+        written.
+        """
         return int(self.rpartition("-")[2])
 
     @property
     def is_at_least_once(self) -> bool:
-        """Whether it was made in that delivery mode. Then its rows may come again in a later batch after a crash."""
+        """Whether the batch uses at-least-once delivery.
+
+        If so, its rows may reappear in a later batch after a crash.
+        """
         return self.number >= GENERATION_SPAN
 
     @property

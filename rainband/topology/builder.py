@@ -52,11 +52,29 @@ class BoltDeclarer:
         self._position = position
 
     def shuffle_grouping(self, component: str, *, stream: str = "default") -> Self:
-        """Spread tuples evenly over the tasks, but skip tasks that lag behind."""
+        """Spread tuples evenly over the tasks, but skip tasks that lag behind.
+
+        >>> class Shout(Bolt):
+        ...     outputs = ("word",)
+        ...     def execute(self, tup):
+        ...         self.emit([tup["word"].upper()])
+        >>> builder = TopologyBuilder("words")
+        >>> builder.set_spout("words", IterableSpout(["rain", "sun", "rain"], outputs=["word"]))
+        >>> _ = builder.set_bolt("shout", Shout(), parallelism=2).shuffle_grouping("words")
+        >>> sorted(tup[0] for tup in complete_topology(builder.create_topology()).emitted("shout"))
+        ['RAIN', 'RAIN', 'SUN']
+        """
         return self._subscribe(component, stream, specs.SHUFFLE)
 
     def fields_grouping(self, component: str, fields: Sequence[str], *, stream: str = "default") -> Self:
-        """Send tuples with equal values of `fields` to the same task."""
+        """Send tuples with equal values of `fields` to the same task.
+
+        >>> builder = TopologyBuilder("words")
+        >>> builder.set_spout("words", IterableSpout(["rain", "sun", "rain"], outputs=["word"]))
+        >>> _ = builder.set_bolt("count", Count(), parallelism=2).fields_grouping("words", ["word"])
+        >>> complete_topology(builder.create_topology()).state("count", "rain")
+        {'value': 2}
+        """
         return self._subscribe(component, stream, specs.FIELDS, fields)
 
     def partial_key_grouping(self, component: str, fields: Sequence[str], *, stream: str = "default") -> Self:
@@ -68,7 +86,14 @@ class BoltDeclarer:
         return self._subscribe(component, stream, specs.ALL)
 
     def global_grouping(self, component: str, *, stream: str = "default") -> Self:
-        """Send every tuple to the task with the lowest id."""
+        """Send every tuple to the task with the lowest id.
+
+        >>> builder = TopologyBuilder("words")
+        >>> builder.set_spout("words", IterableSpout(["rain", "sun", "rain"], outputs=["word"]))
+        >>> _ = builder.set_bolt("total", Count()).global_grouping("words")
+        >>> complete_topology(builder.create_topology()).state("total")
+        {'value': 3}
+        """
         return self._subscribe(component, stream, specs.GLOBAL)
 
     def none_grouping(self, component: str, *, stream: str = "default") -> Self:
@@ -110,7 +135,7 @@ class BoltDeclarer:
 class TopologyBuilder:
     """Collects spouts and bolts. `create_topology` checks that they fit together.
 
-    `config` is for the whole topology. Raises InvalidConfig.
+    `config` applies to the whole topology. Raises InvalidConfig.
 
     >>> builder = TopologyBuilder("words")
     >>> builder.set_spout("words", IterableSpout(["rain", "rain"], outputs=["word"]))
@@ -143,8 +168,13 @@ class TopologyBuilder:
     ) -> None:
         """Add a copy of the spout, with `parallelism` executors that run `tasks` tasks (by default one each).
 
-        Each executor reserves `cpu` cores, `memory_mb` and named `resources`, such as {"gpu": 1}, on its host.
-        Raises InvalidTopology if something is wrong with the component itself, InvalidConfig for its config.
+        Each executor reserves `cpu` cores, `memory_mb` and named `resources`, such as {"gpu": 1}, on its host. Raises
+        InvalidTopology if something is wrong with the component itself, and InvalidConfig if its config is invalid.
+
+        >>> builder = TopologyBuilder("words")
+        >>> builder.set_spout("words", IterableSpout(["rain", "sun"], outputs=["word"]))
+        >>> complete_topology(builder.create_topology()).emitted("words")
+        [('rain',), ('sun',)]
         """
         config = _with_resources(f"spout {component_id!r:.80}", config, cpu, memory_mb, resources)
         self._add(component_id, "spout", Spout, spout, parallelism, tasks, config)
@@ -163,10 +193,19 @@ class TopologyBuilder:
         rate: Rate | None = None,
         cost: Cost | None = None,
     ) -> BoltDeclarer:
-        """Add a copy of the bolt. Subscribe it to streams with the object returned. Raises as set_spout does.
+        """Add a copy of the bolt.
 
-        All its tasks together make at most `rate` calls per second. With `cost`, a function of the tuple or batch, a
-        call counts as that many. For several limits, give a tuple as `rate`, and let `cost` return one.
+        Use the returned object to subscribe it to streams. Raises the same errors as `set_spout`.
+
+        `rate` limits the calls per second across all of the bolt's tasks. `cost` is a function of the tuple or batch
+        that returns how many calls it counts as. To apply several limits, pass a tuple as `rate`, and return a tuple
+        from `cost`.
+
+        >>> builder = TopologyBuilder("words")
+        >>> builder.set_spout("words", IterableSpout(["rain", "sun", "rain"], outputs=["word"]))
+        >>> _ = builder.set_bolt("count", Count(), parallelism=2).fields_grouping("words", ["word"])
+        >>> len(complete_topology(builder.create_topology()).instances("count"))
+        2
         """
         limits = CallLimits.of(f"bolt {component_id!r:.80}", rate, cost)
         if limits is not None and isinstance(bolt, Bolt):
@@ -184,7 +223,7 @@ class TopologyBuilder:
         self._warnings_given += (text,)
 
     def mark_automatic_name(self, spout_id: str) -> None:
-        """Say that the user has not chosen the id of this spout. A deploy then checks that it reads the same as before.
+        """Mark this spout's id as generated, so that a deploy checks that it still reads the same input.
 
         For code that builds on this class.
         """
@@ -193,7 +232,7 @@ class TopologyBuilder:
         ]
 
     def require_exactly_once(self, sink_id: str, reason: str) -> None:
-        """Refuse at-least-once delivery for this sink, also if it is set later. `reason` includes the fix.
+        """Reject at-least-once delivery for this sink, even if it is set later. `reason` includes the fix.
 
         For code that builds on this class.
         """
@@ -202,7 +241,7 @@ class TopologyBuilder:
         ]
 
     def set_script(self, text: str, outline: Outline) -> None:
-        """Say from which SQL the components were made, so that people see its names. For `rainband.sql`."""
+        """Record the SQL that the components were built from, so that users see its names. Used by `rainband.sql`."""
         self._script, self._outline = text, outline
 
     def _note_earlier_form(self, names: Iterable[str], earlier: TopologyBuilder) -> None:
@@ -210,7 +249,13 @@ class TopologyBuilder:
         self._earlier_forms += (EarlierForm(frozenset(names), tuple(earlier._components), earlier._outline),)
 
     def create_topology(self) -> Topology:
-        """Build the topology. Raises InvalidTopology, whose `problems` lists everything that is wrong."""
+        """Build the topology. Raises InvalidTopology, whose `problems` lists everything that is wrong.
+
+        >>> builder = TopologyBuilder("words")
+        >>> builder.set_spout("words", IterableSpout(["rain", "sun", "rain"], outputs=["word"]))
+        >>> builder.create_topology().name
+        'words'
+        """
         declaration = Declaration(
             self._name, self._config, tuple(self._components), self._warnings_given, self._script, self._outline
         )
@@ -228,11 +273,18 @@ class TopologyBuilder:
     ) -> None:
         """Run the topology in this process, as `rainband local` does, until its input has ended or you press Ctrl-C.
 
-        The arguments are that command's `--state`, `--for` and `--timeout`. If the command would fail, for example
-        because rows became dead letters, this prints why, and raises SystemExit with the same exit code.
+        The arguments correspond to that command's `--state`, `--for` and `--timeout`. If the command would fail, for
+        example because rows became dead letters, this prints why, and raises SystemExit with the same exit code.
 
-        While its file is only being imported, it returns at once. `rainband submit` and `rainband local` then take this
-        builder's topology, with their own options.
+        If the file is merely being imported, this returns immediately. `rainband submit` and `rainband local` then use
+        this builder's topology, with their own options.
+
+        >>> builder = StreamBuilder("words")
+        >>> _ = builder.source([{"word": "rain"}]).write(PrintSink())
+        >>> builder.run()  # doctest: +ELLIPSIS
+        {"word":"rain"}
+        COMPONENT ...
+        drained after ...
         """
         if (runs := loading.current_runs.get()) is not None:
             runs.add(self, self.create_topology())

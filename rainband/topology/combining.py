@@ -13,19 +13,20 @@ from rainband.topology.tuples import Tuple
 
 @dataclass(frozen=True)
 class Combiner:
-    """What the method `__combiner__(self)` of a StatefulBolt returns. `rainband.aggregates` is built on it.
+    """The return value of a StatefulBolt's `__combiner__(self)` method. `rainband.aggregates` is built on it.
 
-    The senders of that bolt make one partial result of the rows of a key. `receive(partial)` is called for it in the
-    place of `execute`, with the key and the latest event time of the rows. Rows that cannot be combined still reach
-    `execute`.
+    Upstream tasks pre-aggregate the rows for each key into one partial result. `receive(partial)` is then called
+    instead of `execute`, with the key and the latest event time of those rows. Rows that cannot be pre-aggregated still
+    reach `execute`.
 
-    A `kind` other than "custom" reads the numbers in `field`. Its partial result is a number, or for "mean" the sum
-    and the count. That of "custom" is `add(... add(start(), first) ..., last)`, computed in the sender's worker.
-    Inputs that lack `field` are not combined. With `span(time)`, which returns the start and the end of the period
-    that a time is in, only rows of the same period are.
+    Every `kind` except "custom" reads the numbers in `field`. Its partial result is a number or, for "mean", the sum
+    and the count. The partial result for "custom" is `add(... add(start(), first) ..., last)`, computed in the sender's
+    worker. Inputs that lack `field` are not pre-aggregated. If you pass `span(time)`, which returns the start and end
+    of the period that contains a time, only rows from the same period are combined.
 
-    For "count" and "sum", `total` may name a `State(None)`. That says that `receive` only adds the number to this
-    state, and emits the key's fields and the new total. The engine then does so itself where it can, which is faster.
+    For "count" and "sum", `total` may name a `State(None)`. This declares that `receive` does nothing but add the
+    number to that state and emit the key fields and the new total, which lets the engine do so itself, faster, where
+    possible.
     """
 
     KEY_FIELDS: ClassVar[str] = KEY_FIELDS

@@ -42,7 +42,7 @@ class Component:
 
 
 class Spout(Component):
-    """A source of tuples. `next_tuple` emits the rows that are available, if any, and returns soon.
+    """A source of tuples. `next_tuple` emits the rows that are available, if any, and returns promptly.
 
     For a tuple with a `message_id`, `ack` is called when its whole tree is done, or `fail` when it failed or timed out.
     """
@@ -63,11 +63,11 @@ class Spout(Component):
         raise NotImplementedError(f"{type(self).__name__} must define next_tuple(self)")
 
     def ack(self, message_id: Any) -> Returned:
-        """Called when all tuples that resulted from this message were processed."""
+        """Called when all tuples derived from this message have been processed."""
         return None
 
     def fail(self, message_id: Any) -> Returned:
-        """Called when a tuple that resulted from this message failed, or when the message timed out."""
+        """Called when a tuple derived from this message fails, or when the message times out."""
         return None
 
     def activate(self) -> Returned:
@@ -85,23 +85,23 @@ class Spout(Component):
     def emit(
         self, values: Sequence[object], *, message_id: object, stream: str = "default", partition: str | int = ""
     ) -> Sequence[int]:
-        """Emit one tuple and return the tasks that it goes to. With `message_id=None` it is not tracked.
+        """Emit one tuple and return the tasks that it is sent to. With `message_id=None` it is not tracked.
 
-        A spout that reads several partitions concurrently passes `partition`, so that each has its own clock.
+        A spout that reads several partitions concurrently passes `partition`, so that each has its own watermark.
 
         Raises EmitRefused (wrong number of values, undeclared stream, called at the wrong time), or ValueRefused (a
-        value that cannot be sent).
+        value that cannot be serialized).
         """
         _refuse(self, "emit")
 
     def emit_direct(
         self, task: int, values: Sequence[object], *, message_id: object, stream: str = "default"
     ) -> Sequence[int]:
-        """Emit one tuple of a direct stream to one task of a bolt that subscribes to it."""
+        """Emit one tuple on a direct stream, to a specific task of a subscribing bolt."""
         _refuse(self, "emit_direct")
 
     def finish(self) -> None:
-        """Say that this task will emit no more new rows. Acks, fails and replays continue."""
+        """Signal that this task will emit no new rows. Acks, fails and replays continue."""
         _refuse(self, "finish")
 
 
@@ -109,11 +109,10 @@ class ReliableSpout(Spout):
     """A spout whose failed messages are replayed by the runtime. After the last retry they go to `dead_letters`.
 
     Message ids must be unique and not None. That stream has the fields message_id, stream, values, retries, reason.
-    `ack` and `fail` are called once per message, at its end: `fail` when it has become a dead letter.
+    `ack` and `fail` are called once per message, with its final outcome: `fail` means that it was dead-lettered.
 
-    To continue after the loss of this task's process, define both `position()`, which returns where reading stands
-    after the latest emit, and `seek(position)`. The lowest unfinished position is stored, and passed to `seek` after
-    `open`.
+    To resume after this task's process is lost, define both `position()`, which returns the read position after the
+    latest emit, and `seek(position)`. The lowest unfinished position is stored, and passed to `seek` after `open`.
 
     >>> class Numbers(ReliableSpout):
     ...     outputs, n = ("n",), 0
@@ -174,7 +173,8 @@ class _ByHand:
 class Bolt(Component):
     """Processes tuples. What `execute` emits is anchored to its tuple, which is acked when `execute` returns.
 
-    If it raises, the tuple fails and the error is recorded. `raise FailTuple("why")` fails it without recording.
+    If it raises, the tuple fails and the error is recorded. `raise FailTuple("why")` fails it without recording an
+    error.
 
     >>> class Split(Bolt):
     ...     outputs = ("word",)
@@ -207,18 +207,26 @@ class Bolt(Component):
     def emit(
         self, values: Sequence[object], *, stream: str = "default", time: float | datetime | None = None
     ) -> Sequence[int]:
-        """Emit one tuple and return the tasks that it goes to. Raises EmitRefused or ValueRefused, like Spout.emit.
+        """Emit one tuple and return the tasks that it is sent to. Raises EmitRefused or ValueRefused, like Spout.emit.
 
-        Its event time is `time`, or else that of the call: of its tuple, or the latest of its batch.
+        The event time is `time` if given. Otherwise it is that of the input tuple, or the latest one in the input
+        batch.
+
+        >>> class Measure(Bolt):
+        ...     outputs = ("word", "length")
+        ...     def execute(self, tup):
+        ...         self.emit([tup["word"], len(tup["word"])])
+        >>> list(run_bolt(Measure(), [["rain"]], fields=["word"]))
+        [('rain', 4)]
         """
         _refuse(self, "emit")
 
     def emit_many(self, rows: Iterable[Sequence[object]], *, stream: str = "default") -> None:
-        """Emit many tuples. Faster than many calls of `emit`."""
+        """Emit many tuples. This is faster than calling `emit` repeatedly."""
         _refuse(self, "emit_many")
 
     def emit_direct(self, task: int, values: Sequence[object], *, stream: str = "default") -> Sequence[int]:
-        """Emit one tuple of a direct stream to one task of a bolt that subscribes to it."""
+        """Emit one tuple on a direct stream, to a specific task of a subscribing bolt."""
         _refuse(self, "emit_direct")
 
     if not TYPE_CHECKING:
@@ -239,10 +247,10 @@ class Bolt(Component):
 
 
 class StatefulBolt(Bolt):
-    """A bolt with state by key. Declare `State`, `ListState` and `MapState` as class attributes.
+    """A bolt with per-key state. Declare `State`, `ListState` and `MapState` as class attributes.
 
     The key consists of the values of the fields in its fields_grouping. With global_grouping there is one key, `()`.
-    Each call is a transaction: if it raises, its emits and state changes are undone, and the tuple is retried.
+    Each call is a transaction: if it raises, its emits and state changes are rolled back, and the tuple is retried.
 
     >>> class Visits(StatefulBolt):
     ...     outputs = ("user", "visits")
@@ -284,7 +292,7 @@ class StatefulBolt(Bolt):
         return False
 
     def set_timer(self, at: float | datetime, name: str = "") -> None:
-        """Call `on_timer(at, name)` with the same key when the clock has passed `at`. Moves the timer if it exists."""
+        """Call `on_timer(at, name)` with the same key when the watermark passes `at`. Moves the timer if it exists."""
         _refuse(self, "set_timer")
 
     def cancel_timer(self, name: str = "") -> None:
@@ -292,18 +300,18 @@ class StatefulBolt(Bolt):
         _refuse(self, "cancel_timer")
 
     def hold_watermark(self, at: float | datetime, name: str = "") -> None:
-        """Keep the watermarks below from passing `at`, so that later calls can still emit with that time.
+        """Hold downstream watermarks at `at`, so that later calls can still emit tuples with that time.
 
-        A key has one hold of each name. Holding again moves it.
+        A key has one hold per name. Holding again with the same name moves it.
         """
         _refuse(self, "hold_watermark")
 
     def release_watermark(self, name: str = "") -> None:
-        """Remove a hold of the current key. It lasts until the tuples that this call emits have been executed."""
+        """Release one of the current key's holds, once the tuples emitted by this call have been executed."""
         _refuse(self, "release_watermark")
 
     def watermark_of(self, source: str | tuple[str, str] | None = None) -> float:
-        """The watermark of a side input, or else that of the bolt. It is infinite once the input has ended."""
+        """The watermark of a side input or, by default, of the bolt. It is infinite once the input has ended."""
         _refuse(self, "watermark_of")
 
     def has_caught_up(self, source: str | tuple[str, str]) -> bool:
@@ -353,10 +361,10 @@ class StatefulBolt(Bolt):
 
 
 class Sink(Bolt):
-    """Writes the results of a topology to another system, each once.
+    """Writes a topology's results to an external system, exactly once.
 
-    When a checkpoint is complete, `write` gets the tuples that arrived since the previous one. If it raises, or its
-    process dies, it is called again with the same tuples and the same `batch`. That second call must change nothing if
+    When a checkpoint completes, `write` receives the tuples that arrived since the previous one. If it raises, or its
+    process dies, it is called again with the same tuples and the same `batch`. That second call must have no effect if
     the first one succeeded. If later rows replace earlier ones, set `key` to the fields that identify a row.
 
     >>> class Show(Sink):
@@ -390,35 +398,38 @@ class Sink(Bolt):
             """
 
     def needs_replaced_rows(self) -> bool:
-        """If False, a batch may lack rows that a newer one with the same `key` and fields replaces, which is faster.
+        """If False, a batch may omit rows that are superseded by a newer row with the same `key` and fields.
 
-        The newer row takes the place of the older. If `write` refuses a row, it is called again with all of them.
+        This is faster. The newer row takes the older one's place in the batch. If `write` rejects a row, it is called
+        again with all the rows.
         """
         return True
 
     def has_cheap_commits(self) -> bool:
-        """Whether ten small writes a second are no burden for the destination, unlike files or paid requests.
+        """Whether the destination easily handles ten small writes a second, unlike files or paid requests.
 
-        If all sinks of a topology say so, waiting results get a checkpoint about every 100 ms instead of once a second.
-        It is called when the topology is created, and again after `prepare`. A subclass of a built-in sink that
-        overrides `write` has to say so itself.
+        If this is true for all of a topology's sinks, pending results are checkpointed about every 100 ms instead of
+        once a second. It is called when the topology is created, and again after `prepare`. A subclass of a built-in
+        sink that overrides `write` must opt in itself.
         """
         return self._commits_cheaply and type(self).write.__module__.startswith("rainband.")
 
     def writes_columns(self) -> bool:
-        """Whether it stores fields in the columns of a table, where `msgspec.UNSET` leaves a column as it is."""
+        """Whether it stores fields in the columns of a table, where `msgspec.UNSET` leaves a column unchanged."""
         return False
 
     def publish_staged(self) -> Returned:
-        """Show what is hidden. With `publish_staged_s`, it is also called at the start, at the end of input, and
-        while the topology is being killed or replaced.
+        """Make staged rows visible.
+
+        With `publish_staged_s`, this is also called at startup, at the end of the input, and while the topology is
+        being killed or replaced.
         """
         return None
 
     def read_back(self, fields: Sequence[str], rows_max: int) -> Iterable[Mapping[str, Any]] | None:
-        """Up to `rows_max` rows of the destination, the newest first, for the web page. None if it cannot be read.
+        """Return up to `rows_max` rows from the destination for the web UI, newest first, or None if it is unreadable.
 
-        It is called on a thread of its own, so `write` may run at the same time. Only the `fields` are shown.
+        This is called on a separate thread, so `write` may run concurrently. Only the `fields` are shown.
         """
         return None
 
@@ -427,15 +438,15 @@ class Sink(Bolt):
         return self
 
     def write(self, tups: Sequence[Tuple], batch: Batch) -> Returned:
-        """Write one batch. `raise FailTuple("why", tups=[...])` names rows that can never be written.
+        """Write one batch. `raise FailTuple("why", tups=[...])` identifies rows that can never be written.
 
-        Name all such rows at once, because the others wait for the next checkpoint then.
+        List all such rows at once, because the remaining rows then have to wait for the next checkpoint.
         """
         raise NotImplementedError(f"{type(self).__name__} must define write(self, tups, batch)")
 
 
 class ManualBolt(Bolt):
-    """A bolt that anchors and acks by hand, so that it can keep tuples beyond one call. It must ack or fail each tuple.
+    """A bolt that anchors and acks manually, so that it can hold tuples across calls. It must ack or fail each tuple.
 
     If `execute` raises, the current tuple fails unless it was acked. A second ack of a tuple is ignored and counted.
     """
@@ -455,7 +466,7 @@ class ManualBolt(Bolt):
     def emit_direct(  # type: ignore[override]
         self, task: int, values: Sequence[object], *, anchors: Tuple | Sequence[Tuple], stream: str = "default"
     ) -> Sequence[int]:
-        """Emit one tuple of a direct stream to one task of a bolt that subscribes to it."""
+        """Emit one tuple on a direct stream, to a specific task of a subscribing bolt."""
         _refuse(self, "emit_direct")
 
     def ack(self, tup: Tuple) -> None:
@@ -463,7 +474,7 @@ class ManualBolt(Bolt):
         _refuse(self, "ack")
 
     def fail(self, tup: Tuple) -> None:
-        """Fail the tuple, and with it its whole tree, at once."""
+        """Fail the tuple, and therefore its whole tree, immediately."""
         _refuse(self, "fail")
 
     def reset_timeout(self, tup: Tuple) -> None:
@@ -472,10 +483,11 @@ class ManualBolt(Bolt):
 
 
 class MailboxBolt(ManualBolt):
-    """A ManualBolt that passes its tuples to a thread or a process, which answers through `context.mailbox()`.
+    """A ManualBolt that hands its tuples to a thread or process, which responds through `context.mailbox()`.
 
-    It may be part of a topology with state. There the call for a tuple lasts until it is acked or failed, and its
-    emits wait for that. So an emit cannot have several anchors. Its `tick` is called only if an interval is set.
+    It can be used in a stateful topology. In that case, the call for a tuple lasts until the tuple is acked or failed,
+    and its emits are held back until then, so an emit cannot have several anchors. `tick` is called only if an interval
+    is set.
     """
 
     def reject(self, tup: Tuple, error: BaseException) -> None:

@@ -19,18 +19,27 @@ from rainband.topology.secrets import Secrets
 class TopologyContext:
     """Passed to `open` and `prepare`. Each task has its own, with its own copy of `config`.
 
-    `task_index` counts the tasks of the component from 0. Task ids are unique in the topology. `worker_tasks` are the
+    `task_index` numbers the component's tasks from 0. Task ids are unique within the topology. `worker_tasks` are the
     tasks that were in the same process when this one started.
 
-    `fencing_token` is a number for conditional writes. Whoever runs the same task later has a higher one: after a
-    crash, a move or a new submission. So a database can refuse what a former owner of the task still writes.
+    `fencing_token` is a number for conditional writes. It increases whenever the task gets a new owner, after a crash,
+    a move or a new submission, so a database can reject writes from a previous owner.
 
-    `is_first_start` is True if the topology has state, but no checkpoint or savepoint to start from, or if a
-    deploy has dropped "*". It is also True for a sink whose own table is rewritten after a restore. No sink
-    writes new rows before all tasks are prepared.
+    `is_first_start` is True if the topology is stateful but has no checkpoint or savepoint to start from, or if a
+    deploy has dropped "*". It is also True for a sink whose own table is rewritten after a restore. No sink writes new
+    rows before all tasks are prepared.
 
-    `code_directory` is a worker's copy of the code, in which it starts, and which is deleted with the topology. It is
-    None if the topology runs in the caller's process.
+    `code_directory` is the worker's copy of the code. It is the worker's initial working directory, and is deleted with
+    the topology. It is None if the topology runs in the caller's process.
+
+    >>> class Label(Bolt):
+    ...     outputs = ("word", "task")
+    ...     def prepare(self, context: TopologyContext):
+    ...         self.task_index = context.task_index
+    ...     def execute(self, tup):
+    ...         self.emit([tup["word"], self.task_index])
+    >>> list(run_bolt(Label(), [["rain"]], fields=["word"]))
+    [('rain', 0)]
     """
 
     is_first_start = False
@@ -81,11 +90,11 @@ class TopologyContext:
         return streams[stream].fields
 
     def secret(self, name: str) -> str:
-        """The current text of a secret on this machine. Secrets are not part of the topology.
+        """The current value of a secret on this machine. Secrets are not part of the topology.
 
         In tests, pass `secrets={name: text}`. On a cluster, the secret is the file NAME (mode 0600) in the directory
         given to the supervisor with --secrets, or RAINBAND_SECRET_NAME in the supervisor's environment. Raises
-        UsageError if there is none, NotAllowed if others can read the file.
+        UsageError if there is none, and NotAllowed if other users can read the file.
         """
         return self._secrets.find(name)
 
@@ -100,27 +109,27 @@ class TopologyContext:
             self._report_error(error)
 
     def report_notice(self, text: str) -> None:
-        """Show a text among the errors, without counting an error. Each call is shown, so say each thing once."""
+        """Show a message alongside the errors, without counting it as one. Every call is shown, so avoid repeats."""
         self.report_error(Notice(text))
 
     def report_outage(self, reason: str | BaseException | None) -> None:
-        """Say that this task cannot work, for example because its server is down. Pass None once it works again.
+        """Report that this task cannot work, for example because its server is down. Pass None once it recovers.
 
-        In between, the topology counts as failing, and the page and `rainband health` show the reason.
+        Until then, the topology counts as failing, and the web UI and `rainband health` show the reason.
         """
         self.metrics.outage = describe_error(reason) if isinstance(reason, BaseException) else str(reason or "")
 
     def report_degraded(self, reason: str | None) -> None:
-        """Say that this task works, but not as it should, for example with outdated data. Pass None when that is over.
+        """Report that this task is working but impaired, for example by stale data. Pass None once it recovers.
 
-        In between, the topology counts as degraded, and the page and `rainband health` show the reason.
+        Until then, the topology counts as degraded, and the web UI and `rainband health` show the reason.
         """
         self.metrics.degraded = str(reason or "")
 
     def report_progress(self) -> None:
-        """Say that a service has answered one of the many requests of a call, which will not repeat that request.
+        """Report that one of a call's many requests to a service has succeeded, and will not be repeated.
 
-        If a later one is refused, the call waits, but does not count as one that never succeeds.
+        If a later request is rejected, the call waits, but is not treated as a call that never succeeds.
         """
         self.metrics.progress += 1
 
@@ -136,10 +145,12 @@ class TopologyContext:
         state: object = None,
         message_id: object = None,
     ) -> None:
-        """Give up a row without failing the call: in a bolt of a topology with state, or in a ReliableSpout.
+        """Dead-letter a row without failing the call.
 
-        It came from `stream` of `component` (default: this one), and `origin` is its place there, such as a line. If
-        you pass a `state`, a replay gets its rows from your component's `rows_of_letter(values, state)`.
+        Available in bolts of stateful topologies, and in a ReliableSpout.
+
+        The row came from `stream` of `component` (default: this one), and `origin` is its location there, such as a
+        line. If you pass `state`, a replay gets its rows from your component's `rows_of_letter(values, state)`.
         """
         why = describe_error(reason) if isinstance(reason, BaseException) else str(reason)
         self._give_up(
@@ -157,7 +168,7 @@ class TopologyContext:
         stream: str = "default",
         late_by_s: Seconds = 0.0,
     ) -> None:
-        """Like `dead_letter`, for a row that a bolt got `late_by_s` seconds too late."""
+        """Like `dead_letter`, for a row that reached a bolt `late_by_s` seconds too late."""
         self._give_up(
             source=component or self.component, stream=stream, fields=tuple(fields), values=tuple(values),
             reason=str(reason), late_by_s=float(in_seconds(late_by_s)),
@@ -166,14 +177,14 @@ class TopologyContext:
     def feed(self, tend: Callable[[], None]) -> Feed:
         """For a ReliableSpout that emits whole batches, as `SourceSpout` does. Call it once, in `open`.
 
-        `tend` is called about twice a second, also while the spout is paused or held back.
+        `tend` is called about twice a second, even while the spout is paused or throttled.
         """
         if self._make_feed is None:
             raise UsageError(f"'{self.component}' is not a ReliableSpout in a running topology")
         return self._make_feed(tend)
 
     def adder(self, stream: str) -> Adder | None:
-        """For libraries: a faster way to emit rows (key, number) to a bolt with a `Combiner`, if there is one here."""
+        """For libraries: a faster way to emit (key, number) rows to a bolt with a `Combiner`, where available."""
         return self._make_adder(stream)
 
     def mailbox(self, size: int = 1024) -> Mailbox:
@@ -187,30 +198,30 @@ class TopologyContext:
         return self._make_mailbox(size)
 
     def count_rows(self, *, executed: int = 0, emitted: int = 0) -> None:
-        """For tuples that carry a table: let the statistics count so many more rows than there were tuples."""
+        """For tuples that carry a table: add this many rows to the statistics, on top of one per tuple."""
         self.metrics.has_tables = True
         self.metrics.more_executed += executed
         self.metrics.more_emitted += emitted
 
     def counter(self, name: str) -> Counter:
-        """A number that only grows: `self.orders = context.counter("orders")`, then `self.orders.inc()`.
+        """A value that only increases: `self.orders = context.counter("orders")`, then `self.orders.inc()`.
 
-        The statistics of the component show the sum over its tasks, including counts from before a restart. The same
-        name gives the same counter. Raises UsageError if a gauge or histogram has that name.
+        The component's statistics show the sum over its tasks, including counts from before a restart. The same name
+        returns the same counter. Raises UsageError if a gauge or histogram has that name.
         """
         return self.metrics.counter(name)
 
     def gauge(self, name: str) -> Gauge:
-        """A number that goes up and down: `context.gauge("temperature").set(21.5)`. Each task reports its last value.
+        """A value that can go up and down: `context.gauge("temperature").set(21.5)`. Each task reports its last value.
 
-        If a spout sets the gauge "lag" to the number of rows that wait in its source, `rainband monitor` shows it.
+        If a spout sets the gauge "lag" to the number of rows waiting in its source, `rainband monitor` shows it.
         """
         return self.metrics.gauge(name)
 
     def histogram(self, name: str) -> Observations:
-        """The distribution of numbers of 0 or more: `context.histogram("price").observe(9.99)`.
+        """The distribution of non-negative values: `context.histogram("price").observe(9.99)`.
 
-        The statistics of the component show quantiles over all tasks, with an error of at most 2 %.
+        The component's statistics show quantiles over all tasks, with an error of at most 2%.
         """
         return self.metrics.histogram(name)
 

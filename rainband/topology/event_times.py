@@ -22,12 +22,13 @@ EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 @dataclass(frozen=True)
 class EventTime:
-    """For `event_time`: the field with the time of a row, and how to read it.
+    """For `event_time`: the field that holds a row's time, and how to parse it.
 
-    `unit` is that of numbers since 1970: "s", "ms", "us" or "ns". `format` is a strptime format, for text that is
-    neither ISO 8601 nor RFC 2822. `zone` is the time zone of times without one, such as "America/New_York".
+    `unit` is the unit of numeric timestamps since 1970: "s", "ms", "us" or "ns". `format` is a strptime format, for
+    text that is neither ISO 8601 nor RFC 2822. `zone` is the time zone to assume for naive times, such as
+    "America/New_York".
 
-    A record without a time is a dead letter. With `missing`, the spouts of `rainband.sources` "skip" it instead, or
+    A record without a time is dead-lettered. With `missing`, the spouts in `rainband.sources` can "skip" it instead, or
     emit it with the time of the "previous" record.
 
     >>> EventTime("placed", unit="ms").seconds(90_000)
@@ -58,7 +59,7 @@ class EventTime:
             raise UsageError(f"EventTime: there is no zone {self.zone!r:.80}", fix) from None
 
     def seconds(self, value: object) -> float:
-        """`value` in seconds since 1970. Raises ValueRefused, which names the argument that would help."""
+        """Convert `value` to seconds since 1970. Raises ValueRefused, with a hint about which argument to set."""
         found = value if type(value) is datetime else self._read(value)
         if not isinstance(found, datetime):
             return found
@@ -71,7 +72,10 @@ class EventTime:
         return found.timestamp()
 
     def moment(self, value: object) -> datetime:
-        """`value` as a datetime, which has a zone only if `value` has one or is a number. Raises ValueRefused."""
+        """Convert `value` to a datetime, which is naive unless `value` has a zone or is a number.
+
+        Raises ValueRefused.
+        """
         found = self._read(value)
         return found if isinstance(found, datetime) else EPOCH + timedelta(seconds=found)
 

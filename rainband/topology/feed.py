@@ -13,10 +13,11 @@ if TYPE_CHECKING:
 
 
 class SourceBatch(NamedTuple):
-    """Records of one partition. For each, `rows` has a tuple to emit, an error for a dead letter, or None.
+    """Records from one partition. For each record, `rows` holds a tuple to emit, an error to dead-letter, or None.
 
-    `times` are their event times, and `ids` makes their message ids. `raw`, `origin` and `state` take the index of a
-    record, and give what its dead letter says. If tuples carry tables, these have `more_rows` than there are tuples.
+    `times` holds their event times, and `ids` generates their message ids. `raw`, `origin` and `state` take a record's
+    index and return the details for its dead letter. If the tuples carry tables, `more_rows` is the number of rows in
+    excess of the number of tuples.
     """
 
     partition: str
@@ -30,10 +31,10 @@ class SourceBatch(NamedTuple):
 
 
 class Wakeup(NamedTuple):
-    """When a reader that has no records wants to be read again, besides after a call of `SourceContext.wake`.
+    """When an idle reader should be read again, in addition to after a call to `SourceContext.wake`.
 
-    `readable` is a file descriptor, such as the `fileno()` of a socket, that becomes readable when records arrive.
-    `at` is a time of `SourceContext.now`.
+    `readable` is a file descriptor, such as a socket's `fileno()`, that becomes readable when records arrive. `at` is a
+    time on the `SourceContext.now` clock.
     """
 
     readable: int | None = None
@@ -41,7 +42,7 @@ class Wakeup(NamedTuple):
 
 
 class Feed(Protocol):
-    """From `TopologyContext.feed`. Use it in the spout's callbacks only. The spout's position must be a flat dict."""
+    """Returned by `TopologyContext.feed`. Use it only in the spout's callbacks. The position must be a flat dict."""
 
     context: TopologyContext
     """That of the task now. A spout without a position outlives its first."""
@@ -67,54 +68,58 @@ class Feed(Protocol):
         """Monotonic seconds, which are virtual in tests."""
 
     def wall(self) -> float:
-        """Seconds since 1970, which are virtual in tests."""
+        """Seconds since 1970. In tests, this is virtual time."""
 
     def results_written(self) -> Literal["at once", "paced", "each interval"]:
-        """How soon at best a sink writes this spout's results: at least once, at a fast pace, or at the interval."""
+        """When this spout's results can be written at the earliest: on arrival, at a fast checkpoint, or at the
+        interval.
+        """
 
     def room(self) -> int:
-        """How many records the next batch should have at most."""
+        """The maximum number of records for the next batch."""
 
     def send(self, batch: SourceBatch) -> int:
-        """Emit the rows, and give up the others. Returns the number of the batch."""
+        """Emit the valid rows and dead-letter the rest. Returns the batch number."""
 
     def sleep(self, wakeups: Callable[[], list[Wakeup] | None]) -> None:
-        """Say that the source has nothing now. Unless the spout is soon called again anyway, `wakeups` is asked what
-        it waits for. If that returns None, it is polled. It is also called after each `tend`.
+        """Signal that the source has no records at the moment.
+
+        Unless the spout is about to be called again anyway, `wakeups` is called to find out what it is waiting for. If
+        that returns None, the spout is polled. The spout is also called after each `tend`.
         """
 
     def wake(self, at_once: bool = False) -> None:
-        """Have the spout called soon, or `at_once`. Only this may be called from any thread."""
+        """Have the spout called soon, or `at_once`. This is the only method that is safe to call from any thread."""
 
     def moved(self) -> None:
-        """Say that the position has changed without a batch."""
+        """Signal that the position has changed without a batch."""
 
     def hurry(self) -> None:
-        """Ask for a checkpoint before its interval is over, because the source waits for what was sent to be safe."""
+        """Request an early checkpoint, because the source is waiting for the rows it sent to become safe."""
 
     def note_collected(self, seconds: Seconds) -> None:
-        """Say for how long the source has held the oldest row that it sends next. It counts in the delay of sinks."""
+        """Report how long the source has held the oldest row of its next batch. This counts toward the sinks' delay."""
 
     def drain(self) -> None:
         """Ask to be called again, with `is_drained` set, once the bolts have executed all that this task has sent.
 
-        That includes what the present call still sends, and the tuples that a restart has brought back.
+        That includes anything sent later in the current call, and tuples restored after a restart.
         """
 
     def expect(self, partition: str, time: float | None = None) -> None:
-        """Let event time wait for a partition, whose next row has this `time` if that is known."""
+        """Make the watermark wait for a partition. `time` is the event time of its next row, if known."""
 
     def forget(self, partition: str) -> None:
-        """Let it no longer wait, because the partition has ended."""
+        """Stop the watermark from waiting for a partition that has ended."""
 
     def is_ahead(self, partition: str) -> bool:
         """Whether a partition is so far ahead in event time that it should not be read now."""
 
     def time_of(self, partition: str) -> float:
-        """How far a partition has come in event time, or -inf."""
+        """How far a partition has advanced in event time, or -inf."""
 
     def tell(self, news: Mapping[str, Any]) -> None:
-        """Tell all tasks of this spout these plain values, again and again, until the next call."""
+        """Broadcast these plain values to all tasks of this spout, repeatedly, until the next call."""
 
     def report(self, error: BaseException) -> None:
         """Record an error."""

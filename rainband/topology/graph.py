@@ -33,10 +33,10 @@ def checked_topology(topology: object) -> Topology:
 
 
 class Topology:
-    """What `TopologyBuilder.create_topology()` returns and every cluster accepts.
+    """The result of `TopologyBuilder.create_topology()`, which can be submitted to any cluster.
 
-    `warnings` are texts for people. `project` is the directory whose code is sent to the cluster, if known.
-    `script` is the SQL from which it was made, or "".
+    `warnings` holds human-readable messages. `project` is the directory whose code is sent to the cluster, if known.
+    `script` is the SQL that the topology was built from, or "".
     """
 
     def __init__(self, declaration: Declaration, project: Path | None = None) -> None:
@@ -57,7 +57,7 @@ class Topology:
 
     @property
     def components(self) -> dict[str, object]:
-        """The snapshots by component id. Do not run or change them."""
+        """The snapshots by component id. Do not run or modify them."""
         return {name: taken.original for name, taken in sorted(self._snapshots.items())}
 
     @property
@@ -67,11 +67,11 @@ class Topology:
         return {one.digest: one.pickle for one in sorted(taken, key=lambda one: one.digest)}
 
     def parts(self) -> list[object]:
-        """All of the user's objects that are sent as pickles. Do not run or change them."""
+        """All of the user's objects that are sent as pickles. Do not run or modify them."""
         return [taken.original for taken in (*self._snapshots.values(), *self._groupings.values())]
 
     def modules(self) -> list[str]:
-        """The modules of all classes and functions that the components hold."""
+        """The modules of all classes and functions that the components reference."""
         return sorted({module for taken in self._snapshots.values() for module in taken.modules})
 
     def digest(self) -> str:
@@ -132,10 +132,11 @@ class Topology:
         return Topology(replace(self._declaration, components=components), self.project)
 
     def bounded(self, rows_max: int | None = None) -> Topology:
-        """A copy of this topology whose sources read up to where their input ends now, and then finish.
+        """A copy of this topology whose sources read to the current end of their input, and then finish.
 
-        They commit, acknowledge and create nothing. With `rows_max`, each task of a source reads at most so many
-        records. Sinks write as usual. Raises InvalidTopology, which names each spout that cannot be read so.
+        The sources do not commit, acknowledge or create anything. With `rows_max`, each source task reads at most that
+        many records. Sinks write as usual. Raises InvalidTopology, listing each spout that does not support bounded
+        reads.
         """
         components, problems = [], []
         for declared in self._declaration.components:

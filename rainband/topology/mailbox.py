@@ -32,10 +32,10 @@ class Recipient(Protocol):
 
 
 class Mailbox:
-    """From `TopologyContext.mailbox`. Any thread may put work in at any time, and the task does it in that order.
+    """Returned by `TopologyContext.mailbox`. Any thread may submit work at any time, and the task runs it in order.
 
-    Other threads wait while it is full, which passes back-pressure on to them. Once the task has ended it is `closed`,
-    and they get EmitRefused. Errors of the work are recorded as errors of the task.
+    Other threads block while the mailbox is full, which applies backpressure to them. Once the task has ended, the
+    mailbox is `closed` and they get EmitRefused. Errors raised by the work are recorded as the task's errors.
     """
 
     def __init__(self, recipient: Recipient, size: int) -> None:
@@ -49,11 +49,14 @@ class Mailbox:
 
     @property
     def context(self) -> TopologyContext:
-        """That of the task now. A spout in a topology with state outlives its first."""
+        """The task's current context. In a stateful topology, a spout outlives its first context."""
         return self._recipient.context
 
     def emit(self, values: Sequence[object], **options: Any) -> None:
-        """Like the component's `emit`. A spout's row waits here while the spout is paused or has too much pending."""
+        """Like the component's `emit`.
+
+        A spout's row waits here while the spout is paused or has too many pending tuples.
+        """
         self._put((self._emit, (values, options), True))
 
     def ack(self, tup: Tuple) -> None:
@@ -69,11 +72,11 @@ class Mailbox:
         self.call(lambda: self._recipient.instance.finish())
 
     def call(self, function: Callable[..., object], *arguments: Any, needs_room: bool = False) -> None:
-        """Let the task call a function, which may emit and ack. With `needs_room` it waits as a spout's row does."""
+        """Have the task call a function, which may emit and ack. With `needs_room`, it waits like a spout's row."""
         self._put((function, arguments, needs_room))
 
     def ask(self, function: Callable[..., T], *arguments: Any, needs_room: bool = False) -> T | None:
-        """Like `call`, but wait for the result, which is None after an error. The task itself cannot wait for it."""
+        """Like `call`, but waits for the result, which is None after an error. The task itself cannot wait for it."""
         if threading.get_ident() == self._loop:
             raise EmitRefused("a task cannot wait for its own mailbox", "Use call() in callbacks")
         results: list[T | None] = []
@@ -89,13 +92,14 @@ class Mailbox:
         return results[0]
 
     def room(self) -> int:
-        """For a spout's callbacks: how many more rows may be pending. 0 while it is paused or held back."""
+        """For a spout's callbacks: how many more rows may be pending. 0 while it is paused or throttled."""
         return self._recipient.room()
 
     def count_unread(self, change: int) -> None:
-        """For a bolt's callbacks: add the tuples that it has passed on, and subtract those that were read there.
+        """For a bolt's callbacks: add the tuples that it has handed off, and subtract those that the receiver has read.
 
-        While `max_in_flight` are unread it gets no input, and while any is unread the topology is not drained.
+        The bolt receives no input while `max_in_flight` tuples are unread, and the topology is not drained while any
+        are.
         """
         self._recipient.count_unread(change)
 

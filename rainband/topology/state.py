@@ -34,12 +34,12 @@ class StateDeclaration:
 
     @property
     def needs_merge(self) -> bool:
-        """Whether two values can be merged only with a `merge` function."""
+        """Whether merging two values requires a `merge` function."""
         return self.merge is None and not self.shared and not isinstance(self, ListState)
 
     @property
     def kind(self) -> str:
-        """The class, and for a `State` whether it begins as a list or dict."""
+        """The class and, for a `State`, whether it starts as a list or a dict."""
         default = getattr(self, "default", None)
         return f"{type(self).__name__}({default.__class__()})" if type(default) in (list, dict) else type(self).__name__
 
@@ -50,7 +50,10 @@ class StateDeclaration:
         raise StateRefused(f"{type(instance).__name__}.{self.name} is state, but was used outside a call", OUTSIDE_FIX)
 
     def declare(self, instance: object, declaration: object) -> None:
-        """Let `self.seen = State(...)` in `__init__` replace the declaration of the class. Refuse all other values."""
+        """Let `self.seen = State(...)` in `__init__` override the class's declaration.
+
+        All other values are rejected.
+        """
         if not isinstance(declaration, StateDeclaration):
             self.refuse(instance)
         declaration.name = self.name

@@ -90,7 +90,7 @@ class Tuple:
     def of(
         values: Sequence[Any], fields: Sequence[str], component: str = "", stream: str = "default", time: float = 0.0
     ) -> Tuple:
-        """A tuple that no task has emitted."""
+        """Create a standalone tuple, which was not emitted by any task."""
         return restored_tuple((*values, time), (component, stream, 0, tuple(fields), 0, True))
 
     @property
@@ -131,7 +131,7 @@ class Tuple:
         return self._source.index.keys()
 
     def items(self) -> ItemsView[str, Any]:
-        """The pairs of a field's name and its value."""
+        """The (name, value) pairs of the fields."""
         return self.as_dict().items()
 
     def as_dict(self) -> dict[str, Any]:
@@ -164,7 +164,7 @@ class Tuple:
 
     @property
     def time(self) -> float:
-        """The event time in seconds since 1970: from the spout's `event_time`, or else the time of emission."""
+        """The event time in seconds since 1970: from the spout's `event_time`, or else the time when it was emitted."""
         wall = self._source.wall
         return 0.0 if wall is None else wall()
 

@@ -28,14 +28,16 @@ UNFINISHED = "its answer ends inside its first event. Each event must end with a
 
 
 class SseSpout(FeedSpout[Model]):
-    """Emits the data of each server-sent event from `url`. After a failure, it continues by `Last-Event-ID`.
+    """Emits the data of each server-sent event from `url`. After a failure, it resumes using `Last-Event-ID`.
 
-    `event` names the types to emit; by default these are all. Without `outputs` and `of`, the data is the field "line".
-    With them, it is a JSON object, unless `format` says otherwise. `metadata` adds the fields "event" or "event_id". An
-    event with more than `max_bytes` is a dead letter. With `timeout_s`, a silence of that length is a failure.
+    `event` selects the event types to emit (default: all). Without `outputs` and `of`, the data is emitted in the field
+    "line". With either of them, it is parsed as a JSON object, unless you set `format`. `metadata` can add the fields
+    "event" or "event_id". An event larger than `max_bytes` is dead-lettered. With `timeout_s`, receiving nothing for
+    that long counts as a failure.
 
-    `secret` names a secret with a bearer token, or with the value of `token_header`. Without `url`, it has the URL.
-    `headers` go with each request, but like the token not to another origin. `tls` has files for `https://`.
+    `secret` names a secret that contains a bearer token, or the value for `token_header`. If you omit `url`, the secret
+    contains the URL instead. `headers` are sent with each request; neither they nor the token are forwarded to another
+    origin. `tls` specifies the certificate files for `https://`.
     """
 
     def __init__(

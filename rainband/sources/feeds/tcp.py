@@ -30,11 +30,11 @@ from rainband.sources.spout import Model
 
 
 class SocketSpout(FeedSpout[Model]):
-    """Connects to `host` and `port`, and emits each line that the server sends. It reconnects, but cannot read again.
+    """Connects to `host` and `port`, and emits each line that the server sends. It reconnects, but cannot replay.
 
-    Without `outputs` and `of`, a line is the field "line". With them, it is a JSON object, unless `format` says
-    otherwise. A line with more than `max_bytes` is a dead letter. With `timeout_s`, a silence of that length is a
-    failure.
+    Without `outputs` and `of`, each line is emitted in the field "line". With either of them, it is parsed as a JSON
+    object, unless you set `format`. A line longer than `max_bytes` is dead-lettered. With `timeout_s`, receiving
+    nothing for that long counts as a failure.
     """
 
     def __init__(

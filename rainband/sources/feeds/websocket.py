@@ -38,18 +38,20 @@ REDIRECTS, REDIRECTS_MAX = (300, 301, 302, 303, 307, 308), 10
 
 
 class WebSocketSpout(FeedSpout[Model]):
-    """Emits each message from the WebSocket server at `url`. It reconnects, but cannot read again.
+    """Emits each message from the WebSocket server at `url`. It reconnects, but cannot replay.
 
-    `send` is sent after each connect, as to subscribe: a text, bytes, a dict for JSON, or a list of these. Without
-    `outputs` and `of`, a message is the field "line". With them, it is a JSON object, unless `format` says otherwise. A
-    message with more than `max_bytes` ends the connection. With `timeout_s`, a silence of that length is a failure.
+    `send` is sent on every new connection, for example to subscribe: a string, bytes, a dict for JSON, or a list of
+    these. Without `outputs` and `of`, each message is emitted in the field "line". With either of them, it is parsed as
+    a JSON object, unless you set `format`. A message larger than `max_bytes` closes the connection. With `timeout_s`,
+    receiving nothing for that long counts as a failure.
 
-    `heartbeat` is a message that is sent every `heartbeat_s` seconds. `skip` has messages that are no rows, such as
-    answers to those: a whole text, a dict of values that a JSON object has, or a list of these. `subprotocols` names
-    one subprotocol to offer, or several.
+    `heartbeat` is a message that is sent every `heartbeat_s` seconds. `skip` describes messages to ignore, such as
+    heartbeat replies: an exact string, a dict of values that a JSON object must contain, or a list of these.
+    `subprotocols` names one or more subprotocols to offer.
 
-    `secret` names a secret with a bearer token, or with the value of `token_header`. Without `url`, it has the URL.
-    `headers` go with each handshake, but like the token not to another origin. `tls` has files for `wss://`.
+    `secret` names a secret that contains a bearer token, or the value for `token_header`. If you omit `url`, the secret
+    contains the URL instead. `headers` are sent with each handshake; neither they nor the token are forwarded to
+    another origin. `tls` specifies the certificate files for `wss://`.
     """
 
     def __init__(

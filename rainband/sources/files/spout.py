@@ -33,16 +33,17 @@ NAME_FIELDS = "Name the fields with outputs=[...] or of=Model"
 
 
 class FileSpout(SourceSpout[Model]):
-    """Reads a file, a glob, a folder or an fsspec URL, or a list of those. "-" is standard input.
+    """Reads a file, a glob, a folder, an fsspec URL, or a list of these. "-" means standard input.
 
-    The name of a file decides its format and compression. Without `outputs` and `of`, the fields are those of the first
-    file. With `follow`, it reads on as files grow, appear and are rotated; otherwise it finishes after the last.
-    A followed file that is unchanged for `settle_s` seconds counts as complete: only then is a last line without a line
-    break emitted, or a file that cannot be read in parts.
+    The format and compression are inferred from the file name. Without `outputs` and `of`, the fields are taken from
+    the first file. With `follow`, the spout keeps reading as files grow, appear and are rotated; otherwise it finishes
+    after the last file. A followed file counts as complete once it has been unchanged for `settle_s` seconds: only then
+    does the spout emit a final line that has no line break, or read a file that cannot be read incrementally.
 
-    `encoding` is for files that are not UTF-8, UTF-16 or Windows-1252. With `errors="replace"`, a row with invalid
-    bytes is read, instead of becoming a dead letter. `settings` are passed to fsspec, and `secret` names a secret with
-    more of them, one `name=value` per line. With `check=False`, the files need only exist where the workers run.
+    Set `encoding` for files that are not UTF-8, UTF-16 or Windows-1252. With `errors="replace"`, a row with invalid
+    bytes is read instead of being dead-lettered. `settings` are passed to fsspec, and `secret` names a secret that
+    contains additional settings, one `name=value` per line. With `check=False`, the files need to exist only where the
+    workers run.
 
     >>> from pathlib import Path
     >>> _ = Path("prices.jsonl").write_text('{"item": "tea", "cents": 300}')
@@ -104,7 +105,8 @@ class FileSpout(SourceSpout[Model]):
         return {"system": "files", **paths_read(self._paths, self._folder)}
 
     def sample(self, limit: int) -> Block | None:
-        """Up to `limit` records of the first file that has any, read here and now, and not converted by `of`."""
+        """Read up to `limit` records from the first non-empty file, in this process, without converting them to `of`.
+        """
         decoder = Decoder(Fields(self.default_fields(), optional=True), self._format)
         for file, path in self._first_files():
             format = format_of(path, self._format, len(decoder.fields.read))

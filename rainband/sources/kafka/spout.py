@@ -26,20 +26,28 @@ HISTORY = " history"  # ends the name of the note with the rest of a position, w
 
 
 def written_at(spout: KafkaSpout, values: Sequence[object], stream: str) -> float:
-    """The time stamp of the message that is being decoded, or the current time if a test supplies the rows."""
+    """The timestamp of the message being decoded, or the current time if a test supplies the rows."""
     return spout.written_at if spout.written_at is not None else datetime.now(UTC).timestamp()
 
 
 class KafkaSpout(SourceSpout[Model]):
-    """Reads a `topic`, a list of them, or all that match a pattern: `re.compile(...)`, or text that begins with "^".
+    """Reads a `topic`, a list of topics, or all topics that match a pattern: `re.compile(...)`, or a string that starts
+    with "^".
 
-    Messages are JSON objects unless `format` says otherwise. `metadata` adds the fields "key", "headers", "topic",
-    "partition", "offset" or "timestamp". Messages without a value are skipped; with `tombstones` their fields are None.
-    Without `event_time`, the time stamps of the messages are used.
+    Messages are JSON objects unless you set `format`. `metadata` can add the fields "key", "headers", "topic",
+    "partition", "offset" or "timestamp". Messages without a value are skipped; with `tombstones`, they are emitted with
+    their fields set to None. Without `event_time`, the message timestamps are used.
 
-    `start` says where a topic is begun: "earliest", "latest", a datetime, seconds since 1970, or "committed" for the
-    offsets of `group`. With `group`, offsets are committed when their rows are safe. `settings` are passed to
-    librdkafka. `secret` names a secret with more settings, one `name=value` per line.
+    `start` specifies where to start reading a topic: "earliest", "latest", a datetime, seconds since 1970, or
+    "committed" for the offsets of `group`. With `group`, offsets are committed once their rows are safe. `settings` are
+    passed to librdkafka. `secret` names a secret that contains additional settings, one `name=value` per line.
+
+    >>> builder = TopologyBuilder("sales")
+    >>> builder.set_spout("orders", KafkaSpout("orders", servers="localhost:9092", outputs=["item", "cents"]))
+    >>> _ = builder.set_bolt("sales", Sum("cents")).fields_grouping("orders", ["item"])
+    >>> rows = {"orders": [["tea", 300], ["tea", 200]]}  # in a test, these replace the topic
+    >>> complete_topology(builder.create_topology(), rows).state("sales", "tea")
+    {'value': 500}
     """
 
     event_time: Any = written_at
@@ -84,9 +92,9 @@ class KafkaSpout(SourceSpout[Model]):
             self.outputs = with_metadata("KafkaSpout", self.outputs, metadata, METADATA)
 
     def decode(self, message: Any) -> Sequence[object] | None:
-        """The values to emit, or None to skip the message. If it raises, the message becomes a dead letter.
+        """Return the values to emit, or None to skip the message. If this raises, the message is dead-lettered.
 
-        `message` is a `Message` of confluent_kafka, with `value()`, `key()`, `headers()` and `timestamp()`.
+        `message` is a confluent_kafka `Message`, with `value()`, `key()`, `headers()` and `timestamp()`.
         """
         if message.value() is None:
             return None

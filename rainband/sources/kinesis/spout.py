@@ -23,15 +23,16 @@ SINCE_NOTE = "began"  # negative, because the notes of several tasks are merged 
 
 
 class KinesisSpout(MessageSpout[Model]):
-    """Reads a `stream` of Amazon Kinesis exactly once, and follows its splits and merges in order.
+    """Reads an Amazon Kinesis `stream` exactly once, following shard splits and merges in order.
 
-    `stream` is a name or an ARN. `region` and `endpoint` replace those that boto3 finds itself, and so does `secret`,
-    which has the lines `aws_access_key_id=...` and `aws_secret_access_key=...`. Records are JSON unless `format` says
-    otherwise. `metadata` adds the fields "partition_key", "shard", "sequence_number" or "timestamp". `start` says where
-    the stream is begun: "earliest", "latest", or at a datetime. A shard without a backlog is asked every `poll_s`.
+    `stream` is a name or an ARN. `region` and `endpoint` override boto3's defaults. `secret` overrides its credentials,
+    and names a secret with the lines `aws_access_key_id=...` and `aws_secret_access_key=...`. Records are JSON unless
+    you set `format`. `metadata` can add the fields "partition_key", "shard", "sequence_number" or "timestamp". `start`
+    specifies where to start reading: "earliest", "latest", or a datetime. A shard without a backlog is polled every
+    `poll_s`.
 
-    An aggregate with a key of another shard is dropped, because the Kinesis Producer Library sends its records again.
-    For a producer that does not, set `keep_misplaced`.
+    An aggregated record with a key that belongs to another shard is dropped, because the Kinesis Producer Library
+    resends its records. If your producer does not, set `keep_misplaced`.
     """
 
     def __init__(

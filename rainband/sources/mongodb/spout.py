@@ -36,14 +36,18 @@ class Change(NamedTuple):
 
 
 class MongoChanges(MessageSpout[Model]):
-    """Reads a `collection` or a list of them by a change stream, exactly once. With `snapshot`, documents come first.
+    """Reads the change stream of a `collection`, or of several, exactly once.
 
-    The fields are those in `outputs` or `of`, or else "table" and the dict "row". Then `op_field` follows, which is
-    "snapshot", "insert", "update", "delete" or "truncate". `metadata` adds "table", "_id", "before" or "timestamp".
-    An ObjectId becomes its text. With `exact_values`, it stays a value that only `MongoSink` understands, and so do
-    the other types that Python lacks. That is the default if the spout has no model, and only such sinks read it.
+    With `snapshot`, existing documents are emitted first.
 
-    `url` is like `mongodb://user:password@host/shop`, and `secret` names a secret with that URL.
+    The fields are those in `outputs` or `of`, or else "table" and the dict "row". They are followed by `op_field`,
+    whose value is "snapshot", "insert", "update", "delete" or "truncate". `metadata` can add "table", "_id", "before"
+    or "timestamp". ObjectIds are converted to strings. With `exact_values`, ObjectIds and other types that have no
+    Python equivalent are kept as values that only `MongoSink` understands. This is the default if the spout has no
+    model and only such sinks consume it.
+
+    `url` has the form `mongodb://user:password@host/shop`. Alternatively, `secret` names a secret that contains the
+    URL.
     """
 
     def __init__(

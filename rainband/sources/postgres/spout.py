@@ -27,17 +27,29 @@ SLOT = re.compile(r"[a-z0-9_]{0,63}")
 
 
 class PostgresChanges(MessageSpout[Model]):
-    """Reads a `table` or a list of them by logical replication, exactly once. With `snapshot`, their rows come first.
+    """Reads the changes to a `table`, or to several, exactly once via logical replication.
 
-    The fields are the columns in `outputs` or `of`, or else "table" and the dict "row". Then `op_field` follows, which
-    is "snapshot", "insert", "update", "delete" or "truncate". `metadata` adds "table", "before", "lsn" or "timestamp".
-    A large value that an update has not changed is `msgspec.UNSET`; with `fetch_unchanged` it is read from the table.
-    That is the default if the topology has any sink other than a `SqlSink` with a key, which keeps its earlier value.
-    With `exact_values`, intervals and arrays that Python's types would change stay PostgreSQL's text. That is the
-    default if the fields are `outputs`, and go only into `SqlSink`.
+    With `snapshot`, existing rows are emitted first.
 
-    `url` is like `postgresql://user:password@host/shop?sslmode=verify-full`, and `secret` names a secret with that URL.
-    The `slot` and the `publication` are created if they are missing, by default as rainband_TOPOLOGY_SPOUT.
+    The fields are the columns in `outputs` or `of`, or else "table" and the dict "row". They are followed by
+    `op_field`, whose value is "snapshot", "insert", "update", "delete" or "truncate". `metadata` can add "table",
+    "before", "lsn" or "timestamp". A large value that an update left unchanged is emitted as `msgspec.UNSET`; with
+    `fetch_unchanged`, it is read from the table instead. This is the default if the topology has any sink other than a
+    keyed `SqlSink`, which keeps the previous value. With `exact_values`, intervals and arrays that Python cannot
+    represent exactly are kept in PostgreSQL's text format. This is the default if the fields come from `outputs` and
+    are written only to `SqlSink`.
+
+    `url` has the form `postgresql://user:password@host/shop?sslmode=verify-full`. Alternatively, `secret` names a
+    secret that contains the URL. The `slot` and the `publication` are created if they do not exist, and their names
+    default to rainband_TOPOLOGY_SPOUT.
+
+    >>> builder = TopologyBuilder("changes")
+    >>> changes = PostgresChanges("orders", url="postgresql://localhost/shop", outputs=["id", "item"])
+    >>> builder.set_spout("orders", changes)
+    >>> _ = builder.set_bolt("count", Count()).fields_grouping("orders", ["op"])
+    >>> rows = {"orders": [[1, "tea", "insert"], [1, "jam", "update"]]}  # in a test, these replace the database
+    >>> complete_topology(builder.create_topology(), rows).state("count", "update")
+    {'value': 1}
     """
 
     _forgets_committed = True  # the slot advances

@@ -22,12 +22,12 @@ PATIENCE_S = 1.0  # many senders give up after a few seconds, and send the same 
 
 
 class WebhookSpout(MessageSpout[Model]):
-    """Listens on `host` and `port` for POSTs to `path`, and answers 200 when their rows are safe.
+    """Listens on `host` and `port` for POSTs to `path`, and responds with 200 once their rows are safe.
 
-    A body is a JSON object, an array or lines of them, unless `format` says otherwise, and has at most `max_bytes`.
-    While `in_flight` requests wait, or the topology takes no rows, the answer is 429. `secret` names a secret with the
-    token that senders must show; only on loopback may there be none. `tls` has the files for HTTPS. `metadata` adds the
-    fields "headers", "query" or "timestamp".
+    A body is a JSON object, a JSON array or JSON lines, unless you set `format`, and is limited to `max_bytes`. While
+    `in_flight` requests are pending, or the topology is not accepting rows, it responds with 429. `secret` names a
+    secret that contains the token that senders must present, and is optional only on loopback. `tls` specifies the
+    certificate files for HTTPS. `metadata` can add the fields "headers", "query" or "timestamp".
     """
 
     def __init__(
