@@ -74,7 +74,7 @@ class Scope:
         self._call.enter(record)
 
     def enter_if_timed(self, record: object) -> bool:
-        """Switch to a record of the key if there is a timer of the same name. Returns whether there is one."""
+        """Switch to a record of the key if there is a timer with the same name. Returns whether there is one."""
         if not self._timers.has(record):
             return False
         self._call.enter(record)
@@ -104,7 +104,7 @@ class Scope:
         return ListEditor(self._tables[name])
 
     def merge(self, record: object, other: object) -> None:
-        """Merge the record `other` into `record`, as the declarations say, and delete it."""
+        """Merge the record `other` into `record`, as the declarations specify, and delete it."""
         for table in self._tables.values():
             table.join(record, other)
 

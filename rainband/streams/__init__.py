@@ -1,4 +1,4 @@
-"""Topologies written as functions on typed streams.
+"""Write topologies as chains of functions over typed streams.
 
 The methods of `stream` and `keyed` only record `steps`. `stages` groups these into bolts, and `assembly` adds the bolts
 to an ordinary topology. Within a bolt, an element goes from function to function along `links`.

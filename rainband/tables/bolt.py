@@ -20,10 +20,10 @@ from rainband.topology.limits import CallLimits, Cost, Rate
 
 
 class Asking(TypedDict, total=False):
-    """How a table is asked.
+    """Options for table lookups.
 
-    A call has at most `size` keys. That a key has no row is remembered for `cache_miss_s`, by default for `cache_s`.
-    `rate`, `cost`, `keep_answers` and `keep_mb` are those of a step, and `cost` gets the list of keys.
+    Each call looks up at most `size` keys. Misses are cached for `cache_miss_s` (default: `cache_s`).
+    `rate`, `cost`, `keep_answers` and `keep_mb` work as for a step, except that `cost` receives the list of keys.
     """
 
     size: int

@@ -133,7 +133,7 @@ class BoltDeclarer:
 
 
 class TopologyBuilder:
-    """Collects spouts and bolts. `create_topology` checks that they fit together.
+    """Collects spouts and bolts. `create_topology` validates how they are connected.
 
     `config` applies to the whole topology. Raises InvalidConfig.
 

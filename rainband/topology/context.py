@@ -99,7 +99,10 @@ class TopologyContext:
         return self._secrets.find(name)
 
     def report_error(self, error: BaseException) -> None:
-        """Record an error as if it had been raised, but fail no tuple. Raises UsageError if it is not an exception."""
+        """Record an error as if it had been raised, without failing a tuple.
+
+        Raises UsageError if it is not an exception.
+        """
         if not isinstance(error, BaseException):
             raise UsageError(
                 f"'{self.component}' reported {error!r:.80}, which is not an exception",

@@ -101,7 +101,7 @@ class Feed(Protocol):
         """Report how long the source has held the oldest row of its next batch. This counts toward the sinks' delay."""
 
     def drain(self) -> None:
-        """Ask to be called again, with `is_drained` set, once the bolts have executed all that this task has sent.
+        """Ask to be called again, with `is_drained` set, once the bolts have executed everything this task has sent.
 
         That includes anything sent later in the current call, and tuples restored after a restart.
         """

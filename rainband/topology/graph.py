@@ -40,7 +40,7 @@ class Topology:
     """
 
     def __init__(self, declaration: Declaration, project: Path | None = None) -> None:
-        """Raises InvalidTopology with all problems."""
+        """Raises InvalidTopology, listing all problems."""
         self._declaration = declaration
         self.plan: Plan = plan_of(declaration)
         self.warnings: tuple[str, ...] = tuple(warnings_of(declaration, self.plan))

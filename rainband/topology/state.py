@@ -104,7 +104,7 @@ class State(StateDeclaration, Generic[T]):
 
 
 class ListState(StateDeclaration, Generic[T]):
-    """A list per key, for large collections: calls pay only for the items they use. `maxlen` drops the oldest items.
+    """A list per key, for large collections: a call pays only for the items it uses. `maxlen` drops the oldest items.
 
     >>> class SumOfTwo(StatefulBolt):
     ...     outputs = ("sum",)
@@ -139,7 +139,7 @@ class ListState(StateDeclaration, Generic[T]):
 
 
 class MapState(StateDeclaration, Generic[K, V]):
-    """A dict per key, for large collections: calls pay only for the entries they use. Entries expire separately.
+    """A dict per key, for large collections: a call pays only for the entries it uses. Entries expire separately.
 
     >>> class Basket(StatefulBolt):
     ...     outputs = ("items",)
