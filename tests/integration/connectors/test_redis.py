@@ -80,7 +80,7 @@ def test_only_entries_that_were_not_read_are_reported(server, client):
         client.delete("in")
         add(client, notes(50, 52))
         assert (stream.read(), stream.read()) == (notes(50, 52), [])
-    assert [str(error)[:12] for error in stream.errors] == ["in: 4 entrie", "in: 1 entrie", "in was made "]
+    assert [str(error)[:12] for error in stream.errors] == ["in: 4 entrie", "in: 1 entrie", "in was recre"]
 
 
 def numbered(client, first, end, text, **how):
