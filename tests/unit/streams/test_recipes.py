@@ -1,24 +1,14 @@
-"""Each recipe of the manual stands alone, is short, and prints what its page shows."""
+"""The most common jobs take only a few lines. `tests/examples/test_guide.py` checks what the recipes print."""
 
 import ast
-import re
-import runpy
-from pathlib import Path
 
 import pytest
 
-RECIPES = sorted((Path(__file__).parents[3] / "docs" / "recipes").glob("*.md"))
-BLOCK = re.compile(r"^```\w+\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+from kit.pages import DOCS, blocks_of
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("page", RECIPES, ids=lambda page: page.stem)
-def test_a_recipe_prints_what_it_shows(page, tmp_path, capsys):
-    code, output = BLOCK.findall(page.read_text())[:2]
+@pytest.mark.parametrize("name", ["batches", "candles", "outliers", "sessions"])
+def test_a_recipe_has_at_most_15_lines_besides_its_imports(name):
+    code = blocks_of((DOCS / "recipes" / f"{name}.md").read_text())[0].text
     imports = [node for node in ast.parse(code).body if isinstance(node, ast.Import | ast.ImportFrom)]
     assert len([line for line in code.splitlines() if line]) - len(imports) <= 15
-    (tmp_path / "recipe.py").write_text(code)
-    runpy.run_path(str(tmp_path / "recipe.py"))
-    rows, _, summary = capsys.readouterr().out.partition("COMPONENT")
-    assert rows == output
-    assert "drained" in summary

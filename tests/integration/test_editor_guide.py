@@ -1,0 +1,60 @@
+"""The guide to the editor works as written, in a real browser."""
+
+import contextlib
+import re
+import sqlite3
+from pathlib import Path
+
+from kit.browser import Browser, chromium
+from kit.connectors import until
+from kit.editing import User, rainband_edit
+from kit.own_network import own_network
+from kit.pages import DOCS, LIMIT_S
+
+STEPS = (DOCS / "guide" / "editor.md").read_text().partition("\nrainband edit flows\n")[2]
+QUICK = "-ctopology.checkpoint.interval.secs=0.2"
+
+
+def counts_of_windows(database: Path) -> list[int]:
+    with (
+        contextlib.suppress(sqlite3.OperationalError),
+        contextlib.closing(sqlite3.connect(f"file:{database}?mode=ro", uri=True)) as reader,
+    ):
+        return [n for (n,) in reader.execute("SELECT sum(n) FROM output GROUP BY window_start ORDER BY window_start")]
+    return []
+
+
+def test_a_reader_builds_deploys_and_changes_a_flow_in_the_editor(tmp_path, monkeypatch):
+    """Clicks the words in bold and enters the words in backticks, in the order in which the page has them."""
+    monkeypatch.setattr("kit.browser.PATIENCE_S", LIMIT_S)
+    program, flows = chromium(), tmp_path / "flows"
+    to_click = iter(re.findall(r"\*\*(.+?)\*\*", STEPS))
+    to_enter = iter(re.findall(r"`(\w+)`", STEPS))
+    with own_network(), rainband_edit(flows, tmp_path, QUICK) as editor, Browser(program) as browser:
+        user = User(browser)
+
+        def click(times):
+            for _ in range(times):
+                user.click(next(to_click))
+
+        browser.open(editor.page)
+        user.enter("name", next(to_enter))
+        click(4)
+        user.enter("size", next(to_enter))
+        user.select("size unit", next(to_enter).removesuffix("s"))
+        click(5)
+        browser.until_true("document.querySelectorAll('.results .legend li').length === 4")
+        until(lambda: 20 in counts_of_windows(flows / "shop.db"))
+
+        user.choose_step(next(to_click))
+        click(2)
+        user.select("column", next(to_enter))
+        user.enter("value", next(to_enter))
+        browser.until_text("The flow that you see differs from it")
+        click(2)
+        browser.until_text("It is the flow that you see")
+        until(lambda: max(counts_of_windows(flows / "shop.db")[-2:]) < 20)
+        click(2)
+        browser.until_text("is stopped")
+        assert browser.run("document.querySelector('.sql textarea').value") == (flows / "shop.sql").read_text()
+    assert (list(to_click), list(to_enter)) == ([], [])
