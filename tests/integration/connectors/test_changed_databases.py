@@ -108,7 +108,7 @@ def test_a_failover_continues_only_if_it_has_lost_nothing(db):
 def test_a_table_that_is_swapped_by_renaming(db):
     with reading(changes_of(db)) as changes:
         run(db, "ALTER TABLE t RENAME TO old; CREATE TABLE t (LIKE old INCLUDING ALL)")
-        with pytest.raises(UsageError, match="another one has got its name"):
+        with pytest.raises(UsageError, match="another table has taken its name"):
             check_tables(changes)
 
 
