@@ -44,6 +44,7 @@ COMPARISONS = {
     "many-keys": "benchmarks.many_keys",
     "intervals": "benchmarks.intervals",
     "pace": "benchmarks.pace",
+    "ageing": "benchmarks.stores.ageing",
     "streamparse": "benchmarks.streamparse_job.measure",
     "scaling": "benchmarks.scaling",
     "peers": "benchmarks.compare",
@@ -76,8 +77,6 @@ def main(argv: Sequence[str]) -> int:
         print(f"error: {wrong}", file=sys.stderr)
         return 1
     print(json.dumps(found, indent=None if given.json else 2))
-    if given.name in report.APART and given.keys is None:
-        report.keep_apart(given.name, found)
     return 0
 
 

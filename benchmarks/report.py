@@ -21,6 +21,8 @@ RESULTS = DOCS / "benchmarks" / "results.json"
 
 # The name of each result in page.md, and the arguments that measure it.
 RUN = {
+    "steady": "steady",
+    "pace": "pace",
     "everyday": "everyday",
     "hot-key": "hot-key",
     "peers": "peers",
@@ -29,20 +31,15 @@ RUN = {
     "nimbus": "nimbus",
     "flink": "sql-changes-flink",
     "changes": "sql-changes",
-    "subqueries": "sql-subqueries",
     "transactions": "sql-transactions",
     "beam": "beam",
     "enrich": "enrich",
     "disk": "large-state --keys 2000000",
     "moving": "moving-state",
-    "intervals": "intervals",
     "patterns": "patterns",
-    "query": "state-query",
-    "editor": "editor",
+    "ageing": "ageing",
     **{store: f"stores --only {store}" for store in stores.names()},
 }
-# These take too long for `all`. At its full size, each adds its figures to the page under this name.
-APART = {"many-keys": "many"}
 
 
 def measure_all(rounds: int, only: str) -> int:
@@ -78,15 +75,6 @@ def is_idle() -> bool:
     before = machine_busy_seconds()
     time.sleep(1.0)
     return machine_busy_seconds() - before < 0.25
-
-
-def keep_apart(benchmark: str, found: dict[str, Any]) -> None:
-    results = json.loads(RESULTS.read_text())
-    results[APART[benchmark]] = {key: value for key, value in found.items() if key != "versions"} | {
-        "machine": machine()
-    }
-    RESULTS.write_text(json.dumps(results, indent=1) + "\n")
-    write_page(results)
 
 
 def measure(arguments: list[str], rounds: int) -> Any:

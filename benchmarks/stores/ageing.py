@@ -1,11 +1,7 @@
-"""Whether upserts into a lake get slower: a day of commits, one a minute, with the manual's maintenance each hour.
-
-`python -m benchmarks.stores.ageing iceberg` runs only this.
-"""
+"""Whether upserts into a lake get slower: a day of commits, one a minute, with the manual's hourly maintenance."""
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
@@ -45,6 +41,6 @@ def measure(sink: Callable[..., Sink], maintain: Callable[[str], None], commits:
     return {"early_s": round(early, 3), "late_s": round(late, 3), "ratio": round(late / early, 2)}
 
 
-if __name__ == "__main__":
-    store: Any = import_module(f"benchmarks.stores.{sys.argv[1]}")
-    print(store.measure_ageing(*map(int, sys.argv[2:])))
+def compare(rounds: int) -> dict[str, Any]:
+    """It ignores `rounds`, because one takes minutes, and each figure is already the median of several commits."""
+    return {name: import_module(f"benchmarks.stores.{name}").measure_ageing() for name in ("iceberg", "delta")}

@@ -22,7 +22,7 @@ def measure(rounds: int) -> dict[str, Any]:
 
     with TemporaryDirectory() as home:
         found = lakes.measure(lambda name, **options: DeltaSink(f"{home}/{name}", **options), append, files, rounds)
-    return found | {"ageing": measure_ageing()}
+    return found
 
 
 def measure_ageing(commits: int = ageing.LATE) -> dict[str, float]:

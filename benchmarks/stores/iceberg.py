@@ -23,7 +23,7 @@ def measure(rounds: int) -> dict[str, Any]:
     with TemporaryDirectory() as home, load_catalog("default", uri=f"sqlite:///{home}/db", warehouse=home) as catalog:
         catalog.create_namespace("default")
         sink = partial(IcebergSink, url=f"sqlite:///{home}/db", warehouse=home)
-        return lakes.measure(sink, append, files, rounds) | {"ageing": measure_ageing()}
+        return lakes.measure(sink, append, files, rounds)
 
 
 def measure_ageing(commits: int = ageing.LATE) -> dict[str, float]:
