@@ -244,8 +244,8 @@ def described_moves(moved: Mapping[str, Sequence[int]], plan: Plan) -> str:
     parts = [f"{len(tasks)} of {count(len(plan.tasks[name]), 'task')} of {name}" for name, tasks in own.items()]
     text = f"moved: {', '.join(parts)}"
     if any(plan.components[name].kind == "bolt" for name in own):
-        kept = "with their state" if plan.has_state else "without what they had kept in memory"
-        text += f"; these bolts started with prepare, {kept}"
+        kept = "kept their state" if plan.has_state else "lost what they had in memory"
+        text += f"; these bolts were restarted and {kept}"
     return text
 
 

@@ -36,7 +36,7 @@ from rainband.extras import missing_extra
 
 for _package in ("duckdb", "numpy", "pyarrow", "sqlglot"):
     if find_spec(_package) is None:
-        raise missing_extra("SQL", _package, "query")
+        raise missing_extra("SQL", _package, "sql")
 
 from rainband.sql.query import Input, Query, add_query  # noqa: E402
 from rainband.sql.syntax import QueryRefused  # noqa: E402

@@ -76,7 +76,7 @@ def test_kill_says_that_state_is_forgotten() -> None:
     ("now", "said"),
     [
         ((0, 0, 0), "no task moved"),
-        ((0, 1, 0), "moved: 1 of 2 tasks of b; these bolts started with prepare, without what they had kept in memory"),
+        ((0, 1, 0), "moved: 1 of 2 tasks of b; these bolts were restarted and lost what they had in memory"),
         ((0, 0, 1), "moved: 1 of 1 task of c"),
     ],
 )
