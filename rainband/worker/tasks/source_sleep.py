@@ -19,9 +19,9 @@ from typing import Final
 
 from rainband.topology.feed import Wakeup
 
-GATHER_S: Final = 0.007
-ROW_S: Final = 50e-6  # each row of the last read adds this, up to twice as long, because the passes take longer too
-PACED_GATHER_S: Final = 0.035
+GATHER_S: Final = 0.010  # a row waits half as long on average. At a steady rate, most CPU is spent per read
+ROW_S: Final = 30e-6  # each row of the last read adds this, up to twice as long, because the passes take longer too
+PACED_GATHER_S: Final = 0.05  # two reads per checkpoint at the fastest pace
 LEAD_S: Final = 0.006  # for the bolts to execute the rows of the last read before a checkpoint
 MANY_ROWS: Final = 1024  # so many are worth a pass. To gather more would only slow down a backlog
 POLL_MAX_S: Final = 0.1

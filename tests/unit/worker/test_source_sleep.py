@@ -52,7 +52,7 @@ def test_at_a_fast_pace_it_reads_just_before_the_checkpoint():
     spout.read(1.0, 1, pace)
     while reads[-1] < 1.09:
         reads.append(spout.read(reads[-1], 1, pace))
-    assert len(reads) == 4
+    assert len(reads) == 3
     assert reads[-1] == pytest.approx(1.1 - LEAD_S)
     early = Spout(follows_pace=False)
     early.read(1.0, 1, pace)
