@@ -99,6 +99,9 @@ class Partitions:
         if self.waits.draining:
             return
         for partition in self._in_order():
+            # Each batch of a turn starts this loop again, so the empty partitions would be read once for each batch.
+            if getattr(partition.reader, "_empty_at", None) == now and not partition.waiting:
+                continue
             is_due = now >= partition.rests_until and now >= partition.trouble.until
             if is_due and not self.feed.is_ahead(partition.name) and self._advance(partition):
                 return

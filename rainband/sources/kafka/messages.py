@@ -15,6 +15,8 @@ from rainband.sources.contract import Block, SourceContext
 from rainband.sources.deletions import Tombstone
 from rainband.sources.messages import part_or_none, with_parts
 
+PLAIN_JSON = Json()
+
 
 def time_stamp(message: Any) -> float | None:
     kind, milliseconds = message.timestamp()
@@ -48,7 +50,7 @@ class Messages:
         if not all(values) and (tombstones := values.count(None)):  # comparing bytes with None is slow
             self.context.task.counter("tombstones").inc(tombstones)
         times: list[float | None] = []
-        is_plain = self.context.decoder.format == Json() and not (self.spout or self.metadata or self.tombstones)
+        is_plain = self.context.decoder.format == PLAIN_JSON and not (self.spout or self.metadata or self.tombstones)
         return Block(
             values,
             partial(self._rows, messages, times),
@@ -56,7 +58,7 @@ class Messages:
             times=lambda: times or [ms / 1000 if ms >= 0 else None for _, ms in map(kind.timestamp, messages)],
             ids=lambda: [(message.partition(), message.offset()) for message in messages],
             state=lambda index: {name: part_or_none(methodcaller(name), messages[index]) for name in METADATA},
-            layout=Json() if is_plain else None,
+            layout=PLAIN_JSON if is_plain else None,
         )
 
     def decode_again(self, value: bytes | None, metadata: dict[str, Any]) -> Decoded:

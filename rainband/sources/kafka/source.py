@@ -191,13 +191,14 @@ class KafkaReader(Reader):
         self.asked_at = -1
         self.fresh_from = 0  # the look of the watcher that can explain an offset out of range
         self.refusal = ""  # why the broker does not go on at the position
+        self._empty_at: float | None = None  # the turn in which another read would find and change nothing
 
     @property
     def position(self) -> tuple[Any, ...]:
         return tuple(self.at)
 
     def read(self, limit: int) -> Block | tuple[()]:
-        source = self.source
+        source, before = self.source, self.at
         # Otherwise each partition would ask the consumer, and again after each batch.
         has_asked = self.is_assigned and self.error is None and source.emptied_at == source.context.now()
         if not self.messages and not has_asked and self.check():
@@ -212,6 +213,8 @@ class KafkaReader(Reader):
             self.at = Position(behind, self.at.topic_id, self.at.cluster, behind, -1 if epoch is None else epoch)
         if is_at_end and self.end != self.at.offset:  # the end is behind the markers of transactions
             self.at = self.at._replace(offset=self.end or 0)
+        is_unchanged = self.at is before and self.is_assigned and self.error is None
+        self._empty_at = source.emptied_at if is_unchanged else None
         source.taken += bool(taken)
         return source.messages.block(self.name, taken) if taken else ()
 
@@ -267,6 +270,7 @@ class KafkaReader(Reader):
         self.fresh_from = self.source.watcher.looks + 2  # the next look may have begun already
 
     def unassign(self) -> None:
+        self._empty_at = None
         if self.is_assigned:
             self.is_assigned = False
             self.source.waiter.forget(*topic_and_number(self.name))
@@ -274,7 +278,7 @@ class KafkaReader(Reader):
 
     def receive(self, messages: list[Any]) -> None:
         """Take messages, and the events that Kafka returns among them."""
-        kafka, self.end = self.source.kafka, None
+        kafka, self.end, self._empty_at = self.source.kafka, None, None
         errors = list(map(kafka.Message.error, messages))
         if not any(errors):
             self.messages += messages
