@@ -41,9 +41,9 @@ COLUMNS = Field(
     fields=(Field("name", "Name", placeholder="name"), Field("type", "Type", "sql", placeholder="type", choices=TYPES)),
 )  # fmt: skip
 KEY = Field("key", "Key", "columns", "A row replaces the earlier row with the same key.", of="")
-KEY_OF_CHANGES = "An update replaces the row with its key. Without a key, each change is a row, and `op` says which."
+KEY_OF_CHANGES = "An update replaces the row with its key. Without a key, each change is a row, with its type in `op`."
 EVENT_TIME = (
-    Field("time", "Event time", "column", "When a row happened. Windows need it.", of="", family="time"),
+    Field("time", "Event time", "column", "When the event occurred. Windows require it.", of="", family="time"),
     Field("delay", "Wait for late rows for", "duration", when={"time": ()}),
 )
 

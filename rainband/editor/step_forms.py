@@ -72,13 +72,13 @@ RESULTS = Field(
     fields=(
         Field("function", "Function", "choice", choices=tuple(AGGREGATES)),
         Field("column", "Column", "column", when={"function": tuple(AGGREGATES)[1:]}),
-        Field("name", "Name of the result", placeholder="name (optional)"),
+        Field("name", "Result name", placeholder="name (optional)"),
     ),
 )  # fmt: skip
 TAKE = Field("take", "Columns to add", "columns", "If you choose none, all are added.", of="other")
 KEYS = Field(
     "keys", "Rows match if these are equal", "rows", placeholder="Add a pair of columns", is_required=True,
-    fields=(Field("left", "Input's column", "column"), Field("right", "Other column", "column", of="other")),
+    fields=(Field("left", "Input column", "column"), Field("right", "Other column", "column", of="other")),
 )  # fmt: skip
 
 
@@ -405,23 +405,23 @@ KINDS = {kind.form.kind: kind for kind in (
         "filtered", _write_filter, _read_filter, lambda _: {"conditions": [], "joint": ""}, _about_filter,
     ),
     Kind(
-        Form("split", "Split a list", "Makes one row for each item of a list, or for each part of a text.", (
+        Form("split", "Split a list", "Emits one row per item of a list, or per part of a string.", (
             INPUT,
             Field("column", "List or text to split", "column"),
-            Field("separator", "Separator", help="For a text, such as a space or a comma. A list needs none."),
-            Field("name", "Name of the new column"),
+            Field("separator", "Separator", help="For text, such as a space or a comma. Lists need none."),
+            Field("name", "New column name"),
         )),
         "items", _write_split, _read_split, _start_split, lambda values: f"one row per {values['name']}",
     ),
     Kind(
-        Form("window", "Window", "Counts, sums or averages the rows of each span of time.", (
+        Form("window", "Window", "Counts, sums or averages the rows in each time window.", (
             INPUT,
-            Field("time", "Time of a row", "column", family="time"),
-            Field("window", "Kind of window", "choice", choices=tuple(WINDOWS),
-                  help="Tumbling windows follow each other, hopping ones overlap, and a session ends with a pause."),
+            Field("time", "Event time", "column", family="time"),
+            Field("window", "Window type", "choice", choices=tuple(WINDOWS),
+                  help="Tumbling windows are back to back, hopping windows overlap, and sessions end after a gap."),
             Field("size", "Length", "duration"),
-            Field("step", "A window begins every", "duration", when={"window": ("hopping",)}),
-            Field("by", "One result for each", "columns", choices=BOUNDS),
+            Field("step", "Start a window every", "duration", when={"window": ("hopping",)}),
+            Field("by", "Group by", "columns", choices=BOUNDS),
             RESULTS,
         )),
         "windows", _write_window, _read_window,
@@ -430,7 +430,7 @@ KINDS = {kind.form.kind: kind for kind in (
     ),
     Kind(
         Form("total", "Total", "Counts, sums or averages all rows so far.", (
-            INPUT, Field("by", "One result for each", "columns"), RESULTS,
+            INPUT, Field("by", "Group by", "columns"), RESULTS,
         )),
         "totals", lambda values: _write_groups(values, name_of(values["input"]), values["by"]), _read_total,
         lambda _: _start_groups(), _about_groups,
@@ -441,7 +441,7 @@ KINDS = {kind.form.kind: kind for kind in (
             Field("count", "Number of rows", "number"),
             Field("order", "Keep the", "choice", choices=("highest", "lowest")),
             Field("column", "Values of", "column"),
-            Field("per", "Separately for each", "columns"),
+            Field("per", "Group by", "columns"),
         )),
         "top", _write_top, _read_top, _start_top,
         lambda values: f"{values['count']} {values['order']} by {values['column']}",
@@ -465,7 +465,7 @@ KINDS = {kind.form.kind: kind for kind in (
         "joined", _write_join, _read_join, lambda _: _start_join(0), _about_join,
     ),
     Kind(
-        Form("merge", "Merge", "Puts the rows of several steps into one stream.", (
+        Form("merge", "Merge", "Combines the rows of several steps into one stream.", (
             Field("inputs", "Inputs", "inputs"),
         )),
         "merged", _write_merge, _read_merge, lambda _: {}, lambda values: ", ".join(values["inputs"]),
@@ -474,7 +474,7 @@ KINDS = {kind.form.kind: kind for kind in (
         Form("python", "Python", "Adds a column that a Python function computes.", (
             INPUT,
             Field("arguments", "Arguments", "columns", "They are passed in the order in which you choose them."),
-            Field("name", "Name of the new column"),
+            Field("name", "New column name"),
         )),
         "python", _write_python, _read_python,
         _start_python,
@@ -494,7 +494,7 @@ KINDS = {kind.form.kind: kind for kind in (
     ),
     Kind(
         Form("sql", "SQL", "Runs any query over other steps.", (
-            Field("query", "Query", "query", "Name other steps after FROM. The language is DuckDB's."),
+            Field("query", "Query", "query", "Refer to other steps by name. The SQL dialect is DuckDB's."),
         )),
         "query", lambda values: fragment(values["query"].rstrip().removesuffix(";"), "the query"),
         lambda tokens: {"query": source_of(tokens)}, lambda _: {},

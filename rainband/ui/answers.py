@@ -42,6 +42,7 @@ class ListedTopology(Record, frozen=True):
     """One topology in a list. Rates, latency, counts, `diagnosis` and `health` come from its Statistics.
 
     `unreadable` is the reason why only its name is known. Such a topology can still be killed.
+    `drained` is true once its spouts have finished and everything is processed.
     """
 
     name: str
@@ -66,6 +67,9 @@ class ListedTopology(Record, frozen=True):
     dead_letters: int = 0
     late: int = 0
     labels: dict[str, str] = {}
+    emitted: int = 0
+    acked: int = 0
+    drained: bool = False
 
 
 class ListedTopologies(Record, frozen=True):

@@ -75,7 +75,7 @@ def deploy(user, button, *says):
     user.click("Deploy")
     user.browser.until_text("The cluster would accept this flow")
     if says:
-        user.click("What continues with its state")
+        user.click("State that carries over")
     for text in says:
         user.browser.until_text(text)
     user.click(button)
@@ -138,7 +138,7 @@ def test_trending_tags_are_built_without_sql_deployed_and_changed(user, served, 
     until_stored(folder / "trending-tags.db", counts([*english, later[0]]))
     browser.open(f"{served.address}/#/flows/trending-tags")
     user.choose_step("trending")
-    browser.until_text(f"It holds {len(counts([*english, later[0]]))}\xa0rows")
+    browser.until_text(f"{len(counts([*english, later[0]]))}\xa0rows in total")
     assert browser.run("document.querySelectorAll('img[src=x]').length") == 0
 
     saved = (folder / "trending-tags.sql").read_text()
@@ -209,6 +209,55 @@ def test_a_preview_is_charted_with_gaps_and_shows_sums_without_their_noise(user,
     line = user.browser.run("document.querySelector('.results path').getAttribute('d')")
     assert "".join(filter(str.isalpha, line)) == "M" * 8
     user.click("Save")
+
+
+def test_a_first_chart_plots_a_measure_and_never_an_id_or_a_key(user, served):
+    rows = "".join(f"2025-06-02 09:0{n}:00,{n % 2},{5 * n},{n},{100 + n}\n" for n in range(6))
+    Path(served.flows, "measured.csv").write_text(f"placed,shop,cents,id,customerId\n{rows}")
+    Path(served.flows, "measured.sql").write_text("""
+        CREATE TABLE orders WITH (connector = 'file', path = 'measured.csv');
+        CREATE VIEW ids AS SELECT placed, id FROM orders;
+        CREATE VIEW sums AS SELECT shop, sum(cents) AS revenue FROM orders GROUP BY ALL;
+        CREATE VIEW taxed AS SELECT revenue, 19 AS tax, shop FROM sums;""")
+    user.browser.open(served.page)
+    user.click("measured")
+    choices = "[...document.querySelectorAll('.results select')].map((one) => one.value)"
+    for step, expected in (
+        ("orders", ["cents", "placed"]),
+        ("ids", ["row count", "placed"]),
+        ("taxed", ["revenue", "shop"]),
+    ):
+        user.choose_step(step)
+        user.click("Bars")
+        assert user.browser.run(choices)[:2] == expected
+
+
+def test_the_view_both_cuts_off_neither_the_canvas_nor_the_sql(user, served):
+    user.browser.resize(1440, 900)
+    user.browser.open(served.page)
+    user.click("Sales by region")
+    user.click("Both")
+    hidden = """[...document.querySelectorAll('.board, .sql, .sql textarea')].map((one) =>
+      one.scrollWidth - one.clientWidth + (one.matches('.sql') ? 0 : one.scrollHeight - one.clientHeight))"""
+    assert user.browser.run(hidden) == [0, 0, 0]
+    assert user.browser.run("document.querySelectorAll('.arrow').length") == 5
+    user.browser.resize(1280, 900)
+
+
+def test_a_flow_whose_input_has_ended_is_shown_as_finished_with_its_totals(user, served, monkeypatch):
+    monkeypatch.setattr("kit.browser.PATIENCE_S", 4 * PATIENCE_S)
+    flow = served.post("/api/flows/start", {"name": "sales-by-region"})[1]
+    assert served.post("/api/flows/deploy", {key: flow[key] for key in ("name", "text", "version")})[0] == 200
+    for path, totals in (
+        ("flows/sales-by-region", ["900 out", "900 in, "]),
+        ("topology/sales-by-region/", ["900 out", "900 in, ", "fused", "(region)"]),
+        ("", ["900"]),
+    ):
+        user.browser.open(f"{served.address}/#/{path}")
+        user.element(".status", "finished")
+        for text in totals:
+            user.browser.until_text(text)
+    assert served.post("/api/topologies/sales-by-region/kill", {"wait_s": 0})[0] == 200
 
 
 def test_the_chart_of_a_sink_has_only_the_rows_that_still_stand(user, served):
@@ -287,7 +336,7 @@ def test_without_the_token_the_page_asks_for_it(user, served):
     user.browser.until_text("Flows need a token with the role deploy")
     user.enter("token", served.token)
     user.click("Use it")
-    user.browser.until_text("Begin with an empty canvas")
+    user.browser.until_text("Start with an empty canvas")
     assert served.token not in user.browser.run("location.href")
 
 

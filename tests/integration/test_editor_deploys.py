@@ -64,6 +64,8 @@ OUT_OF_REACH = """[...document.querySelectorAll('button, a')]
   .map((one) => one.innerText)"""
 EDGES = "[...document.querySelectorAll('.edge title')].map((one) => one.textContent)"
 
+GROUPINGS = "[...document.querySelectorAll('.grouping')].map((one) => one.innerText)"
+
 
 def until(condition):
     end = time.monotonic() + 3 * PATIENCE_S
@@ -156,7 +158,7 @@ def test_a_deploy_that_fails_after_a_reload_is_reported_with_its_text(shop):
     shop.browser.until_text("no luck")
     (shop.home / "submitting").unlink()
     assert "not running" in shop.browser.text()
-    shop.user.click("Open its text")
+    shop.user.click("Open its SQL")
     assert shop.user.steps() == ["orders", "customers", "paid", "named", "totals", "output"]
     shop.user.click("Save")
 
@@ -178,7 +180,7 @@ def test_a_deploy_is_completed_or_not_begun_when_the_page_goes(shop, stage, how)
             shop.browser.until_text("Deploy" if stage == "checking" else "A deploy is in progress")
             (shop.home / stage).unlink()
             if stage != "checking":
-                shop.browser.until_text("It is the flow that you see")
+                shop.browser.until_text("No undeployed changes")
                 shop.user.click("Both")
                 shop.browser.until_text(f"-- {stage} {how}")
     (shop.home / stage).unlink(missing_ok=True)
@@ -197,6 +199,10 @@ def test_the_page_and_the_canvas_show_the_same_steps_on_a_narrow_screen_too(shop
     assert set(browser.run("[...document.querySelectorAll('.node strong')].map((one) => one.innerText)")) == names
     assert "customers → named" in browser.run(EDGES)
     assert [name for name in ("output-", "result-") if name in browser.text()] == []
+    until(lambda: shop.stored() == {"ann": 101, "ben": 5})
+    browser.until_text("3 out")
+    browser.until_true("/3 in, [2-9] out/.test(document.body.innerText)")  # a total may have been updated on the way
+    assert {"fused", "fields (name)"} <= set(browser.run(GROUPINGS))
     shop.look("page")
     shop.user.click("Components")
     assert "customers → paid, named → totals" in browser.run(EDGES)
@@ -204,15 +210,16 @@ def test_the_page_and_the_canvas_show_the_same_steps_on_a_narrow_screen_too(shop
     shop.user.click("Open in the editor")
     browser.until_true("document.querySelectorAll('.step .live').length === 6")
     browser.until_text("sample: 3")
+    browser.until_text("3 out")
     shop.look("canvas")
     shop.user.click("Stop")
     browser.until_text("is stopped")
     shop.user.click("Start")
     browser.until_text("has been running since")
     shop.type(shop.text.replace("cents > 0", "cents > 50"))
-    browser.until_text("differs from it: paid (changed).")
+    browser.until_text("Undeployed changes: paid (changed).")
     shop.user.click("Undo")
-    browser.until_text("It is the flow that you see")
+    browser.until_text("No undeployed changes")
 
 
 @pytest.mark.skipif(not LONG, reason="set RAINBAND_LONG=1")
@@ -222,7 +229,7 @@ def test_a_change_starts_over_and_is_rolled_back(shop):
     until(lambda: shop.stored() == {"ann": 101, "ben": 5})
     shop.open()
     shop.type(shop.text.replace("cents > 0", "cents > 50").replace("sum(", "max("))
-    browser.until_text("differs from it: paid (changed), totals (changed)")
+    browser.until_text("Undeployed changes: paid (changed), totals (changed)")
     user.click("Canvas")
     user.click("Deploy")
     browser.until_text("state of totals refused")
@@ -232,14 +239,14 @@ def test_a_change_starts_over_and_is_rolled_back(shop):
     user.click(selector="[name=empty]")
     shop.look("start-over")
     user.click("Replace")
-    browser.until_text("It is the flow that you see")
+    browser.until_text("No undeployed changes")
     until(lambda: shop.stored() == {"ann": 100})
     assert shop.served.post("/api/flows/running", {"name": NAME})[1]["has_started_over"]
 
     user.click("Roll back")
     user.click("Drop its state")
     browser.until_text("The change applies only to new rows")
-    assert "A step that starts over will lack the rows so far" in shop.dialog()
+    assert "A step that starts over loses the rows it has seen so far" in shop.dialog()
     assert "Starting without state: totals." in shop.dialog()
     shop.look("rollback")
     user.click(selector="[name=start-over]")
@@ -247,18 +254,18 @@ def test_a_change_starts_over_and_is_rolled_back(shop):
     browser.until_text("a rollback to version")
     browser.until_text("paid (changed), totals (changed), output (changed)")
     until(lambda: shop.stored() == {"ann": 101, "ben": 5})
-    browser.until_text("It holds 2\u00a0rows")
-    browser.until_text("This table had rows before the flow began")
+    browser.until_text("2\u00a0rows in total")
+    browser.until_text("This table already had rows when the flow started")
     user.click("Table")
     browser.reload()
-    browser.until_text("It holds 2\u00a0rows")  # the sink is still the chosen step
+    browser.until_text("2\u00a0rows in total")  # the sink is still the chosen step
     user.element(".results [aria-pressed=true]", "Table")
     shop.look("differs")
     user.click("Differences")
     assert "- CREATE VIEW paid AS SELECT * FROM orders WHERE cents > 0;" in shop.dialog()
     shop.look("differences")
     user.click("Open the running version")
-    browser.until_text("It is the flow that you see")
+    browser.until_text("No undeployed changes")
     user.click("Save")
 
     module = shop.file.with_name("gates.py")
@@ -274,10 +281,11 @@ def test_a_finished_flow_says_that_a_change_has_no_effect(shop):
     text = shop.text.replace(", follow = true", "").replace("out.db", "finished.db")
     assert shop.served.post("/api/flows/deploy", {"name": "finished", "text": text})[0] == 200
     shop.open("flows/finished")
-    shop.browser.until_text("has read all its input")
+    shop.browser.until_text("Version 1 has finished")
+    shop.user.element(".status", "finished")
     shop.type(text.replace("cents > 0", "cents > 50"))
     shop.user.click("Deploy")
-    shop.browser.until_text("the results will not change, unless you start from the beginning")
+    shop.browser.until_text("the results will not change unless you start from the beginning")
     shop.user.click("Cancel")
     shop.type(text.replace("KEY (name)", "KEY (shop)").replace("SELECT name,", "SELECT 1 AS shop, name,"))
     shop.user.click("Deploy")

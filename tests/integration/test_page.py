@@ -45,6 +45,9 @@ def test_whoever_opens_the_page_reads_what_limits_the_topology(address: str, bro
     browser.open(address)
     browser.until_true("document.querySelector('.node.blamed strong')?.innerText === 'fraud-score'")
     browser.until_text("fraud-score is the bottleneck")
+    groupings = browser.run("[...document.querySelectorAll('.grouping')].map((one) => one.innerText)")
+    assert {grouping.partition(" (")[0] for grouping in groupings} >= {"shuffle", "fields"}
+    assert browser.run("document.querySelectorAll('.edge polygon').length") == 7
     emitted = "document.querySelector('.ledger dd').innerText"
     before = browser.run(emitted)
     browser.until_true(f"{emitted} !== '{before}'")
@@ -74,7 +77,7 @@ def test_the_tuples_of_a_component_are_shown(address: str, browser: Browser) -> 
     browser.until_true("!!document.querySelector('.tap button')")
     browser.run("document.querySelector('.tap input').value = 'page > 200'")
     browser.run("document.querySelector('.tap button').click()")
-    browser.until_text("The newest")
+    browser.until_text("Latest ")
 
 
 def test_tuples_are_shown_as_charts_which_say_that_they_are_a_sample(address: str, browser: Browser) -> None:
@@ -119,7 +122,7 @@ def test_the_lines_that_take_the_time_and_the_rows_that_take_longest_are_shown(a
     browser.until_true("!!document.querySelector('.trace button')")
     # Rows that finish during a look are left out, and in a slow look all do. The button is disabled meanwhile.
     look = "document.querySelector('.trace button').click()"
-    browser.until_true(f"document.body.innerText.includes('Waits at') || {look}")
+    browser.until_true(f"document.body.innerText.includes('Waiting at') || {look}")
 
 
 def test_the_log_level_is_changed_for_a_while(address: str, browser: Browser) -> None:
@@ -139,6 +142,7 @@ def test_rows_that_were_given_up_are_shown_and_replayed_on_a_phone(address, brow
     for expected in ("degraded", "parse has dead-lettered 3 rows", "would have kept them"):
         browser.until_text(expected)
     assert not browser.run(cut_off)
+    browser.until_text("30 in, 27 out")
     running = cluster.submit(mistaken.topology(30, corrected=True), replace=True)
     running.wait_running(timeout_s=60)
     browser.until_text("deploy")

@@ -6,9 +6,10 @@ import { count, number } from "./format.js";
 import { icon } from "./icons.js";
 import { layOut } from "./layout.js";
 import { findingOf, flowOf, SHARED } from "./steps.js";
+import { isFinished } from "./words.js";
 
 const BOX = { width: 164, height: 64, line: 14, letters: 22 }; // it grows by a line for so many letters of a summary
-const GAP = { along: 34, across: 18, around: 22 };
+const GAP = { along: 38, across: 18, around: 22 };
 const FAR = 0.65; // below this zoom, a box shows only its name, in larger letters
 const ZOOMS = [0.25, 0.35, 0.5, 0.65, 0.8, 1, 1.25];
 const CHOSEN = ".step[aria-current]";
@@ -24,7 +25,7 @@ export class Canvas {
     const names = steps.map((step) => step.name);
     const pairs = steps.flatMap((step) => step.inputs.filter((input) => input !== step.name).map((input) => [input, step.name]));
     const lines = Math.min(5, Math.max(1, ...steps.map((step) => Math.ceil(step.summary.length / BOX.letters))));
-    const tall = BOX.height + BOX.line * (lines + (this.page.running.version ? 1 : 0)); // one more for the rate
+    const tall = BOX.height + BOX.line * (lines + (this.page.running.version ? 2 : 0)); // two more for the rate and the totals
     const key = JSON.stringify([names, pairs, tall]);
     if (this.shape.key === key) return this.shape;
     const { layers, breadth, places, ways } = layOut(names, pairs, { size: tall, gap: GAP.across, widest: 16, lane: 12 });
@@ -38,7 +39,7 @@ export class Canvas {
   view() {
     const { page } = this;
     if (!page.draft.steps.length) {
-      return h("section", { key: "empty", class: "canvas blank" }, h("p", null, "A flow begins with a source of rows: a file, a topic or a table."),
+      return h("section", { key: "empty", class: "canvas blank" }, h("p", null, "Every flow starts with a source: a file, a topic or a table."),
         h("div", { class: "actions" }, button("Try generated rows", () => page.add({ kind: "source", connector: "generated" }), { class: "sure" }), button("Add a source", () => page.offer())));
     }
     const shape = this.laidOut();
@@ -49,16 +50,17 @@ export class Canvas {
         h("div", { class: this.zoom < FAR ? "sheet far" : "sheet", style: { "--zoom": this.zoom, width: `${shape.width}px`, height: `${shape.height}px`, zoom: this.zoom } },
           h("svg", { width: shape.width, height: shape.height, "aria-hidden": "true" },
             paths.map((d, index) => h("path", { class: near(shape.pairs[index]) ? "wire near" : "wire", d })),
+            shape.ways.map((way, index) => h("path", { class: near(shape.pairs[index]) ? "arrow near" : "arrow", d: arrowAt(way.at(-1)) })),
             this.drag?.to && h("path", { class: "wire near drawn", d: pathOf([shape.places.get(this.drag.from), this.drag.to]) })),
           page.draft.steps.map((step) => this.box(step, shape.places.get(step.name))))),
       page.deploy.now && page.running.found.steps.some((step) => step.shared_with.length) && h("p", { key: "shared", class: "hints" }, SHARED),
       h("p", { class: "hints" }, h("span", null, "Click + to add the next step, or drag it to connect."),
-        [["←→", "move"], ["Enter", "form"], ["A", "add"], ["C", "connect"], ["F2", "rename"], ["Del", "delete"]].map(([key, does]) => h("span", null, h("kbd", null, key), ` ${does}`))));
+        [["←→", "select"], ["Enter", "edit"], ["A", "add"], ["C", "connect"], ["F2", "rename"], ["Del", "delete"]].map(([key, does]) => h("span", null, h("kbd", null, key), ` ${does}`))));
   }
 
   tools() {
     const { page } = this;
-    const zoom = (to) => { this.zoom = to ?? this.zoom; this.followed = ""; page.draw(); };
+    const zoom = (to) => { Object.assign(this, { zoom: to ?? this.zoom, followed: "", isZoomedByUser: true }); page.draw(); };
     return h("div", { class: "tools" }, button("+ Source", () => page.offer()),
       button("+ Step or sink", () => page.offer(page.chosen), { disabled: !page.step || page.step.kind === "sink" }),
       h("span", { class: "apart" }),
@@ -75,18 +77,29 @@ export class Canvas {
   opened(board) {
     this.board = board;
     this.followed = "";
+    this.resized ??= new ResizeObserver(() => this.follow(this.board));
+    this.resized.disconnect();
+    this.resized.observe(board);
     this.page.draw();
   }
 
-  /** Keeps the chosen step in sight. A flow that almost fits is shrunk until it does. */
+  /** Keeps the chosen step in sight, and shrinks the flow to fit, unless the user has chosen a zoom. */
   follow(board) {
-    const key = `${this.page.chosen} ${this.shape.key}`;
-    if (key === this.followed || !board.isConnected || !board.clientWidth) return;
-    if (this.fitted !== this.shape.key && this.zoom >= 0.8) {
-      const zoom = this.fitting(0) >= 0.8 ? this.fitting(0) : Math.min(1, this.zoom);
-      this.fitted = this.shape.key;
-      if (zoom !== this.zoom) { this.zoom = zoom; return this.page.draw(); }
+    if (!board.isConnected || !board.clientWidth) return;
+    const room = `${this.shape.key} ${this.page.shown} ${board.offsetWidth} ${board.offsetHeight}`;
+    if (this.fitted !== room && !this.isZoomedByUser) {
+      this.fitted = room;
+      // Beside its SQL, the canvas is an overview, so it may shrink until only the names are left.
+      const least = this.page.shown === "Both" ? ZOOMS[1] : FAR;
+      const zoom = this.fitting(0) >= least ? this.fitting(0) : 1;
+      if (zoom !== this.zoom) {
+        Object.assign(this, { zoom, followed: "" });
+        board.firstChild.style.zoom = zoom; // right away, or the boxes would jump a frame later
+        return this.page.draw();
+      }
     }
+    const key = `${this.page.chosen} ${this.shape.key}`;
+    if (key === this.followed) return;
     this.followed = key;
     board.querySelector(CHOSEN)?.scrollIntoView({ block: "nearest", inline: "nearest" });
   }
@@ -97,19 +110,20 @@ export class Canvas {
     const preview = page.draft.previews.get(name);
     const now = page.deploy.now;
     const running = now && (page.running.step(name) ?? withoutOutline(now, step));
-    const live = running && flowOf(now, running);
+    const live = running && flowOf(now, running, page.running.found?.steps ?? []);
     const differs = page.running.difference(step);
     const title = page.formOf(step)?.title ?? "Table";
     const what = ["source", "sink"].includes(kind) ? `${title} ${kind}` : title;
     const aside = preview ? preview.bad.length + preview.late.length : 0;
-    const rows = !preview ? "…" : preview.error ? (preview.is_unfinished ? "fill in its form" : preview.needs_rows ? "needs rows" : "error") : preview.waits_for ? "waits" : `sample: ${count(preview.count, "row")}`;
+    const rows = !preview ? "…" : preview.error ? (preview.is_unfinished ? "incomplete" : preview.needs_rows ? "needs rows" : "error") : preview.waits_for ? "error upstream" : `sample: ${count(preview.count, "row")}`;
     const marks = ["node step", ["source", "sink"].includes(kind) && kind, name === page.chosen && "chosen", isOpen(preview) ? "open" : preview?.error && "failing", preview?.waits_for && "waiting", running && findingOf(now, running)?.verdict, this.drag?.over === name && "aimed"];
     return h("div", { key: name, class: "place", style: { left: `${x}px`, top: `${y - this.shape.tall / 2}px`, width: `${BOX.width}px`, height: `${this.shape.tall}px` } },
       h("button", { type: "button", class: marks.filter(Boolean).join(" "), "data-step": name, "aria-current": name === page.chosen && "true", tabindex: name === page.chosen ? 0 : -1,
         title: `${name}: ${step.summary}`, "aria-label": `${name}, ${what}, ${rows}${step.inputs.length ? `, reads ${step.inputs.join(" and ")}` : ""}`, onclick: () => page.choose(name) },
         h("small", { class: "kind" }, icon(page.formOf(step)), title), h("strong", null, name.split(/(?<=_)/).map((part) => [part, h("wbr")])), h("small", { class: "summary" }, step.summary || "\u00a0"),
-        h("span", { class: "count" }, rows), live && h("span", { class: "count live", title: live.title }, `live: ${live.text}`),
-        differs && h("b", { class: "alarm differs", title: "The running version does not have it like this" }, differs),
+        h("span", { class: "count" }, rows), live && h("span", { class: "count live", title: live.title }, isFinished(now) ? live.text : `live: ${live.text}`),
+        live?.totals && h("span", { class: "count totals", title: live.title }, live.totals),
+        differs && h("b", { class: "alarm differs", title: "Differs from the running version" }, differs),
         aside > 0 && h("b", { class: "alarm aside" }, [[preview.bad, "bad"], [preview.late, "late"]].filter(([all]) => all.length).map(([all, word]) => `${number(all.length)} ${word}`).join(", "))),
       kind !== "sink" && h("button", { type: "button", class: "port", tabindex: -1, "aria-label": `Add a step after ${name}`, title: "Click to add a step, or drag onto a step",
         onpointerdown: (event) => this.grab(event, name), onpointermove: (event) => this.move(event), onpointerup: () => this.drop(), onpointercancel: () => { this.drag = null; page.draw(); },
@@ -179,6 +193,8 @@ function pathOf(way) {
     return `C${middle},${way[index].y} ${middle},${y} ${x},${y}` + (index < way.length - 2 ? `h${BOX.width}` : "");
   }).join("");
 }
+
+const arrowAt = ({ x, y }) => `M${x - 2},${y}l-8,-5v10z`;
 
 /** A wheel scrolls along a flow that is only wide. */
 function sideways(event) {

@@ -15,7 +15,7 @@ export const applies = (field, values) =>
 export const control = (field, value, set, around) => CONTROLS[field.kind](field, value, set, around);
 
 /** A column as its user spells it, without the quotes of SQL. */
-const unquoted = (path) => path.replace(/"((?:[^"]|"")*)"/g, (_, name) => name.replaceAll('""', '"'));
+export const unquoted = (path) => path.replace(/"((?:[^"]|"")*)"/g, (_, name) => name.replaceAll('""', '"'));
 
 const named = (field) => ({ name: field.name, "aria-label": field.label });
 const typed = (field, value, set) => ({
@@ -62,7 +62,7 @@ const CONTROLS = {
     const all = around.columns(field);
     const fitting = all.filter((column) => !field.family || column.family === field.family);
     return [select(field, value ?? "", set, ["", ...fitting.map((column) => column.path)], unquoted),
-      all.length > 0 && !fitting.length && h("small", null, "No column is a timestamp. Give one that type in the source, or compute one there.")];
+      all.length > 0 && !fitting.length && h("small", null, "There is no timestamp column. Change a column's type in the source, or add a computed column there.")];
   },
   columns: (field, value, set, around) => chips(field, value, set, [...field.choices, ...around.columns(field).map((column) => column.path)], unquoted),
   duration(field, value, set) {

@@ -5,7 +5,7 @@ import { call } from "./flows.js";
 import { Handover } from "./handover.js";
 import { cureOf, verdict } from "./health.js";
 import { ask, poll, Stream } from "./live.js";
-import { linkOf, problem, status, words } from "./words.js";
+import { isFinished, linkOf, problem, status, words } from "./words.js";
 
 const OWNS = "option.owns_table";
 
@@ -48,7 +48,7 @@ export class Deploy {
     const { found, failed, version } = this.page.running;
     if (!now) return h("span", { class: "status" }, this.isDeploying ? "deploying" : failed ? "unknown" : !found || version ? "…" : "not running");
     const isStopped = now.status === "INACTIVE";
-    return [!(isStopped && now.health.verdict === "healthy") && verdict(now.health), isStopped ? h("span", { class: "status inactive" }, "stopped") : now.status !== "ACTIVE" && status(now.status)];
+    return [!(isStopped && now.health.verdict === "healthy") && verdict(now.health), isStopped ? h("span", { class: "status inactive" }, "stopped") : (now.status !== "ACTIVE" || isFinished(now)) && status(now)];
   }
 
   /** The worst of what is wrong with the running flow. */
@@ -67,7 +67,7 @@ export class Deploy {
   async request(isDryRun) {
     const { asked, page } = this;
     const { draft } = page;
-    Object.assign(asked, { busy: isDryRun ? "Checking what a deploy would do …" : "Deploying. The server completes this, even if you close the page …", failed: null });
+    Object.assign(asked, { busy: isDryRun ? "Checking what a deploy would do …" : "Deploying. This continues even if you close the page …", failed: null });
     page.draw();
     try {
       await draft.queue;
@@ -107,7 +107,7 @@ export class Deploy {
       const owns = values[OWNS] === "true";
       const turn = async () => { await page.edit({ do: "fill", step: name, values: { [OWNS]: owns ? "" : "true" } }); page.draw(); };
       return h("label", { key: `empty ${name}`, class: "choice within" }, h("input", { type: "checkbox", name: "empty", checked: owns, disabled: !!asked.busy, onchange: turn }),
-        h("span", null, h("strong", null, `Empty the table of ${name} first`), h("small", null, "Otherwise results that this version no longer has stay in it. This sets owns_table in the sink, which then deletes all rows of its table whenever the flow starts from the beginning.")));
+        h("span", null, h("strong", null, `Empty the ${name} table first`), h("small", null, "Otherwise, stale results stay in the table. This sets owns_table on the sink, which then empties its table whenever the flow starts from the beginning.")));
     });
   }
 
@@ -129,10 +129,10 @@ export class Deploy {
     const file = /^[\w.-]+$/.test(page.name) ? `${page.name}.sql` : `'${page.name}.sql'`;
     return h("dialog", { key: "deploy", class: "wide", "aria-label": title, ref: (dialog) => dialog.showModal(), onclose: () => { if (this.asked === asked) this.asked = null; page.draw(); } },
       h("h2", null, title), busy && h("p", { key: "busy", role: "status" }, busy),
-      found && !failed && [!busy && !found.refused && h("p", { key: "accepted" }, `The cluster would accept this flow. ${replaces ? "Replace" : "Deploy"} saves ${page.name}.sql, and ${does}.`), this.warnings(),
+      found && !failed && [!busy && !found.refused && h("p", { key: "accepted" }, `The cluster would accept this flow. ${replaces ? "Replace" : "Deploy"} saves ${page.name}.sql and ${does}.`), this.warnings(),
         now ? [handover.view(found, now, !!busy), handover.startsOver && this.emptying()] : found.components.filter((one) => one.result === "refused").map(({ why, fix }) => h("div", null, problem({ message: why, fix })))],
-      failed && problem(isUnused ? { message: "this flow writes its rows nowhere", fix: "Add a sink after its last step. For a live table or chart, take SQLite, which needs no server." } : failed),
-      h("details", { key: "command" }, h("summary", null, "In a terminal"), "In the folder of the flows: ", h("code", null, `rainband submit ${file}${replaces ? " --replace" : ""}${handover.options}`)),
+      failed && problem(isUnused ? { message: "this flow has no sink", fix: "Add one after the last step. For a live table or chart, use SQLite, which needs no server." } : failed),
+      h("details", { key: "command" }, h("summary", null, "In a terminal"), "In the flows folder: ", h("code", null, `rainband submit ${file}${replaces ? " --replace" : ""}${handover.options}`)),
       h("footer", { key: "footer" }, h("button", { key: "cancel", type: "button", onclick: (event) => event.target.closest("dialog").close() }, this.isSending ? "Close" : "Cancel"),
         failed?.code === "file_changed" && h("button", { type: "button", class: "danger", onclick: () => { asked.overwrite = true; this.request(true); } }, "Overwrite the file"),
         h("button", { key: "sure", type: "button", class: "sure", disabled: !!busy || !!failed || !found || found.refused, onclick: () => this.request(false) }, replaces ? "Replace" : "Deploy")));

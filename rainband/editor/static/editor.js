@@ -153,7 +153,7 @@ export class EditorPage extends Page {
   view() {
     const { draft, failed, shown } = this;
     if (!this.listed || !draft.file) return failed ? refusal(failed) : h("p", { class: "none" }, `Opening ${this.name} …`);
-    return h("article", { class: "editor", "aria-busy": String(!!(draft.previewing || draft.waiting || this.pending)) }, this.head(), h("div", { class: "alerts" }, this.alerts()),
+    return h("article", { class: shown === "Both" ? "editor both" : "editor", "aria-busy": String(!!(draft.previewing || draft.waiting || this.pending)) }, this.head(), h("div", { class: "alerts" }, this.alerts()),
       h("div", { class: "sheets" }, shown !== "SQL" && this.canvas.view(), shown !== "Canvas" && this.text.view()),
       this.inspector.view(), this.rows.view(), this.adding && menu(this), this.deploy.dialog(), this.running.dialog());
   }

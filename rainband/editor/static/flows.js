@@ -50,17 +50,17 @@ export class FlowsPage extends Page {
   view() {
     const { folder, flows = [], starters = [] } = this.listed ?? {};
     return h("article", { class: "flows" }, h("h1", { tabindex: -1 }, "Flows"), this.failed && refusal(this.failed), this.listed && [
-      h("p", { class: "facts" }, "A flow reads rows, changes them step by step, and writes them somewhere. Each flow is a .sql file in ", h("code", null, folder), "."),
+      h("p", { class: "facts" }, "A flow reads rows, transforms them step by step, and writes them somewhere. Each flow is a .sql file in ", h("code", null, folder), "."),
       flows.length > 0 && h("ul", { class: "cards" }, flows.map((name) => {
         const running = this.running.find((one) => one.name === this.listed.topologies[name]);
         return h("li", { key: name }, h("a", { href: linkTo(name) }, h("strong", null, name), running && running.status !== "INACTIVE" ? verdict(running.health) : h("span", null, running ? "stopped" : "not running")));
       })),
-      h("h2", null, "Begin with an empty canvas"),
+      h("h2", null, "Start with an empty canvas"),
       h("form", { class: "seek", onsubmit: (event) => this.create(event) },
-        h("label", null, "Name of the new flow ", h("input", { name: "name", required: true, placeholder: "my-flow", autocomplete: "off" })), h("button", { class: "sure" }, "Create")),
+        h("label", null, "Flow name ", h("input", { name: "name", required: true, placeholder: "my-flow", autocomplete: "off" })), h("button", { class: "sure" }, "Create")),
       h("h2", null, "Or start from an example"),
       h("ul", { class: "cards" }, starters.map(({ name, title, help }) =>
         h("li", null, h("button", { type: "button", onclick: () => this.start(name) }, h("strong", null, title), h("span", null, help))))),
-      h("p", { class: "facts" }, "An example writes its own data into the folder.")]);
+      h("p", { class: "facts" }, "Examples create their sample data in this folder.")]);
   }
 }

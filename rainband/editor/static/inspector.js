@@ -6,7 +6,7 @@ import { call } from "./flows.js";
 import { icon } from "./icons.js";
 import { problem, words } from "./words.js";
 
-const UNFIT = { help: "This table fits no form, so it is shown as SQL.", fields: [{ name: "definition", label: "Definition", kind: "query", when: {} }] };
+const UNFIT = { help: "This table can only be edited as SQL.", fields: [{ name: "definition", label: "Definition", kind: "query", when: {} }] };
 const PLACES = ["option.url", "option.secret", "option.schema", "option.table", "option.query", "option.topic", "option.collection"];
 const NAMING = ["option.path", "option.table", "option.topic", "option.collection", "option.example"];
 
@@ -88,7 +88,7 @@ export class Inspector {
   view() {
     const { page } = this;
     const { step, draft } = page;
-    if (!step) return h("aside", { key: "none", class: "inspector" }, h("p", { class: "none" }, "The form of the chosen step appears here."));
+    if (!step) return h("aside", { key: "none", class: "inspector" }, h("p", { class: "none" }, "Select a step to edit it."));
     const form = "definition" in step.values ? UNFIT : page.formOf(step);
     const values = { ...step.values, ...this.entered };
     const fields = form.fields.filter((field) => applies(field, values));
@@ -103,18 +103,18 @@ export class Inspector {
     const isExample = (field) => field.name === "columns" && values["option.example"] && !values.columns.length;
     const shown = (field) => h("div", { key: field.name, class: `field is-${field.kind}` },
       h("span", { class: "label", "aria-hidden": "true" }, field.label, field.is_required && field.kind !== "rows" && h("small", null, " required"),
-        field.name.startsWith("option.") && field.name !== `option.${field.label.toLowerCase()}` && h("code", { title: "Its name in SQL" }, field.name.slice("option.".length))),
+        field.name.startsWith("option.") && field.name !== `option.${field.label.toLowerCase()}` && h("code", { title: "Option name in SQL" }, field.name.slice("option.".length))),
       field.name === "columns" && step.kind === "source" && this.guessed(step),
       !isExample(field) && [control(field, values[field.name], (value, isTyping) => this.set(step, field, value, isTyping), around), field.help && h("small", null, words(field.help))],
       field.name === "key" && this.proposed(step, field),
       field.name === "option.path" && !values[field.name] && around.suggestions(field).length > 0 && h("div", { class: "chips" }, around.suggestions(field).slice(0, 8).map((path) =>
         h("button", { type: "button", onclick: () => this.set(step, field, path) }, path))));
     const rare = fields.filter((field) => !isUsual(field));
-    return h("aside", { key: `${step.name} ${step.kind}`, class: "inspector", "aria-label": `Form of ${step.name}`, onkeydown: leave },
+    return h("aside", { key: `${step.name} ${step.kind}`, class: "inspector", "aria-label": `Settings for ${step.name}`, onkeydown: leave },
       h("header", { class: "title" }, h("h2", null, icon(form), form.title ?? "Table", step.connector && !form.title?.includes(" ") && ` ${step.kind}`),
         h("div", { class: "actions" }, h("button", { type: "button", class: "danger", onclick: () => page.edit({ do: "delete", step: step.name }, ".step[aria-current]") }, "Delete"))),
       h("p", { class: "facts" }, words(form.help)),
-      h("label", { class: "field" }, h("span", { class: "label" }, "Name of this step"), h("input", { name: "step", value: step.name, autocomplete: "off", spellcheck: "false", onchange: rename, onfocus: ({ target }) => target.select() })),
+      h("label", { class: "field" }, h("span", { class: "label" }, "Step name"), h("input", { name: "step", value: step.name, autocomplete: "off", spellcheck: "false", onchange: rename, onfocus: ({ target }) => target.select() })),
       this.failed && problem(this.failed),
       h("div", { key: "fields", class: "fields" }, fields.filter(isUsual).map(shown), step.module && this.code(step.module),
         rare.length > 0 && h("details", { key: "rare" }, h("summary", null, `${rare.length} more options`), rare.map(shown))));
@@ -124,16 +124,16 @@ export class Inspector {
     const { page } = this;
     const isExample = step.connector === "generated";
     if (page.draft.previews.get(step.name)?.is_guessed) {
-      return h("p", { class: "guessed" }, isExample ? "They are those of the example. " : "They are guessed from the rows. ",
-        button(isExample ? "List them to change them" : "List them to change types", () => page.attempt(() => this.listColumns(step.name))));
+      return h("p", { class: "guessed" }, isExample ? "Defined by the example. " : "Inferred from the data. ",
+        button(isExample ? "Edit columns" : "Edit types", () => page.attempt(() => this.listColumns(step.name))));
     }
-    return !isExample && step.values.columns.length > 0 && h("p", { class: "guessed" }, button("Take them from the source again", () => page.attempt(() => this.listAgain(step))));
+    return !isExample && step.values.columns.length > 0 && h("p", { class: "guessed" }, button("Reload from the source", () => page.attempt(() => this.listAgain(step))));
   }
 
   /** The key that the steps above a sink give its rows, if the sink has another. */
   proposed(step, field) {
     const { _input_key: wanted = [], key } = step.values;
-    return wanted.length > 0 && String(wanted.toSorted()) !== String(key.toSorted()) && h("p", { class: "guessed" }, `Its input has one row for each ${wanted.join(", ")}. `,
+    return wanted.length > 0 && String(wanted.toSorted()) !== String(key.toSorted()) && h("p", { class: "guessed" }, `The input has one row per ${wanted.join(", ")}. `,
       button("Use that as the key", () => this.set(step, field, wanted)));
   }
 
@@ -155,9 +155,9 @@ export class Inspector {
     const open = () => attempt(call("open", { name, is_module: true }));
     if (!this.module && !this.failed) { this.module = { name }; open(); }
     return h("div", { key: "code", class: "field is-query" }, h("span", { class: "label" }, `${name.replaceAll(".", "/")}.py`),
-      this.module?.version === "" ? h("small", null, "This module is not in the folder of the flows.") : this.module?.version && [
+      this.module?.version === "" ? h("small", null, "This module is not in the flows folder.") : this.module?.version && [
         h("textarea", { name: "module", "aria-label": "Python module", class: "code", rows: 10, wrap: "off", spellcheck: "false", value: this.module.text.replaceAll("\r\n", "\n"), onchange: (event) => save(event.target) }),
         h("div", { class: "actions" }, h("button", { type: "button", onclick: () => this.page.draft.preview() }, "Save and run"), this.failed?.code === "file_changed" &&
-          [h("button", { type: "button", onclick: open }, "Open again"), h("button", { type: "button", class: "danger", onclick: (event) => save(area(event), true) }, "Overwrite")])]);
+          [h("button", { type: "button", onclick: open }, "Reload"), h("button", { type: "button", class: "danger", onclick: (event) => save(area(event), true) }, "Overwrite")])]);
   }
 }

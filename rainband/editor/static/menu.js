@@ -21,9 +21,9 @@ export function menu(page) {
   const title = after ? `Add after ${after}` : "Add a source";
   return h("dialog", { key: "menu", class: "wide choices", "aria-label": title, ref: (dialog) => dialog.showModal(), onclose: close, onkeydown: walk },
     h("h2", null, title),
-    readers.length > 0 && h("label", null, h("span", null, "Put a new step"), h("select", null,
+    readers.length > 0 && h("label", null, h("span", null, "Insert the step"), h("select", null,
       readers.map((name, index) => h("option", { value: index + 1 }, `between ${after} and ${name}`)), h("option", { value: "" }, "on a new branch"))),
-    after ? [h("h3", null, "A step changes the rows"), groups((form) => !form.connector, true), h("h3", null, "A sink writes them, and shows them live as a table or a chart"), groups((form) => form.connector, false)]
+    after ? [h("h3", null, "Steps transform rows"), groups((form) => !form.connector, true), h("h3", null, "Sinks write rows, and show them live as a table or chart"), groups((form) => form.connector, false)]
       : groups(() => true, true),
     h("footer", null, h("button", { type: "button", onclick: (event) => event.target.closest("dialog").close() }, "Cancel")));
 }

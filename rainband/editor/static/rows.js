@@ -1,6 +1,7 @@
 // What the chosen step makes of the samples, and what a sink holds on the cluster.
 
 import { isOpen } from "./canvas.js";
+import { unquoted } from "./controls.js";
 import { h } from "./dom.js";
 import { SHOWN_ROWS } from "./draft.js";
 import { count, number, rounded } from "./format.js";
@@ -9,9 +10,10 @@ import { allDigits, Results } from "./results.js";
 import { problem } from "./words.js";
 
 const LIVE = "Live results";
-const EARLIER_ROWS = "This table had rows before the flow began. They stay, unless a new row has the same key. To remove them, deploy from the beginning, and empty the table first.";
-const REPEATED_ROWS = "The flow has started from the beginning again. If this sink wrote to the same place before that, those rows are still there, and count twice.";
+const EARLIER_ROWS = "This table already had rows when the flow started. They stay unless a new row has the same key. To remove them, deploy from the beginning and empty the table first.";
+const REPEATED_ROWS = "The flow was restarted from the beginning. If this sink wrote to the same destination before, the earlier rows are still there and are counted twice.";
 const CHARTED_ROWS = 5000;
+const AGGREGATE_CALL = /\b(?:count|sum|avg|min|max|median)\s*\((?:[^()]|\([^()]*\))*\)\s+AS\s+(\w+|"[^"]+")/gi;
 const SECONDS = { second: 1, minute: 60, hour: 3600, day: 86_400 };
 
 export class Rows {
@@ -26,7 +28,7 @@ export class Rows {
   view() {
     const { page } = this;
     const { step, draft } = page;
-    if (!step) return h("section", { key: "rows", class: "rows" }, h("p", { class: "none" }, "The rows of the chosen step appear here, after each change."));
+    if (!step) return h("section", { key: "rows", class: "rows" }, h("p", { class: "none" }, "Select a step to preview its rows."));
     const preview = draft.previews.get(step.name);
     const sink = sinkOf(step, page.deploy.now);
     const tabs = {
@@ -42,7 +44,7 @@ export class Rows {
         h("div", { class: "spans" }, Object.entries(tabs).filter(([, text]) => text).map(([name, text]) => button(text, () => { this.tab = name; }, { key: name, class: name, "aria-pressed": String(name === tab) }))),
         tab !== LIVE && [h("small", { role: "status" }, draft.previewing ? "running …" : isPasted ? "from pasted rows" : "from the first 1,000 rows of each source"),
           h("div", { class: "actions" }, step.kind === "source" && button("Paste rows", () => { this.pasting = this.pasting === step.name ? "" : step.name; page.focus(".paste textarea"); }),
-            button("Read again", () => draft.preview(false), { title: "Read new samples from the sources" }))]),
+            button("Resample", () => draft.preview(false), { title: "Read new samples from the sources" }))]),
       h("div", { key: `${step.name} ${tab}`, class: "body", tabindex: 0 }, tab === LIVE ? this.live(sink) : !preview ? null : tab === "rows" ? this.previewed(step, preview) : setAside(preview[tab])));
   }
 
@@ -53,7 +55,7 @@ export class Rows {
     const hadRows = deploy.errors.some(({ component, error }) => component === sink.component && error.includes("had rows before this topology began"));
     const held = this.held.get(key);
     const mayRepeat = running.found?.has_started_over && held.found?.is_read_back && !running.step(step.name)?.key.length && step.values["option.owns_table"] !== "true";
-    return [(hadRows || mayRepeat) && h("p", { key: "earlier", class: "finding degraded" }, hadRows ? EARLIER_ROWS : REPEATED_ROWS), held.view(deploy.now, running.found?.steps, running.found?.differences.length ? 0 : windowOf(step, draft))];
+    return [(hadRows || mayRepeat) && h("p", { key: "earlier", class: "finding degraded" }, hadRows ? EARLIER_ROWS : REPEATED_ROWS), held.view(deploy.now, running.found?.steps, running.found?.differences.length ? 0 : windowOf(step, draft), rolesOf(step, draft))];
   }
 
   /** The table of a preview, or a chart, which needs more of its rows. */
@@ -61,7 +63,7 @@ export class Rows {
     const { draft, draw } = this.page;
     if (!this.charts.has(step.name)) this.charts.set(step.name, new Results(draw, true));
     const results = this.charts.get(step.name);
-    if (results.preview !== preview) results.show(preview.rows.map((row) => Object.fromEntries(row.map((cell, index) => [preview.columns[index], cell]))).reverse(), { windowS: windowOf(step, draft) });
+    if (results.preview !== preview) results.show(preview.rows.map((row) => Object.fromEntries(row.map((cell, index) => [preview.columns[index], cell]))).reverse(), { windowS: windowOf(step, draft), roles: rolesOf(step, draft) });
     results.preview = preview;
     const isChart = (results.chosen.shape ?? "Table") !== "Table";
     const isCut = preview.count > (isChart ? preview.rows.length : SHOWN_ROWS);
@@ -69,22 +71,22 @@ export class Rows {
     if (isCut && isChart && preview.rows.length <= SHOWN_ROWS && !draft.previewing) draft.preview();
     const { view, isRounded } = table(preview, draft.previews.get(step.inputs[0])?.columns ?? preview.columns, !!this.isExact);
     const extent = [isRounded && !isChart && allDigits(this, draw),
-      isCut && h("span", { class: isChart && "sampled" }, `The first ${number(isChart ? preview.rows.length : SHOWN_ROWS)} of ${count(preview.count, "row")}`)];
+      isCut && h("span", { class: isChart && "sampled" }, `First ${number(isChart ? preview.rows.length : SHOWN_ROWS)} of ${count(preview.count, "row")}`)];
     return h("div", { key: "previewed", class: "previewed" }, results.view(extent, view) ?? view);
   }
 
   previewed(step, preview) {
     const { page } = this;
     const isPasting = this.pasting === step.name || (preview.needs_rows && preview.error.fix.startsWith("Paste"));
-    if (preview.waits_for) return h("p", { class: "none" }, "This step has no rows until the error in ", h("button", { type: "button", onclick: () => page.choose(preview.waits_for) }, preview.waits_for), " is corrected.");
+    if (preview.waits_for) return h("p", { class: "none" }, "This step has no rows until the error in ", h("button", { type: "button", onclick: () => page.choose(preview.waits_for) }, preview.waits_for), " is fixed.");
     return [preview.error && h("div", { class: isOpen(preview) && "open" }, page.text.mistake(preview.error), this.asLog(step)), preview.note && h("p", { class: "finding degraded" }, preview.note), isPasting && this.paste(step),
-      preview.columns.length > 0 && this.shown(step, preview), !preview.error && !preview.count && h("p", { class: "none" }, "No row of the sample gets here.")];
+      preview.columns.length > 0 && this.shown(step, preview), !preview.error && !preview.count && h("p", { class: "none" }, "No sample rows reach this step.")];
   }
 
   /** The way out for a sink that cannot hold a result that changes. */
   asLog(step) {
     const edit = logEdit(step, this.page.draft);
-    return edit && h("p", null, h("button", { type: "button", onclick: () => this.page.edit(edit) }, "Write a log of the changes"));
+    return edit && h("p", null, h("button", { type: "button", onclick: () => this.page.edit(edit) }, "Write a changelog"));
   }
 
   paste({ name, connector }) {
@@ -98,14 +100,14 @@ export class Rows {
         draft.preview();
         if (connector !== "file") this.page.attempt(() => inspector.listColumns(name));
       } catch (error) {
-        this.failed = { message: `These rows are not JSON: ${error.message}`, fix: "Put one object on each line." };
+        this.failed = { message: `These rows are not JSON: ${error.message}`, fix: "Enter one object per line." };
       }
       this.page.draw();
     };
     const before = Object.hasOwn(draft.samples, name) ? draft.samples[name].map((row) => JSON.stringify(row)).join("\n") : "";
     return h("form", { key: "paste", class: "paste", onsubmit: use }, this.failed && problem(this.failed),
-      h("textarea", { name: "rows", class: "code", rows: 4, value: before, spellcheck: "false", "aria-label": "Rows as JSON", placeholder: 'One JSON object on each line, such as\n{"item": "tea", "cents": 450, "placed": "2025-06-02T09:00:00Z"}' }),
-      h("button", { class: "sure" }, "Use these rows"), h("small", null, " They serve only the preview, and are not saved."));
+      h("textarea", { name: "rows", class: "code", rows: 4, value: before, spellcheck: "false", "aria-label": "Rows as JSON", placeholder: 'One JSON object per line, such as\n{"item": "tea", "cents": 450, "placed": "2025-06-02T09:00:00Z"}' }),
+      h("button", { class: "sure" }, "Use these rows"), h("small", null, " They are only used for the preview and are not saved."));
   }
 }
 
@@ -124,6 +126,21 @@ function windowOf(step, draft) {
     return amount * SECONDS[unit.replace(/s$/, "")] || 0;
   }
   return 0;
+}
+
+/** Which columns of a step are keys and which are aggregates, as pairs. The nearest step upstream that mentions a column decides. */
+function rolesOf(step, draft) {
+  const roles = new Map();
+  const note = (role, columns) => columns.filter(Boolean).map(unquoted).forEach((column) => roles.has(column) || roles.set(column, role));
+  const upstream = new Set([step]);
+  for (const { values, inputs } of upstream) {
+    const joinedOn = (values.keys ?? []).flatMap(({ left, right }) => [left, right]);
+    note("key", [values.key, values.by, values.per, joinedOn].flat());
+    note("aggregate", (values.results ?? []).map(({ name }) => name));
+    note("aggregate", [...(values.query ?? "").matchAll(AGGREGATE_CALL)].map(([, name]) => name));
+    for (const input of inputs) if (draft.step(input)) upstream.add(draft.step(input));
+  }
+  return [...roles];
 }
 
 /** What to ask for the rows of a step, if it is a sink of the running flow. */

@@ -63,7 +63,7 @@ export class Running {
   view() {
     const { page, version } = this;
     if (!this.waiting && this.compared !== page.draft.text) this.look();
-    if (this.failed) return h("div", { key: "unknown" }, problem(this.failed, "Until then, it is unknown whether this flow runs."));
+    if (this.failed) return h("div", { key: "unknown" }, problem(this.failed, "Until then, the status of this flow is unknown."));
     return [this.lastDeploy(), version && !page.deploy.isDeploying && this.bar(version), this.refused && h("div", { key: "refused" }, problem(this.refused))];
   }
 
@@ -71,15 +71,15 @@ export class Running {
     const { page, found: { text, differences, versions } } = this;
     const { now } = page.deploy;
     const isStopped = now?.status === "INACTIVE";
-    const which = `Version ${number}${again ? `, a rollback to version ${again},` : ""} ${isStopped ? "is stopped" : now?.drained ? "has read all its input" : `has been running since ${dayAndClock(since)}`}.`;
-    const named = differences.slice(0, NAMED).map(({ name, how }) => `${name || "the rest"} (${how})`).join(", ") + (differences.length > NAMED ? ", …" : "");
+    const which = `Version ${number}${again ? `, a rollback to version ${again},` : ""} ${isStopped ? "is stopped" : now?.drained ? "has finished" : `has been running since ${dayAndClock(since)}`}.`;
+    const named = differences.slice(0, NAMED).map(({ name, how }) => `${name || "other statements"} (${how})`).join(", ") + (differences.length > NAMED ? ", …" : "");
     const rollBack = () => { this.rollback = new Rollback(page.draft.topology, versions.at(-2), page.draw, () => { this.rollback = null; this.look(); page.draw(); }); };
     return h("section", { key: "running", class: text === null || differences.length ? "running finding degraded" : "running finding", "aria-label": "On the cluster" },
       h("p", { role: "status" }, h("strong", null, which), " ",
-        text === null ? "It has this name, but was not made from a flow." : differences.length ? `The flow that you see differs from it: ${named}.` : "It is the flow that you see."),
+        text === null ? "The running topology has the same name, but was not deployed from a flow." : differences.length ? `Undeployed changes: ${named}.` : "No undeployed changes."),
       h("div", { class: "actions" }, differences.length > 0 && button("Differences", () => { this.isComparing = true; page.draw(); }, { key: "differences" }),
         button(isStopped ? "Start" : "Stop", () => this.order(isStopped ? "activate" : "deactivate"),
-          { key: "stop", disabled: !isStopped && now?.status !== "ACTIVE", title: isStopped ? "Continue where it has stopped" : "Read no more rows, and keep the state" }),
+          { key: "stop", disabled: !isStopped && now?.status !== "ACTIVE", title: isStopped ? "Resume where it left off" : "Pause the sources and keep the state" }),
         button("Roll back", rollBack, { key: "back", disabled: versions.length < 2, title: versions.length < 2 && "There is no earlier version" }),
         h("a", { key: "page", class: "button", href: linkOf(page.draft.topology) }, "Monitor")));
   }
@@ -89,10 +89,10 @@ export class Running {
     const { page } = this;
     const last = this.found?.last_deploy;
     if (page.deploy.asked) return null;
-    if (page.deploy.isDeploying) return h("p", { key: "deploying", class: "running finding", role: "status" }, "A deploy is in progress. The server completes it, even if you close this page.");
+    if (page.deploy.isDeploying) return h("p", { key: "deploying", class: "running finding", role: "status" }, "A deploy is in progress. It continues even if you close this page.");
     if (!last?.problem || last.ended_at === this.dismissed || last.ended_at < this.version?.started_at) return null;
-    return h("div", { key: "last" }, problem({ ...last.problem, message: `the deploy of ${dayAndClock(last.ended_at)} has failed: ${last.problem.message}` }),
-      h("p", { class: "actions" }, last.text !== page.draft.text && button("Open its text", () => this.open(last.text)), button("Dismiss", () => { this.dismissed = last.ended_at; page.draw(); })));
+    return h("div", { key: "last" }, problem({ ...last.problem, message: `the deploy at ${dayAndClock(last.ended_at)} failed: ${last.problem.message}` }),
+      h("p", { class: "actions" }, last.text !== page.draft.text && button("Open its SQL", () => this.open(last.text)), button("Dismiss", () => { this.dismissed = last.ended_at; page.draw(); })));
   }
 
   /** As an edit, so that it can be undone, and the file stays as it is. */
@@ -108,8 +108,8 @@ export class Running {
     const close = () => { this.isComparing = false; this.page.draw(); };
     const line = (one) => h("span", { class: { "-": "gone", "+": "new" }[one[0]] }, `${one[0]} ${one.slice(1)}`);
     return h("dialog", { key: "differences", class: "wide", "aria-label": "Differences", ref: (dialog) => dialog.showModal(), onclose: close },
-      h("h2", null, `Differences from version ${this.version.number}`), h("p", { class: "facts" }, "Lines with - run on the cluster. Lines with + are in the flow that you see, and run after a deploy."),
+      h("h2", null, `Differences from version ${this.version.number}`), h("p", { class: "facts" }, "Lines marked - are running on the cluster. Lines marked + are your undeployed changes."),
       differences.map(({ name, how, lines }) => [h("h3", null, `${name || "Other statements"}: ${how}`), h("pre", { class: "changes" }, lines.map(line))]),
-      h("footer", null, differences.some(({ name }) => !name.endsWith(".py")) && button("Open the running version", () => this.open(text), { title: "Undo brings this one back" }), button("Close", close, { class: "sure" })));
+      h("footer", null, differences.some(({ name }) => !name.endsWith(".py")) && button("Open the running version", () => this.open(text), { title: "Undo restores your changes" }), button("Close", close, { class: "sure" })));
   }
 }

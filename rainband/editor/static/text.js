@@ -53,16 +53,20 @@ export class Text {
   view() {
     const { draft, step } = this.page;
     const text = this.typed ?? draft.text.replace(/\r\n?/g, "\n");
-    if (this.coloured.text !== text) this.coloured = { text, parts: coloured(text), numbers: text.split("\n").map((_, index) => index + 1).join("\n") };
-    const errors = [...draft.errors, ...[...draft.previews.values()].map((preview) => preview.error)].filter((error) => error?.line);
-    const row = (line, column = 1) => ({ "--line": line - 1, "--column": column - 1 });
+    if (this.coloured.text !== text) this.coloured = { text, parts: coloured(text) };
+    const errors = this.typed === null ? [...draft.errors, ...[...draft.previews.values()].map((preview) => preview.error)] : [];
     const reveal = (mark) => document.activeElement === this.area || mark.closest(".sql").scrollTo({ top: mark.offsetTop - 60 });
-    return h("section", { key: "sql", class: "sql" }, h("pre", { class: "numbers", "aria-hidden": "true" }, this.coloured.numbers),
-      h("div", { class: "lines" }, h("pre", { "aria-hidden": "true" }, this.coloured.parts, "\n"),
-        h("textarea", { key: "area", "aria-label": "The flow as SQL", value: text, wrap: "off", spellcheck: "false", autocapitalize: "off", ref: (area) => { this.area = area; },
-          oninput: (event) => this.type(event.target.value), onclick: () => this.follow(), onkeyup: () => this.follow() }),
-        step && h("i", { key: `at ${step.name}`, class: "here", style: row(step.line), ref: reveal }),
-        this.typed === null && errors.map(({ line, column }) => h("i", { class: "wrong", style: row(line, column) }))));
+    // Long lines wrap, so an invisible copy of each line gives its number and its marks the right place and height.
+    const backdrop = text.split("\n").map((line, index) => {
+      const error = errors.find((one) => one?.line === index + 1);
+      const at = (error?.column ?? 1) - 1;
+      return h("div", { class: error && "wrong" }, error ? [line.slice(0, at), h("u", null, line.slice(at, at + 2)), line.slice(at + 2)] : line,
+        step?.line === index + 1 && h("i", { key: `at ${step.name}`, class: "here", ref: (mark) => reveal(mark.parentNode) }));
+    });
+    return h("section", { key: "sql", class: "sql" },
+      h("div", { class: "lines" }, h("pre", { class: "backdrop", "aria-hidden": "true" }, backdrop), h("pre", { "aria-hidden": "true" }, this.coloured.parts, "\n"),
+        h("textarea", { key: "area", "aria-label": "The flow as SQL", value: text, spellcheck: "false", autocapitalize: "off", ref: (area) => { this.area = area; },
+          oninput: (event) => this.type(event.target.value), onclick: () => this.follow(), onkeyup: () => this.follow() })));
   }
 }
 

@@ -80,19 +80,19 @@ const LEVELS = ["DEBUG", "INFO", "WARNING", "ERROR"];
 
 const QUESTIONS = {
   loglevel: () => ({
-    title: "Change the log level", text: "Its workers log this level and above. Afterwards each logger returns to its own level.",
+    title: "Change the log level", text: "Workers log at this level and above for the given time. Then each logger reverts to its previous level.",
     options: ({ level, for_s: seconds }) => ` ${level} --for ${seconds / 60}m`,
     fields: [h("label", null, h("span", null, "Level"), h("select", { name: "level" }, LEVELS.map((level) => h("option", { key: level }, level)))),
       h("label", null, h("span", null, "Minutes"), h("input", { name: "minutes", type: "number", min: 0, max: 1440, value: 10 }))],
   }),
-  activate: ({ name }) => ({ title: `Activate ${name}`, text: "Its spouts continue where they stopped." }),
+  activate: ({ name }) => ({ title: `Activate ${name}`, text: "Spouts resume where they left off." }),
   deactivate: ({ name, pending }) => ({
     title: `Deactivate ${name}`,
-    text: `Its spouts pause. The ${number(pending)} rows in flight are finished, and its workers stay.`,
+    text: `Spouts pause, and in-flight rows (${number(pending)}) complete. The workers keep running.`,
   }),
   kill: ({ name, pending }, plan) => ({
     title: `Kill ${name}`, danger: true,
-    text: `Its spouts stop, the ${number(pending)} rows in flight are finished, and then it is removed, with its ${keepsState(plan) ? "state, " : ""}versions and dead letters. This cannot be undone.`,
+    text: `Spouts stop, and in-flight rows (${number(pending)}) complete. Then the topology is removed, along with its ${keepsState(plan) ? "state, " : ""}versions and dead letters. This cannot be undone.`,
   }),
   rebalance: (now, plan, { workers }) => ({
     title: `Rebalance ${now.name}`, text: forecast(now, workers ?? now.workers_wanted),
@@ -105,11 +105,11 @@ const QUESTIONS = {
 /** Estimates the load of the busiest of `workers` from the load of the tasks. A single task cannot be divided. */
 function forecast(now, workers) {
   const loops = now.worker_loads.map((load) => load.loop);
-  if (!loops.length) return "Spreads the tasks evenly over the workers again.";
+  if (!loops.length) return "Redistributes the tasks evenly across the workers.";
   const even = loops.reduce((a, b) => a + b, 0) / workers;
   const most = now.tasks.filter((task) => !task.concurrency).reduce((a, b) => (b.busy > a.busy ? b : a), { busy: 0 });
-  const why = most.busy > even ? `, because task ${most.task} of ${labelOf(now.labels, most.component)} alone takes that` : "";
-  return `The busiest worker is ${share(Math.max(...loops))} busy now. Spread evenly over ${count(workers, "worker")}, it would be about ${share(Math.max(even, most.busy))}${why}.`;
+  const why = most.busy > even ? `, because task ${most.task} of ${labelOf(now.labels, most.component)} needs that much on its own` : "";
+  return `The busiest worker is ${share(Math.max(...loops))} busy now. With the load spread evenly across ${count(workers, "worker")}, it would be about ${share(Math.max(even, most.busy))}${why}.`;
 }
 
 /** The values in the form that differ from the current ones. */

@@ -37,7 +37,7 @@ function header() {
   return h("nav", { class: "menu", "aria-label": "Pages" },
     h("a", { class: "brand", href: "#/" }, h("img", { src: "icon.svg", alt: "", width: 22, height: 22 }), "rainband"),
     MENU.map(([link, name]) => h("a", { href: link, "aria-current": current(link) && "page" }, name)),
-    h("button", { class: "theme", type: "button", onclick: turn, title: "Light or dark", "aria-label": `Switch to ${shade() === "dark" ? "light" : "dark"} colours` }, h("i")));
+    h("button", { class: "theme", type: "button", onclick: turn, title: "Toggle dark mode", "aria-label": `Switch to ${shade() === "dark" ? "light" : "dark"} mode` }, h("i")));
 }
 
 const system = matchMedia("(prefers-color-scheme: dark)");

@@ -25,7 +25,7 @@ function slot(port, name, closed) {
 
 function stateOf(one) {
   if (one.draining && !one.used.length) return "drained";
-  if (!one.alive) return `silent for ${duration(one.heard_s)}`;
+  if (!one.alive) return `no heartbeat for ${duration(one.heard_s)}`;
   return one.draining ? "draining" : "alive";
 }
 
@@ -36,12 +36,12 @@ function reserved(one) {
 function machines(now) {
   const slots = now.supervisors.reduce((sum, one) => sum + one.ports.length, 0);
   const used = now.supervisors.reduce((sum, one) => sum + one.used.length, 0);
-  const nimbuses = now.nimbuses.map((address) => ({ key: address, cells: [address, address === now.leader ? "leads" : "stands by"] }));
+  const nimbuses = now.nimbuses.map((address) => ({ key: address, cells: [address, address === now.leader ? "leader" : "standby"] }));
   const supervisors = now.supervisors.map((one) => ({ key: one.supervisor, kind: one.alive || stateOf(one) === "drained" ? "" : "bad", cells: [
     one.supervisor, one.host, stateOf(one),
     `${one.used.length} of ${one.ports.length}`, h("span", { class: "slots" }, one.ports.map((port) => slot(port, one.topologies[port], one.draining))),
     reserved(one), one.version, one.python, duration(one.uptime_s)] }));
   return h("div", null, h("p", { class: "facts lead" }, `${used} of ${slots} slots in use. rainband ${now.version}, Python ${now.python}, state in ${now.state}.`),
     table("Nimbus", ["Address", "Role"], nimbuses),
-    table("Supervisors", ["Supervisor", "Host", "State", ">In use", "Slots", "Reserved", "rainband", "Python", ">Up"], supervisors, "No supervisor has reported. Start one: rainband supervisor"));
+    table("Supervisors", ["Supervisor", "Host", "State", ">In use", "Slots", "Reserved", "rainband", "Python", ">Uptime"], supervisors, "No supervisors have registered. Start one with: rainband supervisor"));
 }

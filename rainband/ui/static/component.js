@@ -6,6 +6,7 @@ import { errorList } from "./errors.js";
 import { bytes, count, latency, number, rate, share } from "./format.js";
 import { Held, WRITER } from "./held.js";
 import { factsOfState } from "./state.js";
+import { withGroupings } from "./steps.js";
 import { bar, labelOf, table } from "./words.js";
 
 const SHOWN = 50;
@@ -22,9 +23,9 @@ export function component(page, now) {
     page.actions.allowed && page.plan?.components[name]?.is_sink && held(page, name, now), siblings(page, now), factsOfState(one, now, page.link),
     h("div", { class: "charts" },
       chart({ title: spout ? "Rows emitted" : "Tuples executed", points, seconds: page.span, unit: rate, lines: [{ name: "", kind: "first", of: of(spout ? "emitted" : "executed") }] }),
-      chart({ title: spout ? "Latency, emit to ack" : "Time of a call", points, seconds: page.span, unit: latency, log: true, lines: [
+      chart({ title: spout ? "Latency, emit to ack" : "Execute latency", points, seconds: page.span, unit: latency, log: true, lines: [
         { name: "p50", kind: "first", of: of("p50_s") }, { name: "p99", kind: "second", of: of("p99_s") }] }),
-      chart({ title: "Time of its tasks", points, seconds: page.span, unit: share, lines: [{ name: "busy", kind: "first", of: of("busy") }, { name: "waiting", kind: "waits", of: of("blocked") }] })),
+      chart({ title: "Task utilization", points, seconds: page.span, unit: share, lines: [{ name: "busy", kind: "first", of: of("busy") }, { name: "blocked", kind: "waits", of: of("blocked") }] })),
     streams(now, page), tasksOf(now, name, spout), own(one),
     page.profile.view(name), errorList(page.errors.filter((error) => error.component === name), now.labels), page.actions.allowed && page.tap.view(name));
 }
@@ -32,7 +33,7 @@ export function component(page, now) {
 /** A step of SQL may run as several components, of which the graph leads to one. */
 function siblings({ plan, part, link }, now) {
   const others = [...new Set(plan?.steps.filter((step) => step.components.includes(part)).flatMap((step) => step.components))].filter((name) => name !== part);
-  return others.length > 0 && h("p", { key: "siblings", class: "facts kept" }, "Other parts of its steps: ", others.map((name, index) => [index > 0 && "; ", h("a", { href: link(name) }, labelOf(now.labels, name))]));
+  return others.length > 0 && h("p", { key: "siblings", class: "facts kept" }, "Related components: ", others.map((name, index) => [index > 0 && "; ", h("a", { href: link(name) }, labelOf(now.labels, name))]));
 }
 
 function held(page, component, now) {
@@ -46,7 +47,7 @@ function factsOf(one, planned) {
   if (!planned) return `${one.kind}, ${count(one.tasks, "task")}`;
   const { executors, type_name: type, stateful, guarantee, resources } = planned;
   const asked = Object.entries(resources).map(([name, amount]) => `${name}=${amount}`).join(" ");
-  return [one.kind, `${count(one.tasks, "task")} on ${count(executors, "executor")}`, asked && `each reserves ${asked}`, stateful && "keeps state", guarantee, ...deliveryOf(one), type].filter(Boolean).join(", ");
+  return [one.kind, `${count(one.tasks, "task")} on ${count(executors, "executor")}`, asked && `each reserves ${asked}`, stateful && "stateful", guarantee, ...deliveryOf(one), type].filter(Boolean).join(", ");
 }
 
 function deliveryOf({ delivery, delay }) {
@@ -55,16 +56,15 @@ function deliveryOf({ delivery, delay }) {
 }
 
 function streams(now, { part: name, link, plan }) {
-  const groupings = new Map(plan?.edges.map((edge) => [`${edge.source} ${edge.stream} ${edge.target}`, edge.grouping]));
-  const rows = now.edges.filter((edge) => edge.target === name || edge.source === name).map((edge) => {
+  const rows = withGroupings(now, plan).edges.filter((edge) => edge.target === name || edge.source === name).map((edge) => {
     const comes = edge.target === name;
     const other = comes ? edge.source : edge.target;
     const stream = edge.stream === "default" ? "" : ` (${edge.stream})`;
     const key = `${edge.source} ${edge.stream} ${edge.target}`;
-    return { key, cells: [h("span", null, comes ? "from " : "to ", h("a", { href: link(other) }, labelOf(now.labels, other)), stream), groupings.get(key) ?? "",
+    return { key, cells: [h("span", null, comes ? "from " : "to ", h("a", { href: link(other) }, labelOf(now.labels, other)), stream), edge.grouping ?? "",
       rate(edge.tuples_per_s), number(edge.tuples), latency(edge.queued.p50_s), latency(edge.queued.p99_s), bar(edge.blocked, "blocked")] };
   });
-  return table("Inputs and outputs", ["Stream", "Grouping", ">Tuples", ">In all", ">Queue p50", ">Queue p99", "Sender waits"], rows);
+  return table("Inputs and outputs", ["Stream", "Grouping", ">Rate", ">Total", ">Queue p50", ">Queue p99", "Backpressure"], rows);
 }
 
 function tasksOf(now, name, spout) {
@@ -77,19 +77,19 @@ function tasksOf(now, name, spout) {
   const rows = shown.map((task) => {
     const [key, part] = Object.entries(task.hot_keys)[0] ?? [];
     return { key: task.task, kind: now.diagnosis.component === name && now.diagnosis.task === task.task ? "blamed" : "", cells: [
-      `task ${task.task}`, task.port ? `${task.host}:${task.port}` : "nowhere yet", rate(flow(task)), bar(total ? flow(task) / total : 0, "part"), bar(task.busy, "busy"),
+      `task ${task.task}`, task.port ? `${task.host}:${task.port}` : "unassigned", rate(flow(task)), spout ? "–" : number(task.executed), number(task.emitted), bar(total ? flow(task) / total : 0, "part"), bar(task.busy, "busy"),
       bar(task.blocked, "blocked"), number(spout ? task.pending : task.queued), latency(task.latency.p99_s),
       ...(keeps ? [number(task.state?.keys ?? 0), bytes(task.state?.bytes ?? 0)] : []), key === undefined ? "" : h("span", null, h("code", null, key), ` ${share(part)}`)] };
   });
   const caption = tasks.length > SHOWN ? `The ${SHOWN} busiest of ${number(tasks.length)} tasks` : "Tasks";
-  return table(caption, ["Task", "Worker", ">Tuples", "Of all", "Busy", "Waits", spout ? ">Pending" : ">Queued", ">p99", ...(keeps ? [">Keys", ">State"] : []), "Most frequent key"], rows);
+  return table(caption, ["Task", "Worker", ">Rate", ">Total in", ">Total out", "Share", "Busy", "Blocked", spout ? ">In flight" : ">Queued", ">p99", ...(keeps ? [">Keys", ">State"] : []), "Hottest key"], rows);
 }
 
 /** The component's own metrics. */
 function own(one) {
   const gauges = Object.entries(one.gauges).map(([name, by]) => [name, "gauge", Object.values(by).map((value) => number(value)).slice(0, 8).join(", ")]);
   const counters = Object.entries(one.counters).map(([name, value]) => [name, "counter", number(value)]);
-  const histograms = Object.entries(one.histograms).map(([name, found]) => [name, "histogram", `${number(found.count)} values, half up to ${found.p50.toPrecision(3)}, 99 % up to ${found.p99.toPrecision(3)}`]);
+  const histograms = Object.entries(one.histograms).map(([name, found]) => [name, "histogram", `${number(found.count)} values, p50 ${found.p50.toPrecision(3)}, p99 ${found.p99.toPrecision(3)}`]);
   const rows = [...counters, ...gauges, ...histograms].map((cells) => ({ key: cells.join(" ").slice(0, 60), cells }));
-  return table("Its own metrics", ["Name", "Kind", "Value"], rows);
+  return table("Custom metrics", ["Name", "Kind", "Value"], rows);
 }

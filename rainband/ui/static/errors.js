@@ -16,11 +16,11 @@ export function errorList(errors, labels) {
 
 function one(error, labels) {
   const ago = `${duration(Math.max(0, Date.now() / 1000 - error.at))} ago`;
-  const when = error.count > 1 ? `${number(error.count)} times since ${dayAndClock(error.first_at || error.at)}, last ${ago}` : `at ${dayAndClock(error.at)}, ${ago}`;
+  const when = error.count > 1 ? `${number(error.count)} times since ${dayAndClock(error.first_at || error.at)}, most recently ${ago}` : `at ${dayAndClock(error.at)}, ${ago}`;
   const where = `${error.component.startsWith("__") ? "worker" : `${labelOf(labels, error.component)} task ${error.task}`} on ${error.host}:${error.port}`;
   return h("details", { key: `${error.component} ${error.cause || error.error}`, class: !isRecent(error) && "old" },
     h("summary", null, h("strong", null, error.error), h("span", null, `${when}, ${where}`)),
-    error.tuple && h("p", null, "With ", h("code", null, error.tuple)),
+    error.tuple && h("p", null, "Input: ", h("code", null, error.tuple)),
     error.traceback && h("pre", null, usersFirst(error.traceback)));
 }
 

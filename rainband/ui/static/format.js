@@ -24,6 +24,11 @@ export function rounded(text) {
 
 export const rate = (value) => (value > 0 && value < 9.95 ? value.toFixed(1) : number(value)) + "/s";
 
+/** "900 in, 75 out". A side that is null is left out. */
+export function totals(rowsIn, rowsOut) {
+  return [[rowsIn, "in"], [rowsOut, "out"]].filter(([rows]) => rows !== null).map(([rows, side]) => `${number(rows)} ${side}`).join(", ");
+}
+
 export const share = (part) => Math.round(100 * part) + SPACE + "%";
 
 /** 29 µs, 4.3 ms, 168 ms, 2.5 s, or – for none. */

@@ -1,13 +1,15 @@
 // The graph of a topology, with its components in the order of the flow.
 
 import { h } from "./dom.js";
-import { byName, latency, number, rate, share } from "./format.js";
+import { byName, count, latency, number, rate, share, totals } from "./format.js";
 import { verdictOf } from "./health.js";
 import { layOut } from "./layout.js";
-import { labelOf } from "./words.js";
+import { isFinished, labelOf } from "./words.js";
 
-const NODE = { width: 176, least: 146, narrow: 136, height: 84 };
-const GAP = { along: 56, least: 24, across: 16 };
+const NODE = { width: 176, least: 156, narrow: 144, height: 102 };
+const GAP = { along: 56, least: 72, across: 16, down: 56 }; // the gaps along the flow have room for the name of a grouping
+const ARROW = 9;
+const LABEL = { letter: 6.4, line: 13 };
 const LANE = 14; // of the thickest edge, with the space beside it
 const THINNEST = 1.5;
 const PLAIN = 3; // between steps, whose rows are not counted
@@ -23,14 +25,16 @@ export function graph(now, width, chosen, link, erring) {
   const thickest = Math.max(THINNEST, 0.8 * shape.lane);
   const thickness = (edge) => (edge.isPlain ? PLAIN : THINNEST + (thickest - THINNEST) * Math.sqrt(edge.tuples_per_s / busiest));
   const ends = portsOf(shape, edges, thickness);
-  const paths = edges.map((_, index) => pathOf(shape, index, ends[index]));
+  const routes = edges.map((_, index) => routeOf(shape, index, ends[index]));
+  const paths = routes.map((route) => pathOf(shape, route.points));
   const flowing = paths.filter((_, index) => edges[index].tuples_per_s > 0).join("");
   const tasks = Map.groupBy(now.tasks, (task) => task.component);
   const style = { height: `${shape.height}px`, width: `${shape.width}px`, zoom: shape.zoom };
   return h("div", { class: shape.down ? "graph down" : "graph", style },
     h("svg", { width: shape.width, height: shape.height, "aria-hidden": "true" },
-      edges.map((edge, index) => line(edge, paths[index], thickness(edge), now.labels)),
+      edges.map((edge, index) => line(edge, paths[index], arrowOf(shape, routes[index], thickness(edge)), thickness(edge), now.labels)),
       h("path", { key: "flow", class: "flow", d: flowing })),
+    groupingLabels(shape, edges, routes, thickness),
     names.map((name) => node(now, name, tasks.get(name) ?? [], shape, chosen.includes(name), link(name), erring.has(name))));
 }
 
@@ -41,11 +45,12 @@ function joined(now) {
     if (edge.source === edge.target || !(edge.source in now.components) || !(edge.target in now.components)) continue;
     const key = JSON.stringify([edge.source, edge.target]);
     const before = found.get(key);
-    if (!before) found.set(key, { ...edge });
+    if (!before) found.set(key, { ...edge, streams: [] });
     else {
       before.tuples_per_s += edge.tuples_per_s;
       before.blocked = Math.max(before.blocked, edge.blocked);
     }
+    found.get(key).streams.push(edge);
   }
   return [...found.values()].sort((a, b) => (a.source + a.target < b.source + b.target ? -1 : 1));
 }
@@ -83,9 +88,9 @@ function downwards(names, pairs, width, lane) {
   const most = Math.min(NODE.width, (width - 30) / widest - 10);
   const layOutAt = (node) => ({ ...layOut(names, pairs, { size: node, gap: 10, widest, lane, room: width }), node });
   const found = [most, NODE.narrow].map(layOutAt).find(({ breadth }) => breadth <= width) ?? layOutAt(NODE.narrow);
-  const step = NODE.height + 40;
+  const step = NODE.height + GAP.down;
   const zoom = Math.max(SMALLEST, Math.min(1, width / found.breadth));
-  return { ...found, down: true, step, zoom, lane, width: found.breadth, height: found.layers * step - 40 };
+  return { ...found, down: true, step, zoom, lane, width: found.breadth, height: found.layers * step - GAP.down };
 }
 
 /** The middle of a place, as [x, y]. */
@@ -114,7 +119,8 @@ function portsOf(shape, edges, thickness) {
   return ends;
 }
 
-function pathOf(shape, index, [leaves, arrives]) {
+/** The `points` of an edge, up to the base of its arrow, and the `tip` of the arrow. */
+function routeOf(shape, index, [leaves, arrives]) {
   const way = shape.ways[index];
   const half = (shape.down ? NODE.height : shape.node) / 2;
   const forward = way.at(-1).layer >= way[0].layer ? 1 : -1;
@@ -124,6 +130,47 @@ function pathOf(shape, index, [leaves, arrives]) {
     const sides = [...(position > 0 ? [-1] : []), ...(position < way.length - 1 ? [1] : [])];
     return sides.map((side) => (shape.down ? [x + shift, y + side * forward * half] : [x + side * forward * half, y + shift]));
   });
+  const tip = points.at(-1);
+  const base = shape.down ? [tip[0], tip[1] - forward * ARROW] : [tip[0] - forward * ARROW, tip[1]];
+  return { points: points.with(-1, base), tip };
+}
+
+function arrowOf(shape, { points, tip }, thickness) {
+  const [x, y] = points.at(-1);
+  const half = thickness / 2 + 3.5;
+  const corners = shape.down ? [[x - half, y], [x + half, y]] : [[x, y - half], [x, y + half]];
+  return [tip, ...corners].map((corner) => corner.map(round)).join(" ");
+}
+
+/** Of several streams, only those that have carried tuples are named. The spaces let a label wrap. */
+function groupingsOf({ streams }) {
+  const used = streams.filter((stream) => stream.tuples > 0);
+  const groupings = new Set((used.length ? used : streams.slice(0, 1)).map((stream) => stream.grouping ?? ""));
+  return [...groupings].map((grouping) => grouping.replace(/^\w+/, (kind) => kind.replaceAll("_", " ")).replace("(", " (")).join(", ");
+}
+
+/** The grouping of each edge, in the gap before its target. A label moves aside if another one is in its place. */
+function groupingLabels(shape, edges, routes, thickness) {
+  const room = shape.down ? shape.node : shape.step - shape.node - ARROW;
+  const placed = [];
+  const overlaps = (a, b) => Math.abs(a.x - b.x) < (a.width + b.width) / 2 && Math.abs(a.y - b.y) < (a.height + b.height) / 2;
+  edges.forEach((edge, index) => {
+    const text = groupingsOf(edge);
+    if (!text) return;
+    const [[x1, y1], [x2, y2]] = routes[index].points.slice(-2);
+    const length = text.length * LABEL.letter;
+    const height = LABEL.line * (length > room ? 2 : 1);
+    const lift = shape.down ? 0 : (height + thickness(edge)) / 2 + 2;
+    const wanted = { text, x: (x1 + x2) / 2, y: (y1 + y2) / 2 - lift, width: Math.min(room, length), height, key: JSON.stringify([edge.source, edge.target]) };
+    if (placed.some((other) => other.text === text && overlaps(wanted, other))) return;
+    const places = [0, -1, 1, -2, 2].map((lines) => ({ ...wanted, y: wanted.y + lines * (LABEL.line + 1) }));
+    placed.push(places.find((place) => !placed.some((other) => overlaps(place, other))) ?? wanted);
+  });
+  return placed.map(({ key, text, x, y }) =>
+    h("small", { key, class: "grouping", title: text, style: { left: `${round(x)}px`, top: `${round(y)}px`, "max-width": `${round(room)}px` } }, text));
+}
+
+function pathOf(shape, points) {
   let path = `M${points[0].map(round)}`;
   for (let at = 1; at < points.length; at += 1) {
     const [[x1, y1], [x2, y2]] = [points[at - 1], points[at]];
@@ -135,13 +182,13 @@ function pathOf(shape, index, [leaves, arrives]) {
 
 const round = (value) => Math.round(value * 10) / 10;
 
-function line(edge, path, thickness, labels) {
+function line(edge, path, arrow, thickness, labels) {
   const [source, target] = [labelOf(labels, edge.source), labelOf(labels, edge.target)];
-  const waits = edge.blocked >= 0.005 ? `, ${source} waits for it ${share(edge.blocked)} of the time` : "";
+  const waits = edge.blocked >= 0.005 ? `, backpressure ${share(edge.blocked)} of the time` : "";
   const title = `${source} → ${target}${edge.isPlain ? "" : `: ${rate(edge.tuples_per_s)}${waits}; ${latency(edge.queued.p50_s)} in the queue`}`;
   const style = { "--waits-part": `${Math.round(100 * edge.blocked ** 0.6)}%`, "stroke-width": `${round(thickness)}px` };
   return h("g", { key: `${edge.source} ${edge.target}`, class: edge.tuples_per_s > 0 ? "edge" : "edge quiet", style },
-    h("path", { d: path }), h("title", null, title));
+    h("path", { d: path }), h("polygon", { points: arrow }), h("title", null, title));
 }
 
 function node(now, name, tasks, shape, chosen, href, errs) {
@@ -151,20 +198,23 @@ function node(now, name, tasks, shape, chosen, href, errs) {
   const verdict = verdictOf(now, name);
   const busy = Math.max(0, ...tasks.map((task) => task.busy));
   const spout = one.kind === "spout";
-  const flow = one.what ? one.flow?.text ?? "–" : rate(spout ? one.emitted_per_s : one.executed_per_s);
+  const pace = isFinished(now) ? "finished" : rate(spout ? one.emitted_per_s : one.executed_per_s);
+  const flow = one.what ? one.flow?.text ?? "–" : pace;
+  const soFar = one.what ? one.flow?.totals ?? "" : totals(spout ? null : one.executed, one.delivery ? null : one.emitted);
   const isStill = ["static", "lookup"].includes(one.what);
   const pending = tasks.reduce((sum, task) => sum + task.pending, 0);
-  const waiting = spout ? `${number(pending)} pending` : `${number(one.queued)} queued`;
-  const lag = one.lag === null || one.lag === undefined ? "" : `${number(one.lag)} lag`;
-  const label = `${labelOf(now.labels, name)}, ${one.what ?? one.kind}${verdict ? `, ${verdict}` : ""}: ${flow}, ${share(busy)} busy, waits ${share(one.blocked)}, ${waiting}${one.flow ? `. ${one.flow.title}` : ""}`;
+  const waiting = spout ? `${number(pending)} in flight` : `${number(one.queued)} queued`;
+  const lag = one.lag === null || one.lag === undefined ? "" : `lag ${number(one.lag)}`;
+  const label = `${labelOf(now.labels, name)}, ${one.what ?? one.kind}${verdict ? `, ${verdict}` : ""}: ${flow}, ${soFar && `${soFar}, `}${share(busy)} busy, ${share(one.blocked)} blocked, ${waiting}${one.flow ? `. ${one.flow.title}` : ""}`;
   const marks = [blamed && "blamed", verdict, chosen && "chosen", spout && "spout"].filter(Boolean).join(" ");
   const style = { left: `${round(x - shape.node / 2)}px`, top: `${round(y - NODE.height / 2)}px`, width: `${round(shape.node)}px`, height: `${NODE.height}px` };
   return h("a", { key: name, class: `node ${marks}`, href, style, "aria-label": label, "aria-current": chosen, title: label },
     h("strong", null, named(labelOf(now.labels, name))),
     h("div", { class: "vitals" }, !isStill && ring(busy, one.blocked),
       h("span", null, flow, h("small", null, !isStill && waiting), h("small", { class: "lag" }, lag))),
+    h("small", { class: "totals" }, soFar),
     tasks.length > 1 && !spout && !one.what && strip(tasks),
-    one.errors > 0 && h("b", { class: errs ? "alarm" : "alarm old", title: `${number(one.errors)} errors` }, `${number(one.errors)} err`));
+    one.errors > 0 && h("b", { class: errs ? "alarm" : "alarm old", title: "Errors so far" }, count(one.errors, "error")));
 }
 
 /** A long name is shortened in the middle, because names often differ at the end. */

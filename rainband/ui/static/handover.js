@@ -46,17 +46,17 @@ export class Handover {
     const refused = [...new Set(notable.filter((one) => one.result === "refused" && one.component).map((one) => one.component))];
     const goesOn = continuing.some((one) => now.components[one.component]?.kind === "spout");
     const losesRows = notable.some((one) => one.result === "starts over" && now.components[one.component]?.kind !== "spout" && one.why.includes("without state"));
-    return [found.refused ? h("p", { key: "verdict", class: "finding failing" }, "The cluster would refuse this, because state would be lost. Start from the beginning, or drop that state.")
+    return [found.refused ? h("p", { key: "verdict", class: "finding failing" }, "The cluster would reject this change because state would be lost. Start from the beginning, or drop that state.")
       : goesOn && h("p", { key: "verdict", class: "finding degraded" }, losesRows && h("strong", null, `${LOSES_ROWS} `), now.drained ? FINISHED : GOES_ON),
     list(notable.filter((one) => !alike.includes(one) && !fresh.includes(one))),
     fresh.length > 0 && h("p", { key: "fresh" }, "Starting without state: ", h("strong", null, steps(fresh).join(", ")), ".",
-      begun.some((name) => kept.includes(name)) && " Each sink has its own state of the steps above it, and that of unchanged sinks continues."),
-    alike.length > 0 && h("p", { key: "alike" }, `Rows of this query can be deleted, so a changed one cannot continue with the state of ${steps(alike).join(", ")}.`),
+      begun.some((name) => kept.includes(name)) && " Each sink has its own copy of the upstream state. Unchanged sinks keep theirs."),
+    alike.length > 0 && h("p", { key: "alike" }, `This query handles deletes, so after a change it cannot reuse the state of ${steps(alike).join(", ")}.`),
     h("label", { key: "afresh", class: "choice" }, h("input", { type: "checkbox", name: "start-over", checked: this.startsOver, disabled: busy, onchange: () => this.choose({ startsOver: !this.startsOver, dropped: [] }) }),
       h("span", null, h("strong", null, "Start from the beginning"), h("small", null, STARTS_OVER))),
     refused.length > 0 && h("p", { key: "drop" }, h("button", { type: "button", class: "danger", disabled: busy, onclick: () => this.choose({ dropped: [...this.dropped, ...refused] }) }, "Drop its state"),
-      h("small", null, " The results will then lack the rows that were already read.")),
-    continuing.length > 0 && h("details", { key: "continuing" }, h("summary", null, "What continues with its state"), list(continuing))];
+      h("small", null, " Rows that were already read will be missing from the results.")),
+    continuing.length > 0 && h("details", { key: "continuing" }, h("summary", null, "State that carries over"), list(continuing))];
   }
 }
 
@@ -72,7 +72,7 @@ function outcome({ component, result, why, fix }, labels) {
     isExplained && h("small", null, sentence(named(why)), ` ${advice}`));
 }
 
-const FINISHED = "All input has already been read, and is not read again. So the results will not change, unless you start from the beginning.";
-const GOES_ON = "The change applies only to new rows. Those that were already read are not read again, so they stay in totals and in sinks as they are, unless you start from the beginning.";
-const LOSES_ROWS = "A step that starts over will lack the rows so far, so its results will be incomplete.";
-const STARTS_OVER = "Drop all state, and read the sources again. Dead letters stay. So does what sinks have written, unless a new row has the same key or the sink owns its table. Files and tables without a key then have their rows twice.";
+const FINISHED = "All input has already been read, so the results will not change unless you start from the beginning.";
+const GOES_ON = "The change applies only to new rows. Rows that were already processed stay in totals and sinks as they are, unless you start from the beginning.";
+const LOSES_ROWS = "A step that starts over loses the rows it has seen so far, so its results will be incomplete.";
+const STARTS_OVER = "Drop all state and reread the sources. Dead letters are kept. So is existing output, unless a new row has the same key or the sink owns its table. Files and tables without a key will contain duplicates.";

@@ -25,14 +25,14 @@ export function sentences(now) {
       h("p", null, words(finding.text, null, link, labels)), cureOf(now, finding))),
     adds && h("div", { key: "limit" }, h("p", null, words(diagnosis.text, diagnosis, link, labels)), cureOf(now, diagnosis)),
     standstill && !isSaid(standstill) && h("p", { class: "cure still" }, words(standstill, null, link, labels)),
-    scaling && h("p", { class: "cure" }, words(sentence(`Last decision: ${scaling}`), null, link, labels)));
+    scaling && h("p", { class: "cure" }, words(sentence(`Last scaling decision: ${scaling}`), null, link, labels)));
 }
 
 export function cureOf({ name, labels }, { cure, component }) {
   const late = cure.endsWith("--late");
   const [text, href] = {
     errors: ["See the errors", linkOf(name, component)],
-    stacks: ["See the stacks", `#/stacks/${encodeURIComponent(name)}/`],
+    stacks: ["See the stack traces", `#/stacks/${encodeURIComponent(name)}/`],
     "dead-letters": [late ? "See the late rows" : "See the dead letters", lettersOf(name, late)],
   }[HINT.exec(cure)?.[1]] ?? [];
   return cure && h("p", { class: "cure" }, words(cure.replace(HINT, ""), null, null, labels), text && h("a", { href }, text));
@@ -41,12 +41,12 @@ export function cureOf({ name, labels }, { cure, component }) {
 /** For each component with late rows, how to keep them. */
 export function latenessAdvice(now) {
   return Object.values(now.components).filter((one) => one.late).map((one) => h("p", { key: one.component, class: "advice" },
-    words(`${count(one.late, "row")} came too late for \`${one.component}\`. `, null, null, now.labels),
+    words(`${count(one.late, "row")} arrived too late for \`${one.component}\`. `, null, null, now.labels),
     howToKeep(one)));
 }
 
 function howToKeep({ lateness_needed_s: needed, got_replays, is_sql }) {
   if (needed === null) return got_replays && "A replayed row is late if its window has closed.";
-  const setting = is_sql ? `${needed} s more in the INTERVAL of the WATERMARK` : h("code", null, `lateness_s = ${needed}`);
+  const setting = is_sql ? `Adding ${needed} s to the WATERMARK interval` : h("code", null, `lateness_s = ${needed}`);
   return [setting, ` would have kept them${got_replays ? ", except replayed ones" : ""}.`];
 }

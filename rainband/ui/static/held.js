@@ -56,26 +56,27 @@ export class Held {
     this.draw();
   }
 
-  /** `steps` are those of a topology of SQL. `windowS` is the distance between its windows, if that is known. */
-  view(now, steps = [], windowS = 0) {
+  /** `steps` are those of a topology of SQL. `windowS` is the distance between its windows, if that is known. For `roles`, see `Results.show`. */
+  view(now, steps = [], windowS = 0, roles = []) {
     this.refresh(now);
     const { found, failed } = this;
-    if (!found) return failed ? problem(failed) : h("p", { class: "none" }, "Reading what the sink holds …");
+    if (!found) return failed ? problem(failed) : h("p", { class: "none" }, "Loading results …");
     const { rows, has_more: hasMore, is_read_back: isReadBack, read_on: host } = found;
     const step = steps.find((one) => one.delete_if && one.components.includes(this.wanted.source || this.wanted.component));
-    const shownWith = JSON.stringify([step, windowS]);
+    const shownWith = JSON.stringify([step, windowS, roles]);
+    const keys = (step?.key ?? []).map((column) => [column, "key"]);
     const changes = step && step.key.length + Object.keys(step.delete_if).length > 0;
-    if (shownWith !== this.shownWith) this.results.show(rows, { isLog: !isReadBack && !changes, sorts: isReadBack, standing: step && standing(found, step), windowS });
+    if (shownWith !== this.shownWith) this.results.show(rows, { isLog: !isReadBack && !changes, sorts: isReadBack, standing: step && standing(found, step), windowS, roles: [...roles, ...keys] });
     this.shownWith = shownWith;
-    const extent = !isReadBack ? h("span", { class: "sampled", role: "status" }, `The last ${count(rows.length, "row")} written`) :
-      hasMore ? h("span", { class: "sampled", role: "status" }, `Only a part: ${count(rows.length, "row")} of those that it holds`) : h("span", { role: "status" }, `It holds ${count(rows.length, "row")}`);
+    const extent = !isReadBack ? h("span", { class: "sampled", role: "status" }, `Last ${count(rows.length, "row")} written`) :
+      hasMore ? h("span", { class: "sampled", role: "status" }, `Showing only ${count(rows.length, "row")}`) : h("span", { role: "status" }, `${count(rows.length, "row")} in total`);
     const note = (text) => h("p", { class: "facts" }, text);
-    const last = "last rows that the sink has written since the last deploy, rollback or restart.";
-    return h("div", { key: "held", class: "held" }, failed && problem(failed, "These rows were read earlier."),
-      found.problem ? h("p", { class: "finding degraded" }, `Its destination cannot be read now: ${found.problem}. These are only the ${last}`) :
+    const last = "latest rows written since the last deploy, rollback or restart.";
+    return h("div", { key: "held", class: "held" }, failed && problem(failed, "The rows below may be out of date."),
+      found.problem ? h("p", { class: "finding degraded" }, `The destination cannot be read right now: ${found.problem}. These are only the ${last}`) :
         !isReadBack && note(`This kind of destination cannot be read back. These are the ${last}`),
-      host && note(`Read on ${host}. If the sink writes to a local disk, the rows on its other hosts are missing here.`),
+      host && note(`Read on ${host}. If the sink writes to a local disk, rows on other hosts are not shown.`),
       now.dead_letters > 0 && note([`This job has dead-lettered ${count(now.dead_letters, "row")} so far, so results may be missing. `, h("a", { href: lettersOf(now.name) }, "See why")]),
-      this.results.view(extent) ?? h("p", { class: "none" }, isReadBack ? `The sink holds no rows${now.drained ? "" : " yet"}.` : "It has written no row since then."));
+      this.results.view(extent) ?? h("p", { class: "none" }, isReadBack ? `No rows have been written${now.drained ? "" : " yet"}.` : "No rows have been written since then."));
   }
 }

@@ -11,7 +11,7 @@ const CHARACTERS = 2000; // of one value
 
 export class LettersPage {
   constructor({ name, part }, draw) {
-    Object.assign(this, { name, part, draw, title: `Dead letters of ${name}`, component: "", asked: null, done: "" });
+    Object.assign(this, { name, part, draw, title: `${name}: dead letters`, component: "", asked: null, done: "" });
     this.stream = new Stream(name, draw);
   }
 
@@ -56,8 +56,8 @@ export class LettersPage {
     const lateFor = [...new Set(chosen.flatMap((one) => one.replays_late_for))];
     return h("dialog", { key: "replay", ref: (element) => element.showModal(), onclose: () => this.ask(null), "aria-label": "Replay dead letters" },
       h("h2", null, `Replay ${count(found?.kept ?? 0, "dead letter")}`),
-      h("p", null, "Each goes once to the component that gave it up. Deploy the corrected code first: a row that fails again becomes a new dead letter."),
-      lateFor.length > 0 && h("p", { class: "advice" }, words(`Rows whose time has passed will be late for ${lateFor.map((name) => `\`${name}\``).join(", ")}. They are then stored as late rows, which cannot be replayed.`, null, null, this.stream.now.labels)),
+      h("p", null, "Each row is sent once to the component that dead-lettered it. Deploy your fix first: a row that fails again becomes a new dead letter."),
+      lateFor.length > 0 && h("p", { class: "advice" }, words(`Rows behind the watermark will be late for ${lateFor.map((name) => `\`${name}\``).join(", ")}. They are then stored as late rows, which cannot be replayed.`, null, null, this.stream.now.labels)),
       h("p", { class: "facts" }, "In a terminal: ", h("code", null, `rainband dead-letters ${this.name}${this.component && ` --component ${this.component}`} --replay`)),
       failed ? problem(failed) : warning && problem({ message: warning, fix: "" }),
       h("footer", null, h("button", { type: "button", onclick: () => this.ask(null) }, "Cancel"),
@@ -80,9 +80,9 @@ export class LettersPage {
 
 function factsOf({ letters, kept, silent }, now, late) {
   const total = now && (late ? now.late : now.dead_letters);
-  return [`${count(kept, late ? "late row" : "dead letter")} stored${total > kept ? `, of ${number(total)} in all` : ""}.`,
-    letters.length < kept && `The oldest ${number(letters.length)} are shown.`, now?.evicted > 0 && `The store was full, and has evicted ${count(now.evicted, "row")}.`,
-    silent.length > 0 && `No answer from ${silent.join(", ")}.`].filter(Boolean).join(" ");
+  return [`${count(kept, late ? "late row" : "dead letter")} stored${total > kept ? `, out of ${number(total)}` : ""}.`,
+    letters.length < kept && `The oldest ${number(letters.length)} are shown.`, now?.evicted > 0 && `The store filled up and evicted ${count(now.evicted, "row")}.`,
+    silent.length > 0 && `No response from ${silent.join(", ")}.`].filter(Boolean).join(" ");
 }
 
 /** After a replay, how late a row was says nothing about the disorder of the source. */
@@ -91,7 +91,7 @@ function letter(topology, one, gotReplays, labels) {
   return h("li", { key: one.id }, h("strong", null, one.error),
     h("p", { class: "facts" }, `${dayAndClock(one.at)} at `, words(`\`${one.component}\``, null, (name) => linkOf(topology, name), labels), from && `, from ${from}`,
       one.lateness_needed_s > 0 && !gotReplays && `; lateness_s = ${Math.ceil(one.lateness_needed_s)} would have kept it`),
-    fields(one.values), one.state !== null && one.state !== undefined && h("details", null, h("summary", null, "Its state"), h("code", null, shown(one.state))));
+    fields(one.values), one.state !== null && one.state !== undefined && h("details", null, h("summary", null, "State"), h("code", null, shown(one.state))));
 }
 
 const fields = (values) => h("dl", null, Object.entries(values).map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, h("code", null, shown(value))))));

@@ -37,7 +37,7 @@ async function request(path, options) {
   const answer = await fetch(path, { ...options, headers: { ...options?.headers, ...(token() && { Authorization: `Bearer ${token()}` }) } }).catch(() => null);
   if (answer?.ok) return answer;
   const told = await answer?.json().catch(() => null);
-  const text = told?.message ?? (answer ? `The server answered ${answer.status}.` : "The server does not answer.");
+  const text = told?.message ?? (answer ? `The server returned HTTP ${answer.status}.` : "The server is not responding.");
   throw Object.assign(new Error(text), { code: told?.code, status: answer?.status ?? 0, fix: told?.fix ?? (answer ? "" : SILENT) });
 }
 
@@ -144,7 +144,7 @@ export class Stream {
 
   check() {
     if (document.hidden || performance.now() - this.heard < SILENT_MS) return;
-    if (!this.problem) this.fail({ code: "silent", message: "The server does not answer.", fix: SILENT });
+    if (!this.problem) this.fail({ code: "silent", message: "The server is not responding.", fix: SILENT });
     else this.changed();
   }
 

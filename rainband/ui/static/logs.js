@@ -12,7 +12,7 @@ const PAUSE_MS = 300; // search after the user has stopped typing for this time
 export class LogsPage {
   constructor({ name, part }, draw) {
     this.name = name;
-    this.title = `Logs of ${name}`;
+    this.title = `${name}: logs`;
     this.draw = draw;
     this.path = `/api/topologies/${encodeURIComponent(name)}`;
     this.wanted = { component: part ?? "", level: "", grep: "" };
@@ -44,7 +44,7 @@ export class LogsPage {
   view() {
     return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "logs")),
       h("div", { class: "seek" },
-        h("label", null, "Find ", h("input", { type: "search", oninput: (event) => this.want("grep", event.target.value) })),
+        h("label", null, "Search ", h("input", { type: "search", oninput: (event) => this.want("grep", event.target.value) })),
         this.choice("Component", "component", [["", "all"], ...this.components.map((name) => [name, labelOf(this.labels, name)])]),
         this.choice("Level", "level", [["", "all"], ["INFO", "info and above"], ["WARNING", "warnings and errors"], ["ERROR", "errors"]]),
         this.actions.logLevel()),
@@ -58,9 +58,9 @@ export class LogsPage {
 
   lines() {
     const { lines, truncated, silent = [] } = this.found;
-    if (!lines.length) return h("p", { class: "none" }, "No log entry matches.");
-    return h("div", null, silent.length > 0 && h("p", { class: "facts" }, `No answer yet from ${silent.join(", ")}.`),
-      truncated && h("p", { class: "facts" }, `These are the newest ${lines.length}. There are older ones.`),
+    if (!lines.length) return h("p", { class: "none" }, "No matching log entries.");
+    return h("div", null, silent.length > 0 && h("p", { class: "facts" }, `No response yet from ${silent.join(", ")}.`),
+      truncated && h("p", { class: "facts" }, `Showing the latest ${lines.length} entries.`),
       h("div", { class: "log", role: "log", tabindex: 0, paint: toEnd }, numbered(lines).map((entry) => line(entry, this.labels))));
   }
 }

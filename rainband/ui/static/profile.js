@@ -17,11 +17,11 @@ export class Profile extends Requested {
   view(component) {
     const stacks = (this.found?.stacks ?? []).filter((stack) => stack.component === component);
     const total = sum(stacks);
-    return h("section", { class: "profile" }, h("header", { class: "title" }, h("h3", null, "Where its time goes"),
-      h("button", { type: "button", disabled: this.busy, onclick: () => this.request() }, this.busy ? `Looking for ${LOOK_S} s …` : this.found ? "Look again" : "Look at its code"),
-      this.found && total > 0 && h("span", { class: "facts" }, `In its code for ${share(total / this.found.samples)} of the time, all tasks together`)),
+    return h("section", { class: "profile" }, h("header", { class: "title" }, h("h3", null, "Profile"),
+      h("button", { type: "button", disabled: this.busy, onclick: () => this.request() }, this.busy ? `Sampling for ${LOOK_S} s …` : this.found ? "Profile again" : "Start profiling"),
+      this.found && total > 0 && h("span", { class: "facts" }, `Its code was running ${share(total / this.found.samples)} of the time, summed over all tasks`)),
       this.failed && problem(this.failed),
-      this.found && !total && h("p", { class: "none" }, "None of its code was running during that time."),
+      this.found && !total && h("p", { class: "none" }, "None of its code ran during the sampling period."),
       total > 0 && h("div", { class: "flame" }, boxes(stacks, total, 0)));
   }
 }

@@ -3,6 +3,7 @@
 import { evenTicks } from "./charts.js";
 import { h } from "./dom.js";
 import { byName, clock, count, number, rounded } from "./format.js";
+import { measuresAmong } from "./measures.js";
 import { table } from "./words.js";
 
 const KEPT = 5000;
@@ -10,8 +11,9 @@ const TAPPED = 30; // rows of a table
 const PAGE = 100;
 const SERIES = 6;
 const BARS = 20;
-const ARRIVAL = "time of arrival";
-const [SUM, AVERAGE, LATEST] = ["the sum", "the average", "the latest"];
+const ARRIVAL = "arrival time";
+const ROW_COUNT = "row count";
+const [SUM, AVERAGE, LATEST] = ["sum", "average", "latest"];
 const TIME = /^\d{4}-\d\d-\d\d([T ]\d\d:\d\d[\d:.]*(Z|[+-]\d\d:\d\d)?)?$/;
 
 const text = (value) => (typeof value === "string" ? value : value === null ? "NULL" : JSON.stringify(value) ?? "");
@@ -22,12 +24,12 @@ const short = (value) => (TIME.test(value) ? text(value).replace(/\.0+$/, "") : 
 
 /** The switch between rounded and exact numbers, for the `view` that has `isExact`. */
 export const allDigits = (view, draw) => h("label", { key: "digits", class: "facts" },
-  h("input", { type: "checkbox", checked: !!view.isExact, onchange: () => { view.isExact = !view.isExact; draw(); } }), " all digits");
+  h("input", { type: "checkbox", checked: !!view.isExact, onchange: () => { view.isExact = !view.isExact; draw(); } }), " Full precision");
 
 export class Results {
   /** With `isPlain`, the rows come from `show`, and a chart is the first choice. With `keptAs`, the user's choices outlast a reload. */
   constructor(draw, isPlain = false, keptAs = "") {
-    Object.assign(this, { isPlain, keptAs, chosen: {}, limit: PAGE });
+    Object.assign(this, { isPlain, keptAs, chosen: {}, roles: new Map(), limit: PAGE });
     try { this.chosen = JSON.parse(sessionStorage.getItem(keptAs)) ?? {}; } catch { /* Without storage, they last as long as the page. */ }
     this.draw = () => { this.drawn = null; draw(); };
     this.clear();
@@ -45,10 +47,11 @@ export class Results {
   }
 
   /** All rows, the newest first. In a log, a newer row may replace an older one. With `sorts`, their order means nothing.
-   * If it is known which of them are `standing`, a chart has only those. `windowS` is the distance between windows. */
-  show(rows, { isLog = false, sorts = false, standing = null, windowS = 0 }) {
+   * If it is known which of them are `standing`, a chart has only those. `windowS` is the distance between windows.
+   * `roles` are pairs of a column and "key" or "aggregate". */
+  show(rows, { isLog = false, sorts = false, standing = null, windowS = 0, roles = [] }) {
     const tuples = rows.map((values) => ({ values, takesBack: (isLog || sorts) && values.op === "delete" })).reverse();
-    Object.assign(this, { tuples, charted: standing?.map((values) => ({ values })), isLog, sorts, windowS, drawn: null });
+    Object.assign(this, { tuples, charted: standing?.map((values) => ({ values })), isLog, sorts, windowS, roles: new Map(roles), drawn: null });
   }
 
   /** `extent` says which rows these are. `own` is a table to show instead of this one's. */
@@ -65,16 +68,22 @@ export class Results {
     const [numbers, times] = [fit(numberOf), fit(timeOf)];
     const labels = fields.filter((field) => !numbers.includes(field) && !times.includes(field));
     const op = labels.includes("op") ? labels.splice(labels.indexOf("op"), 1) : []; // seldom what a chart is about
-    const shape = this.chosen.shape ?? (!this.isPlain || hasOwnTable || !numbers.length ? "Table" : times.length ? "Lines" : labels.length ? "Bars" : "Table");
-    const ways = !this.isLog ? [SUM, AVERAGE] : times.length && shape === "Bars" ? [SUM, LATEST, AVERAGE] : [LATEST, SUM, AVERAGE];
+    const measures = measuresAmong(numbers, this.roles);
+    const values = [...new Set([...measures, ROW_COUNT, ...numbers])];
+    // An aggregate has one value per key, so a numeric key tells its series apart, as a label does.
+    const groups = this.roles.get(measures[0]) === "aggregate" ? [...labels, ...numbers.filter((field) => this.roles.get(field) === "key")] : labels;
+    const others = numbers.filter((field) => !groups.includes(field));
+    const shape = this.chosen.shape ?? (!this.isPlain || hasOwnTable || !measures.length ? "Table" : times.length ? "Lines" : groups.length ? "Bars" : "Table");
+    const isCount = (values.includes(this.chosen.Value) ? this.chosen.Value : values[0]) === ROW_COUNT;
+    const ways = isCount ? [SUM] : !this.isLog ? [SUM, AVERAGE] : times.length && shape === "Bars" ? [SUM, LATEST, AVERAGE] : [LATEST, SUM, AVERAGE];
     const offered = {
       Table: {},
-      Lines: { Value: numbers.toReversed(), Along: [...times, ...(this.isPlain ? [] : [ARRIVAL]), ...numbers], "One line for each": [...labels, "", ...numbers, ...op], Show: ways },
-      Bars: { Value: numbers.toReversed(), "One bar for each": [...labels, ...times, ...numbers, ...op], Show: ways },
+      Lines: { Value: values, "X axis": [...times, ...(this.isPlain ? [] : [ARRIVAL]), ...numbers], "One line per": [...groups, "", ...others, ...op], Show: ways },
+      Bars: { Value: values, "One bar per": [...groups, ...times, ...others, ...op], Show: ways },
     }[shape];
     const picked = Object.entries(offered).map(([name, choices]) => (choices.includes(this.chosen[name]) ? this.chosen[name] : choices[0]));
     const { body, isFolded, isRounded } = shape === "Table" ? (hasOwnTable ? {} : this.rows(fields, numbers, times)) :
-      !numbers.length ? { body: h("p", { class: "none" }, "A chart needs a field with numbers.") } : (shape === "Lines" ? lines : bars)(this.charted ?? this.tuples, ...picked, times, this.windowS);
+      !numbers.length ? { body: h("p", { class: "none" }, "A chart needs a numeric column.") } : (shape === "Lines" ? lines : bars)(this.charted ?? this.tuples, ...picked, times, this.windowS);
     const choose = (name, value) => {
       this.chosen[name] = value;
       try { if (this.keptAs) sessionStorage.setItem(this.keptAs, JSON.stringify(this.chosen)); } catch { /* as above */ }
@@ -90,7 +99,7 @@ export class Results {
 
   extent() {
     if (this.missed) return h("span", { class: "sampled", role: "status" }, `Only a sample: ${number(this.number)} of ${count(this.number + this.missed, "row")}`);
-    return h("span", null, this.number > KEPT ? `The newest ${number(KEPT)} of ${count(this.number, "row")}` : `${count(this.number, "row")} so far`);
+    return h("span", null, this.number > KEPT ? `Latest ${number(KEPT)} of ${count(this.number, "row")}` : `${count(this.number, "row")} so far`);
   }
 
   rows(fields, numbers, times) {
@@ -102,11 +111,11 @@ export class Results {
     const headings = fields.map((field) => (numbers.includes(field) ? `>${field}` : field));
     if (!this.isPlain) {
       const origin = ({ at, task, source, stream }) => [clock(at), `task ${task}`, stream === "default" ? source : `${source} (${stream})`];
-      return { isRounded, body: table(`The newest ${shown.length}`, ["At", "Task", "From", ...headings], shown.map((one) => ({ key: one.key, cells: [...origin(one), ...cells(one)] }))) };
+      return { isRounded, body: table(`Latest ${count(shown.length, "row")}`, ["Time", "Task", "From", ...headings], shown.map((one) => ({ key: one.key, cells: [...origin(one), ...cells(one)] }))) };
     }
     const more = () => { this.limit *= 10; this.draw(); };
     return { isRounded, body: [table("", headings, shown.map((one) => ({ cells: cells(one) }))),
-      all.length > shown.length && h("p", { class: "none" }, `The first ${number(shown.length)} of ${number(all.length)} `, h("button", { type: "button", onclick: more }, "Show more"))] };
+      all.length > shown.length && h("p", { class: "none" }, `First ${number(shown.length)} of ${number(all.length)} `, h("button", { type: "button", onclick: more }, "Show more"))] };
   }
 }
 
@@ -121,7 +130,7 @@ function folded(tuples, field, keyOf, show) {
   const found = new Map();
   let isFolded = false;
   for (const tuple of tuples) {
-    const [key, value, weight] = [keyOf(tuple), numberOf(tuple.values[field]), tuple.takesBack ? -1 : 1];
+    const [key, value, weight] = [keyOf(tuple), field === ROW_COUNT ? 1 : numberOf(tuple.values[field]), tuple.takesBack ? -1 : 1];
     if (!Number.isFinite(value)) continue;
     isFolded ||= found.has(key);
     const [sum, rows] = (show !== LATEST && found.get(key)) || [0, 0];
@@ -134,10 +143,10 @@ function bars(tuples, field, by, show) {
   const { points, isFolded } = folded(tuples, field, (tuple) => short(tuple.values[by]), show);
   const all = points.sort((a, b) => b[1] - a[1] || byName(a[0], b[0]));
   const most = Math.max(1e-300, ...all.map(([, value]) => Math.abs(value)));
-  return { isFolded, body: h("figure", { "aria-label": `${field} for each ${by}` },
+  return { isFolded, body: h("figure", { "aria-label": `${field} by ${by}` },
     h("dl", { class: "bars" }, all.slice(0, BARS).map(([name, value]) => [h("dt", { title: name }, name),
       h("dd", { title: value }, h("i", { class: value < 0 && "negative", style: { "--part-number": (Math.abs(value) / most).toFixed(3) } }), amount(value))])),
-    all.length > BARS && h("p", { class: "none" }, `The ${BARS} largest of ${number(all.length)}`)) };
+    all.length > BARS && h("p", { class: "none" }, `Top ${BARS} of ${number(all.length)}`)) };
 }
 
 const divisor = (a, b) => (b ? divisor(b, a % b) : a);
@@ -179,9 +188,9 @@ function lines(tuples, field, along, by, show, times, windowS) {
       h("path", { class: "dots", d: dots.map((point) => `M${spot(point)}h0`).join("") }));
   };
   const paths = series.map(drawn);
-  return { isFolded: all.some((one) => one.isFolded), body: h("figure", { "aria-label": `${field} along ${along}` },
+  return { isFolded: all.some((one) => one.isFolded), body: h("figure", { "aria-label": `${field} over ${along}` },
     h("ul", { class: "legend" }, series.map(({ name, points }, index) => h("li", { style: hue(index) }, h("i", { class: "line" }), name, points.length > 0 && h("b", { title: points.at(-1)[1] }, amount(points.at(-1)[1])))),
-      all.length > SERIES && h("li", null, `the ${SERIES} largest of ${number(all.length)}`)),
+      all.length > SERIES && h("li", null, `Top ${SERIES} of ${number(all.length)}`)),
     h("div", { class: "plot" },
       [least, least ? 0 : most / 2, most].map((tick) => h("div", { class: "tick", style: { bottom: `${up(tick)}%` } }, h("small", null, amount(tick)))),
       h("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", overflow: "visible", "aria-hidden": "true" }, paths)),

@@ -31,7 +31,7 @@ export class Rollback {
 
   send() {
     const order = { to: this.version.number, with_state: this.withState, active: !this.inactive, drop_state: this.withState ? [] : this.handover.dropState };
-    return this.attempt("Rolling back. The server completes this, even if you close the page …", async () => {
+    return this.attempt("Rolling back. This continues even if you close the page …", async () => {
       await tell(`${this.path}/rollback`, order);
       this.ended(true);
     });
@@ -42,8 +42,8 @@ export class Rollback {
     const { would_fail: failing = [], would_skip: skipping = [], labels } = this.found ?? {};
     const names = (spouts) => spouts.map((name) => labelOf(labels, name)).join(", ");
     return [failing.length > 0 && h("p", { key: "fails", class: "finding failing", role: "alert" },
-      `This fails if ${names(failing)} has read anything since then, because the database keeps no change that was read. Start from the beginning instead.`),
-    skipping.length > 0 && h("p", { key: "skips", class: "finding degraded", role: "alert" }, `${names(skipping)} cannot read rows again, so the state will lack the rows since then.`)];
+      `This fails if ${names(failing)} has read anything since then, because the database discards changes once they are consumed. Start from the beginning instead.`),
+    skipping.length > 0 && h("p", { key: "skips", class: "finding degraded", role: "alert" }, `${names(skipping)} cannot replay rows, so rows read since then will be missing from the state.`)];
   }
 
   view() {
@@ -54,8 +54,8 @@ export class Rollback {
       h("h2", null, `Roll back to version ${version.number}`),
       h("p", null, `It ran from ${dayAndClock(version.started_at)} to ${dayAndClock(version.ended_at)}. Another rollback undoes this one.`),
       busy && h("p", { key: "busy", role: "status" }, busy), found && !withState && this.handover.view(found, this.now, !!busy),
-      choice("withState", "Return to its state", "Continue with the state and positions with which it ended. Rows since then are read again, and sinks repeat their results. What later versions have written or deleted is not taken back."),
-      withState && this.warnings(), choice("inactive", "Leave it paused", "It reads no rows until you start it."), failed && problem(failed),
+      choice("withState", "Restore its state", "Resume from that version's final state and source positions. Later rows are reprocessed, so sinks write their results again. Writes and deletes by later versions are not undone."),
+      withState && this.warnings(), choice("inactive", "Leave it paused", "No rows are read until you start it."), failed && problem(failed),
       h("details", { key: "command" }, h("summary", null, "In a terminal"),
         h("code", null, `rainband rollback ${this.name} --to ${version.number}${withState ? " --with-state" : this.handover.options}${inactive ? " --inactive" : ""}`)),
       h("footer", { key: "footer" }, h("button", { type: "button", onclick: () => this.ended(false) }, "Cancel"),

@@ -7,7 +7,7 @@ import { problem, table, tabs } from "./words.js";
 export class SettingsPage {
   constructor({ name }, draw) {
     this.name = name;
-    this.title = `Settings of ${name}`;
+    this.title = `${name}: settings`;
     this.draw = draw;
     this.found = null;
     this.failed = null;
@@ -27,10 +27,10 @@ export class SettingsPage {
     const fits = ({ key, help }) => `${key} ${help}`.toLowerCase().includes(this.sought.toLowerCase());
     const [set, left] = [true, false].map((wanted) => this.found.filter((one) => fits(one) && (one.set_by !== "default") === wanted));
     return h("div", null,
-      h("label", { class: "seek" }, "Find ", h("input", { type: "search", oninput: (event) => { this.sought = event.target.value; this.draw(); } })),
-      table("Changed settings", ["Setting", "Value", "Default", "Set by", "Meaning"],
-        set.map((one) => row(one, [text(one, one.default), one.set_by])), this.sought ? "" : "Every setting has its default."),
-      table("Defaults", ["Setting", "Value", "Meaning"], left.map((one) => row(one, []))));
+      h("label", { class: "seek" }, "Search ", h("input", { type: "search", oninput: (event) => { this.sought = event.target.value; this.draw(); } })),
+      table("Changed settings", ["Setting", "Value", "Default", "Set by", "Description"],
+        set.map((one) => row(one, [text(one, one.default), one.set_by])), this.sought ? "" : "All settings have their default values."),
+      table("Defaults", ["Setting", "Value", "Description"], left.map((one) => row(one, []))));
   }
 }
 

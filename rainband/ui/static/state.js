@@ -16,7 +16,7 @@ export function timeAndState(now, names, link) {
   const rows = all.filter((one) => (timed && one.event_clock) || one.state).map(({ component: name, event_clock: at, state }) => ({ key: name, cells: [
     h("a", { href: link(name) }, labelOf(now.labels, name)), ...(timed ? [moment(at?.clock), behind(at?.clock), waitsFor(now, at, link)] : []),
     ...(state ? [number(state.keys), number(state.windows), number(state.timers), bytes(state.bytes)] : ["–", "–", "–", "–"])] }));
-  const headings = ["Component", ...(timed ? [">Event time", ">Behind", "Held back by"] : []), ">Keys", ">Open windows", ">Timers", ">Size"];
+  const headings = ["Component", ...(timed ? [">Watermark", ">Lag", "Held back by"] : []), ">Keys", ">Open windows", ">Timers", ">Size"];
   return table(timed ? "Event time and state" : "State", headings, rows);
 }
 
@@ -29,8 +29,8 @@ export function factsOfState({ event_clock: clock, state }, now, link) {
   if (!at && !state) return null;
   const held = at && waitsFor(now, at, link);
   const kept = state && [count(state.keys, "key"), state.windows && count(state.windows, "open window"), state.timers && count(state.timers, "timer"),
-    state.tuples && `${count(state.tuples, "tuple")} that wait for their time`, bytes(state.bytes)].filter(Boolean).join(", ");
-  return h("p", { class: "facts kept" }, at && ["Event time ", h("b", null, moment(at.clock)), `, ${behind(at.clock)} behind`, held && [", held back by ", held], ". "], kept && `State: ${kept}.`);
+    state.tuples && `${count(state.tuples, "tuple")} waiting for the watermark`, bytes(state.bytes)].filter(Boolean).join(", ");
+  return h("p", { class: "facts kept" }, at && ["Watermark ", h("b", null, moment(at.clock)), `, ${behind(at.clock)} behind`, held && [", held back by ", held], ". "], kept && `State: ${kept}.`);
 }
 
 function waitsFor(now, at, link) {
@@ -58,6 +58,6 @@ export function checkpoints(found) {
   const shown = [...complete.slice(-SHOWN), ...found.filter((one) => one.dropped).slice(-SHOWN)].sort((a, b) => b.number - a.number);
   const rows = shown.map((one) => ({ key: one.number, kind: one.dropped && "bad", cells: [clock(one.at), String(one.number),
     ...(one.dropped ? ["–", "–", "–", `dropped: ${one.dropped}`] : [latency(one.took_s), bytes(one.bytes), number(one.under_way), "complete"])] }));
-  const age = last ? `the last one ${duration(Date.now() / 1000 - last.at)} ago: after a failure, the topology continues from there` : "none is complete yet";
-  return table(["Checkpoints ", h("small", null, age)], ["At", ">Number", ">Took", ">Written", ">Tuples saved", "Result"], rows);
+  const age = last ? `last completed ${duration(Date.now() / 1000 - last.at)} ago; recovery resumes from there` : "none completed yet";
+  return table(["Checkpoints ", h("small", null, age)], ["Time", ">Number", ">Duration", ">Written", ">In-flight tuples", "Result"], rows);
 }

@@ -1,19 +1,52 @@
 // A topology of SQL as its author wrote it: tables and views, with the numbers of the components that run them.
 
-import { rate } from "./format.js";
+import { rate, totals } from "./format.js";
+import { isFinished } from "./words.js";
 
-export const SHARED = "* These steps run as one. Each shows the rows that enter their group, not its own.";
-const WITHOUT_RATE = { static: "read once", lookup: "looked up" };
+export const SHARED = "* These steps are fused into one operator, so the counts are for the whole group.";
+const WITHOUT_RATE = {
+  static: { text: "read once", title: "Loaded once by each task that joins it" },
+  lookup: { text: "looked up", title: "Queried for the keys of each batch" },
+};
 
-/** The rate of a step as `text`, and what was counted for it as `title`. Null while the statistics are of another version. */
-export function flowOf(now, { kind, counted_at: counter, shared_with: others }) {
-  if (!counter) return { text: WITHOUT_RATE[kind], title: kind === "static" ? "Each task that joins it reads it once" : "It is asked for the keys of each batch", perSecond: 0 };
+/** The rate of a step as `text`, its rows so far as `totals`, and what they count as `title`. Null while the statistics are of another version. */
+export function flowOf(now, step, steps) {
+  const { kind, counted_at: counter, shared_with: others } = step;
+  if (!counter) return { ...WITHOUT_RATE[kind], totals: "", perSecond: 0 };
   if (!Object.hasOwn(now.components, counter)) return null;
   const one = now.components[counter];
   const isRead = one.kind === "spout";
   const perSecond = isRead ? one.emitted_per_s : one.executed_per_s;
-  const title = `Rows per second that ${isRead ? "are read" : "enter it"}${others.length ? `, counted together with ${others.join(", ")}` : ""}`;
-  return { text: `${rate(perSecond)} ${isRead ? "read" : "in"}${others.length ? "\u00a0*" : ""}`, title, perSecond };
+  const mark = others.length ? "\u00a0*" : "";
+  return {
+    text: isFinished(now) ? "finished" : `${rate(perSecond)} ${isRead ? "read" : "in"}${mark}`,
+    totals: (isRead ? totals(null, one.emitted) : totals(one.executed, rowsOut(now, step, steps))) + mark,
+    title: `Rows per second, and rows so far${others.length ? `, counted together with ${others.join(", ")}` : ""}`,
+    perSecond,
+  };
+}
+
+/** The edges between components that carry the rows of `step` to its `reader`. There are none between fused steps. */
+const edgesBetween = (edges, step, reader) =>
+  edges.filter(({ source, target }) => target === reader.counted_at && target !== step.counted_at && step.components.includes(source));
+
+/** The rows that a step has passed on, or null if nothing counts them. */
+function rowsOut(now, step, steps) {
+  const readers = steps.filter((reader) => reader.inputs.includes(step.name));
+  const edges = readers.map((reader) => edgesBetween(now.edges, step, reader)).find((found) => found.length);
+  return edges ? edges.reduce((sum, edge) => sum + edge.tuples, 0) : null;
+}
+
+/** The statistics with the `grouping` of each edge, which only the plan knows. */
+export function withGroupings(now, plan) {
+  const keyOf = (edge) => JSON.stringify([edge.source, edge.stream, edge.target]);
+  const groupings = new Map(plan?.edges.map((edge) => [keyOf(edge), edge.grouping]));
+  return { ...now, edges: now.edges.map((edge) => ({ ...edge, grouping: groupings.get(keyOf(edge)) })) };
+}
+
+function groupingBetween(now, step, reader) {
+  if (step.counted_at && step.counted_at === reader.counted_at) return "fused";
+  return edgesBetween(now.edges, step, reader)[0]?.grouping;
 }
 
 /** The worst finding about one of the components of a step. */
@@ -33,11 +66,13 @@ export function asSteps(now, steps) {
   const own = (step) => step.components.map((name) => now.components[name]).filter(Boolean);
   const sum = (step, field) => own(step).reduce((total, one) => total + (one[field] ?? 0), 0);
   const components = Object.fromEntries(steps.map((step) => [step.name, {
-    kind: step.inputs.length ? "bolt" : "spout", what: step.kind, flow: flowOf(now, step), queued: sum(step, "queued"), errors: sum(step, "errors"),
+    kind: step.inputs.length ? "bolt" : "spout", what: step.kind, flow: flowOf(now, step, steps), queued: sum(step, "queued"), errors: sum(step, "errors"),
     blocked: Math.max(0, ...own(step).map((one) => one.blocked)), lag: now.components[step.counted_at]?.lag,
   }]));
   const flows = (name) => components[name].flow?.perSecond > 0;
-  const edges = steps.flatMap(({ name, inputs }) => inputs.map((source) => ({ source, target: name, tuples_per_s: Number(flows(source) && flows(name)), blocked: 0, isPlain: true })));
+  const edges = steps.flatMap((reader) => steps.filter((step) => reader.inputs.includes(step.name)).map((step) => ({
+    source: step.name, target: reader.name, grouping: groupingBetween(now, step, reader), tuples_per_s: Number(flows(step.name) && flows(reader.name)), blocked: 0, isPlain: true,
+  })));
   const findings = steps.flatMap((step) => (findingOf(now, step) ? [{ ...findingOf(now, step), component: step.name }] : []));
   const tasks = steps.flatMap((step) => now.tasks.filter((task) => step.components.includes(task.component)).map((task) => ({ ...task, component: step.name })));
   const blamed = steps.findLast((step) => step.components.includes(now.diagnosis.component));

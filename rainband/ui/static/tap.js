@@ -50,11 +50,11 @@ export class Tap {
     const here = this.component === component;
     if (!here && this.source) this.close();
     const open = here && this.source;
-    return h("section", { class: "tap" }, h("h3", null, "Tuples, as a table or a chart"),
+    return h("section", { class: "tap" }, h("h3", null, "Live tuples"),
       h("form", { class: "seek", onsubmit: (event) => this.submit(event, component) },
         h("label", null, "Where ", h("input", { name: "where", placeholder: 'word == "rain"', spellcheck: "false", autocomplete: "off" })),
-        h("label", null, h("input", { name: "emitted", type: "checkbox" }), " what it emits"),
-        h("button", null, open ? "Show these" : "Show live tuples"), open && h("button", { type: "button", onclick: () => this.stop() }, "Stop")),
+        h("label", null, h("input", { name: "emitted", type: "checkbox" }), " Emitted tuples"),
+        h("button", null, open ? "Apply" : "Show live tuples"), open && h("button", { type: "button", onclick: () => this.stop() }, "Stop")),
       here && this.failed && problem(this.failed), open && !this.results.tuples.length && h("p", { class: "none" }, "Waiting for a matching tuple …"),
       here && this.results.view());
   }

@@ -29,16 +29,16 @@ export class TopologiesPage {
 }
 
 function nothing() {
-  return h("div", { class: "empty" }, h("p", null, "No topology runs on this cluster."),
-    h("p", null, "Submit one, and it appears here at once:"), h("pre", null, "rainband submit word_count.py"));
+  return h("div", { class: "empty" }, h("p", null, "No topologies are running on this cluster."),
+    h("p", null, "Submit one and it will appear here:"), h("pre", null, "rainband submit word_count.py"));
 }
 
 function row(one) {
   const worst = one.health?.findings[0];
-  const facts = [["acked", rate(one.acked_per_s)], ["p99", latency(one.latency.p99_s)], ["in flight", number(one.pending)], ["failed", number(one.failed)], ["errors", number(one.errors)],
-    ["dead letters", number(one.dead_letters)], ["late", number(one.late)], ["workers", `${one.workers_running} of ${one.workers}`], ["up", duration(one.uptime_s)]];
+  const facts = [["emitted", number(one.emitted)], ["acked", number(one.acked)], ["throughput", rate(one.acked_per_s)], ["p99", latency(one.latency.p99_s)], ["in flight", number(one.pending)], ["failed", number(one.failed)], ["errors", number(one.errors)],
+    ["dead letters", number(one.dead_letters)], ["late", number(one.late)], ["workers", `${one.workers_running} of ${one.workers}`], ["uptime", duration(one.uptime_s)]];
   return h("li", { key: one.topology_id },
-    h("h2", null, h("a", { href: linkOf(one.name) }, one.name), one.health && verdict(one.health), status(one.status)),
+    h("h2", null, h("a", { href: linkOf(one.name) }, one.name), one.health && verdict(one.health), status(one)),
     h("p", null, one.unreadable || (worst ? words(worst.text, null, null, one.labels) : words(one.diagnosis.text, one.diagnosis, null, one.labels))),
     !one.unreadable && h("dl", null, facts.map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, value)))));
 }

@@ -6,20 +6,20 @@ import { component } from "./component.js";
 import { errorList, isRecent } from "./errors.js";
 import { h } from "./dom.js";
 import { originOf } from "./extension.js";
-import { byName, bytes, duration, latency, number, rate, share } from "./format.js";
+import { byName, bytes, count, duration, latency, number, rate, share } from "./format.js";
 import { graph } from "./graph.js";
 import { lettersOf, sentences, verdict, verdictOf } from "./health.js";
 import { ask, poll, queuedIn, Stream } from "./live.js";
 import { Profile } from "./profile.js";
 import { checkpoints, timeAndState } from "./state.js";
-import { asSteps, SHARED, withTables } from "./steps.js";
+import { asSteps, SHARED, withGroupings, withTables } from "./steps.js";
 import { Tap } from "./tap.js";
 import { Trace } from "./trace.js";
 import { bar, labelOf, linkOf, problem, status, table, tabs } from "./words.js";
 
 const LIVE_S = 600;
 const SPANS = [["5 min", 300], ["1 hour", 3600], ["1 day", 86_400]];
-const LEGEND = [["line", "width: tuples per second"], ["line waits", "orange: the sender waits"], ["arc", "the busiest task works"], ["arc waits", "it waits"], ["tasks", "how busy each task is"]];
+const LEGEND = [["line", "Width: tuples per second"], ["line waits", "Backpressure"], ["arc", "Busy (busiest task)"], ["arc waits", "Blocked by backpressure"], ["tasks", "Load per task"]];
 
 export class TopologyPage {
   constructor({ name, part }, draw) {
@@ -84,6 +84,7 @@ export class TopologyPage {
   /** A topology of SQL is drawn as its tables and views, unless the user asks for its components. */
   picture(now) {
     const steps = this.shown === "Steps" && this.plan?.steps.length > 0 && this.plan.steps;
+    const grouped = withGroupings(now, this.plan);
     const erring = this.errors.filter((error) => isRecent(error)).map((error) => error.component);
     const among = (components) => (steps ? steps.filter((step) => step.components.some((name) => components.includes(name))).map((step) => step.name) : components);
     const partOf = (step) => step.components.find((name) => erring.includes(name) || verdictOf(now, name)) ?? (step.counted_at || step.components[0]);
@@ -92,11 +93,11 @@ export class TopologyPage {
       return this.link(part === this.part ? "" : part);
     };
     const choice = (name) => h("button", { type: "button", "aria-pressed": String(this.shown === name), onclick: () => { this.shown = name; this.draw(); } }, name);
-    return h("section", { class: "picture", "aria-label": "Graph of the topology" },
+    return h("section", { class: "picture", "aria-label": "Topology graph" },
       h("header", { key: "head", class: "title" }, this.origin && h("a", { class: "button", href: this.origin.href }, this.origin.text),
         this.plan?.steps.length > 0 && h("div", { key: "shown", class: "spans", role: "group", "aria-label": "Shown as" }, ["Steps", "Components"].map(choice))),
       h("div", { key: "room", class: "room", ref: (element) => this.room.observe(element) },
-        this.width > 0 && this.isPlanKnown && graph(steps ? asSteps(now, steps) : withTables(now, this.plan?.steps ?? []), this.width, among([this.part]), link, new Set(among(erring)))),
+        this.width > 0 && this.isPlanKnown && graph(steps ? asSteps(grouped, steps) : withTables(grouped, this.plan?.steps ?? []), this.width, among([this.part]), link, new Set(among(erring)))),
       h("ul", { class: "legend" }, LEGEND.filter(([kind]) => !steps || kind.startsWith("arc")).map(([kind, text]) => h("li", null, h("i", { class: kind }), text)),
         steps && steps.some((step) => step.shared_with.length) && h("li", null, SHARED)));
   }
@@ -108,7 +109,7 @@ export class TopologyPage {
 
   spans() {
     const button = ([name, seconds]) => h("button", { type: "button", "aria-pressed": String(this.span === seconds), onclick: () => this.show(seconds) }, name);
-    return h("div", { class: "spans", role: "group", "aria-label": "Time shown" }, SPANS.map(button));
+    return h("div", { class: "spans", role: "group", "aria-label": "Time range" }, SPANS.map(button));
   }
 
   show(seconds) {
@@ -122,13 +123,13 @@ export class TopologyPage {
   }
 
   gone(failed) {
-    return problem(failed, `What you see is ${duration(Date.now() / 1000 - this.stream.at)} old.`);
+    return problem(failed, `Last updated ${duration(Date.now() / 1000 - this.stream.at)} ago.`);
   }
 
   head(now) {
     const workers = `${now.workers_running} of ${now.workers_wanted} workers`;
-    return h("header", { class: "title" }, h("h1", { tabindex: -1 }, now.name), !this.stream.problem && verdict(now.health), status(now.status),
-      h("span", { class: "facts" }, `${workers}, up ${duration(now.uptime_s)}${now.restarts ? `, ${number(now.restarts)} restarts` : ""}`), tabs(now.name, "topology"),
+    return h("header", { class: "title" }, h("h1", { tabindex: -1 }, now.name), !this.stream.problem && verdict(now.health), status(now),
+      h("span", { class: "facts" }, `${workers}, up ${duration(now.uptime_s)}${now.restarts ? `, ${count(now.restarts, "restart")}` : ""}`), tabs(now.name, "topology"),
       this.actions.view(now, this.plan));
   }
 
@@ -136,23 +137,23 @@ export class TopologyPage {
     const points = this.points();
     return h("div", null, errorList(this.errors, now.labels),
       h("header", { class: "title" }, h("h3", null, "Over time"), this.spans()),
-      h("section", { class: "charts", "aria-label": "The last minutes" },
-        chart({ title: "Rows", points, seconds: this.span, unit: rate, lines: [
+      h("section", { class: "charts", "aria-label": "Recent history" },
+        chart({ title: "Throughput", points, seconds: this.span, unit: rate, lines: [
           { name: "acked", kind: "first", of: (point) => point.acked_per_s }, { name: "emitted", kind: "second", of: (point) => point.emitted_per_s }] }),
         chart({ title: "Latency, emit to ack", points, seconds: this.span, unit: latency, log: true, heat: true, lines: [
           { name: "p50", kind: "first", of: (point) => point.p50_s }, { name: "p99", kind: "second", of: (point) => point.p99_s }] }),
-        chart({ title: "Waiting", points, seconds: this.span, unit: number, log: now.lag !== null, lines: [
+        chart({ title: "Backlog", points, seconds: this.span, unit: number, log: now.lag !== null, lines: [
           { name: "in flight", kind: "first", of: (point) => point.pending }, { name: "queued", kind: "waits", of: (point) => point.queued },
-          ...(now.lag === null ? [] : [{ name: "in the source", kind: "second", of: (point) => point.lag }])] })),
+          ...(now.lag === null ? [] : [{ name: "source lag", kind: "second", of: (point) => point.lag }])] })),
       this.sinks(now), this.components(now), timeAndState(now, inOrder(now), this.link), checkpoints(this.checkpoints), now.probe && probe(now.probe, now.labels), workers(now), this.trace.view(now, this.link));
   }
 
   sinks(now) {
     const rows = inOrder(now).filter((name) => now.components[name].delivery).map((name) => {
-      const { delivery, delay, executed_per_s } = now.components[name];
-      return { key: name, cells: [h("a", { href: this.link(name), title: name }, labelOf(now.labels, name)), delivery.replaceAll("-", " "), rate(executed_per_s), latency(delay.p50_s), latency(delay.p99_s)] };
+      const { delivery, delay, executed, executed_per_s } = now.components[name];
+      return { key: name, cells: [h("a", { href: this.link(name), title: name }, labelOf(now.labels, name)), delivery.replaceAll("-", " "), rate(executed_per_s), number(executed), latency(delay.p50_s), latency(delay.p99_s)] };
     });
-    return table("Sinks: delay from reading a row to writing its result", ["Sink", "Delivery", ">In", ">Delay p50", ">Delay p99"], rows);
+    return table("Sinks: delay from reading a row to writing its result", ["Sink", "Delivery", ">Rate in", ">Total in", ">Delay p50", ">Delay p99"], rows);
   }
 
   components(now) {
@@ -161,9 +162,10 @@ export class TopologyPage {
       const spout = one.kind === "spout";
       return { key: name, kind: verdictOf(now, name) ?? (name === now.diagnosis.component ? "blamed" : ""), cells: [
         h("a", { href: this.link(name), title: name }, labelOf(now.labels, name)), number(one.tasks), spout ? "–" : rate(one.executed_per_s), rate(one.emitted_per_s),
+        spout ? "–" : number(one.executed), number(one.emitted),
         latency(one.latency.p50_s), latency(one.latency.p99_s), spout ? "–" : number(one.queued), bar(busiest(now, name), "busy"), bar(one.blocked, "blocked"), number(one.errors), number(one.dead_letters), number(one.late)] };
     });
-    return table("Components", ["Component", ">Tasks", ">In", ">Out", ">p50", ">p99", ">Queued", "Busiest task", "Waits", ">Errors", ">Dead letters", ">Late"], rows);
+    return table("Components", ["Component", ">Tasks", ">Rate in", ">Rate out", ">Total in", ">Total out", ">p50", ">p99", ">Queued", "Busiest task", "Blocked", ">Errors", ">Dead letters", ">Late"], rows);
   }
 }
 
@@ -197,7 +199,7 @@ function workers(now) {
     return { key: address, cells: [address, String(worker.pid || "–"), worker.state.toLowerCase(), bar(load.loop, "busy"), share(load.cpu), share(load.starved),
       bytes(worker.rss_bytes), number(worker.restarts), duration(worker.uptime_s)] };
   });
-  return table("Workers", ["Worker", ">Process", "State", "Loop busy", ">CPU", ">Waits for a CPU", ">Memory", ">Restarts", ">Up"], rows, "No worker runs.");
+  return table("Workers", ["Worker", ">Process", "State", "Loop busy", ">CPU", ">CPU wait", ">Memory", ">Restarts", ">Uptime"], rows, "No workers are running.");
 }
 
 /** The components, each after its sources, except on cycles. */

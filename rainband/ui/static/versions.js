@@ -8,7 +8,7 @@ import { problem, table, tabs } from "./words.js";
 
 export class VersionsPage {
   constructor({ name }, draw) {
-    Object.assign(this, { name, draw, title: `Versions of ${name}`, versions: [], rollback: null, allowed: false, done: "" });
+    Object.assign(this, { name, draw, title: `${name}: versions`, versions: [], rollback: null, allowed: false, done: "" });
     this.path = `/api/topologies/${encodeURIComponent(name)}`;
     const show = (found) => { Object.assign(this, found); draw(); };
     this.close = poll(`${this.path}/versions`, 2, ({ versions }) => show({ versions, failed: null }), (failed) => show({ failed }));
@@ -25,12 +25,12 @@ export class VersionsPage {
     return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "versions")),
       this.failed && problem(this.failed), this.done && h("p", { key: "done", class: "advice", role: "status" }, this.done),
       table("Versions", ["Version", "Started", "Ended", "Code", "Savepoint", "Action"], rows),
-      rows.length === 1 && h("p", { class: "none" }, "Each submit --replace keeps the version that it replaces."), this.rollback?.view());
+      rows.length === 1 && h("p", { class: "none" }, "Earlier versions appear here after you deploy with submit --replace."), this.rollback?.view());
   }
 
   ask(version) {
     this.rollback = new Rollback(this.name, version, this.draw, (isDone) => {
-      if (isDone) this.done = `The code of version ${version.number} runs again.`;
+      if (isDone) this.done = `Rolled back to version ${version.number}.`;
       this.rollback = null;
       this.draw();
     });

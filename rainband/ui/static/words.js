@@ -15,9 +15,13 @@ export function words(text, diagnosis, link, labels) {
   });
 }
 
+/** Whether all input of an active topology has ended and been processed. */
+export const isFinished = (topology) => topology.status === "ACTIVE" && topology.drained;
+
 /** The status of a topology, as a word and a colour. */
-export function status(value) {
-  return h("span", { class: `status ${value.toLowerCase()}` }, value.toLowerCase());
+export function status(topology) {
+  const word = isFinished(topology) ? "finished" : topology.status.toLowerCase();
+  return h("span", { class: `status ${word}` }, word);
 }
 
 /** The link to a topology, or to one of its components. */
