@@ -3,11 +3,11 @@
 import { h } from "./dom.js";
 
 const PATHS = {
-  "To try things out": "M9 1.5 3.5 9H8l-1 5.5L12.5 7H8z",
+  "Try it out": "M9 1.5 3.5 9H8l-1 5.5L12.5 7H8z",
   Files: "M3.5 1.5h6l3 3v10h-9zM9.5 1.5v3h3",
   Databases: "M2.5 4c0-3 11-3 11 0s-11 3-11 0v8c0 3 11 3 11 0V4M2.5 8c0 3 11 3 11 0",
   "Topics and queues": "M1.5 4.5h13v7h-13zM5 4.5v7M8 4.5v7M11 4.5v7",
-  "The network": "M8 1.5a6.5 6.5 0 1 0 0 13 6.5 6.5 0 0 0 0-13c-4 4-4 9 0 13 4-4 4-9 0-13M1.5 8h13",
+  Network: "M8 1.5a6.5 6.5 0 1 0 0 13 6.5 6.5 0 0 0 0-13c-4 4-4 9 0 13 4-4 4-9 0-13M1.5 8h13",
   Others: "M6 1.5v3M10 1.5v3M4 4.5h8V7a4 4 0 0 1-8 0zM8 11v3.5",
   filter: "M2 2.5h12L9.5 8v4.5l-3 1.5V8z",
   compute: "M3 5h4M5 3v4M9.5 5h4M3.5 9.5l3 3M6.5 9.5l-3 3M9.5 10h4M9.5 12.5h4",
