@@ -247,6 +247,7 @@ def test_the_view_both_cuts_off_neither_the_canvas_nor_the_sql(user, served):
 def test_a_flow_whose_input_has_ended_is_shown_as_finished_with_its_totals(user, served, monkeypatch):
     monkeypatch.setattr("kit.browser.PATIENCE_S", 4 * PATIENCE_S)
     user.browser.open(served.page)
+    user.browser.until_text("empty canvas")
     flow = served.post("/api/flows/start", {"name": "sales-by-region"})[1]
     assert served.post("/api/flows/deploy", {key: flow[key] for key in ("name", "text", "version")})[0] == 200
     for path, totals in (

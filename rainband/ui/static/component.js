@@ -82,7 +82,7 @@ function tasksOf(now, name, spout) {
       ...(keeps ? [number(task.state?.keys ?? 0), bytes(task.state?.bytes ?? 0)] : []), key === undefined ? "" : h("span", null, h("code", null, key), ` ${share(part)}`)] };
   });
   const caption = tasks.length > SHOWN ? `The ${SHOWN} busiest of ${number(tasks.length)} tasks` : "Tasks";
-  return table(caption, ["Task", "Worker", ">Rate", ">Total in", ">Total out", "Share", "Busy", "Blocked", spout ? ">In flight" : ">Queued", ">p99", ...(keeps ? [">Keys", ">State"] : []), "Hottest key"], rows);
+  return table(caption, ["Task", "Worker", ">Rate", ">Executed", ">Emitted", "Share", "Busy", "Blocked", spout ? ">In flight" : ">Queued", ">p99", ...(keeps ? [">Keys", ">State"] : []), "Hottest key"], rows);
 }
 
 /** The component's own metrics. */

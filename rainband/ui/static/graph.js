@@ -4,6 +4,7 @@ import { h } from "./dom.js";
 import { byName, count, latency, number, rate, share, totals } from "./format.js";
 import { verdictOf } from "./health.js";
 import { layOut } from "./layout.js";
+import { totalOut } from "./steps.js";
 import { isFinished, labelOf } from "./words.js";
 
 const NODE = { width: 176, least: 156, narrow: 144, height: 102 };
@@ -200,7 +201,7 @@ function node(now, name, tasks, shape, chosen, href, errs) {
   const spout = one.kind === "spout";
   const pace = isFinished(now) ? "finished" : rate(spout ? one.emitted_per_s : one.executed_per_s);
   const flow = one.what ? one.flow?.text ?? "–" : pace;
-  const soFar = one.what ? one.flow?.totals ?? "" : totals(spout ? null : one.executed, one.delivery ? null : one.emitted);
+  const soFar = one.what ? one.flow?.totals ?? "" : totals(spout ? null : one.executed, one.delivery ? null : totalOut(now, name));
   const isStill = ["static", "lookup"].includes(one.what);
   const pending = tasks.reduce((sum, task) => sum + task.pending, 0);
   const waiting = spout ? `${number(pending)} in flight` : `${number(one.queued)} queued`;

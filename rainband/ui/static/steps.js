@@ -37,6 +37,15 @@ function rowsOut(now, step, steps) {
   return edges ? edges.reduce((sum, edge) => sum + edge.tuples, 0) : null;
 }
 
+/** The rows that a component has passed on. A bolt's `emitted` also counts what it has put on its streams for dead letters and late rows. */
+export function totalOut(now, name) {
+  const { kind, emitted, dead_letters: deadLetters, late } = now.components[name];
+  if (kind === "spout") return emitted;
+  // Not every dead letter or late row is emitted as a tuple of its own, so what a subscriber has received is the lower limit.
+  const received = now.edges.filter((edge) => edge.source === name && !["dead_letters", "late"].includes(edge.stream)).map((edge) => edge.tuples ?? 0);
+  return Math.min(emitted, Math.max(0, emitted - deadLetters - late, ...received));
+}
+
 /** The statistics with the `grouping` of each edge, which only the plan knows. */
 export function withGroupings(now, plan) {
   const keyOf = (edge) => JSON.stringify([edge.source, edge.stream, edge.target]);

@@ -12,7 +12,7 @@ import { lettersOf, sentences, verdict, verdictOf } from "./health.js";
 import { ask, poll, queuedIn, Stream } from "./live.js";
 import { Profile } from "./profile.js";
 import { checkpoints, timeAndState } from "./state.js";
-import { asSteps, SHARED, withGroupings, withTables } from "./steps.js";
+import { asSteps, SHARED, totalOut, withGroupings, withTables } from "./steps.js";
 import { Tap } from "./tap.js";
 import { Trace } from "./trace.js";
 import { bar, labelOf, linkOf, problem, status, table, tabs } from "./words.js";
@@ -162,7 +162,7 @@ export class TopologyPage {
       const spout = one.kind === "spout";
       return { key: name, kind: verdictOf(now, name) ?? (name === now.diagnosis.component ? "blamed" : ""), cells: [
         h("a", { href: this.link(name), title: name }, labelOf(now.labels, name)), number(one.tasks), spout ? "–" : rate(one.executed_per_s), rate(one.emitted_per_s),
-        spout ? "–" : number(one.executed), number(one.emitted),
+        spout ? "–" : number(one.executed), number(totalOut(now, name)),
         latency(one.latency.p50_s), latency(one.latency.p99_s), spout ? "–" : number(one.queued), bar(busiest(now, name), "busy"), bar(one.blocked, "blocked"), number(one.errors), number(one.dead_letters), number(one.late)] };
     });
     return table("Components", ["Component", ">Tasks", ">Rate in", ">Rate out", ">Total in", ">Total out", ">p50", ">p99", ">Queued", "Busiest task", "Blocked", ">Errors", ">Dead letters", ">Late"], rows);
