@@ -253,7 +253,7 @@ def test_a_flow_whose_input_has_ended_is_shown_as_finished_with_its_totals(user,
     for path, totals in (
         ("flows/sales-by-region", ["900 out", "900 in, "]),
         ("topology/sales-by-region/", ["900 out", "900 in, ", "fused", "(region)"]),
-        ("", ["900"]),
+        ("", ["emitted909"]),  # of all spouts, including those that read the joined table
     ):
         user.browser.open(f"{served.address}/#/{path}")
         user.element(".status", "finished")
