@@ -20,7 +20,7 @@ from rainband.formats.plain import columns_of, plain, runs_of
 from rainband.sinks.folders import folder_at, warn_if_deleted_with_topology
 from rainband.sinks.keys import field_names
 from rainband.sinks.refusals import encode_batch
-from rainband.sinks.staging import Piece, Stage, publish
+from rainband.sinks.staging import STAGED, Piece, Stage, publish
 from rainband.sinks.written_files import NO_VALUE, READABLE, rows_in
 
 NAME_BYTES_MAX = 255
@@ -49,6 +49,8 @@ class FileSink(Sink):
     __roll_bytes = math.inf
     __task = ("", 0, 1)
     __stage: Stage | None = None
+    __context: TopologyContext | None = None
+    __has_reported_loss = False
 
     def __init__(
         self,
@@ -77,6 +79,7 @@ class FileSink(Sink):
 
     def prepare(self, context: TopologyContext) -> None:
         self.__task = f"{context.topology}/{context.component}", context.task_index, len(context.tasks())
+        self.__context = context
         warn_if_deleted_with_topology(str(self.folder), context)
 
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
@@ -114,8 +117,20 @@ class FileSink(Sink):
         if stage is None:
             stage = Stage(folder_at(str(self.folder)), *self.__task)
             stage.adopt()
-        yield stage
+        try:
+            yield stage
+        except FileNotFoundError:
+            self.__report_lost_batches(stage)
+            raise
         self.__stage = stage
+
+    def __report_lost_batches(self, stage: Stage) -> None:
+        if self.__context is not None and not self.__has_reported_loss and (lost := stage.lost_batches()):
+            self.__has_reported_loss = True
+            self.__context.report_notice(
+                f"{lost} staged batch{'es are' if lost > 1 else ' is'} missing from {self.folder}/{STAGED}, so the "
+                "files lack those rows. Restore that folder, and leave it in place while the topology runs"
+            )
 
     @cached_property
     def __encoder(self) -> FileEncoder:

@@ -100,6 +100,12 @@ class Stage:
     def has_published(self, batch: Batch) -> bool:
         return batch.number <= self.ledger.published
 
+    def lost_batches(self) -> int:
+        """How many batches that were staged here have vanished without being published, also by a successor."""
+        staged = {batch.number for batch in staged_in(self.folder) if batch.writer == self.writer}
+        published = max([self.ledger.published, *self._marks()])
+        return len([number for number in self.sizes if number > published and number not in staged])
+
     def add(self, batch: Batch, pieces: list[Piece]) -> None:
         if not self.sizes:
             self._save_ledger()

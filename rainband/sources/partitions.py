@@ -17,6 +17,7 @@ from rainband import SourceBatch, TopologyContext, UsageError, Wakeup
 from rainband.durations import in_seconds
 from rainband.sources.contract import Block, Reader, Source, opened, wakeup_of
 from rainband.sources.dating import Dating
+from rainband.sources.nanoseconds import NanosecondCheck
 from rainband.sources.probation import Probation
 from rainband.sources.waits import Waits
 
@@ -64,6 +65,7 @@ class Partitions:
         self.feed = context.feed(self.tend)
         self.dating = dating
         self.probation = Probation()
+        self.nanoseconds = NanosecondCheck(context.report_notice)
         self.positions: dict[str, Any] = {}
         self.unread = {UNLISTED}
         self.active: dict[str, Partition] = {}
@@ -256,6 +258,8 @@ class Partitions:
     def _decoded(self, partition: Partition, records: Any) -> SourceBatch:
         block = records if isinstance(records, Block) else self._block_of(partition, records)
         rows = block.decode()
+        if self.nanoseconds.blocks_left:
+            self.nanoseconds.look_at(block, rows, self.context.fields())
         times = self.dating.times(block, rows)
         if self.dating.skipped:
             self.feed.context.counter("rows_without_time").inc(self.dating.skipped)

@@ -12,6 +12,7 @@ from rainband.storm.child import Child
 from rainband.storm.command import Command
 from rainband.storm.foreign import TICK_ID, ForeignBolt, ForeignSpout, now
 from rainband.storm.protocol import Message
+from rainband.storm.values import change_in
 
 HEARTBEAT = {"id": "-1", "comp": "__system", "stream": "__heartbeat", "task": -1, "tuple": []}
 HEARTBEAT_S = 1.0
@@ -28,6 +29,7 @@ class ShellBolt(ForeignBolt):
     """
 
     max_in_flight = 100
+    _has_reported_change = False
 
     def __init__(
         self,
@@ -120,6 +122,18 @@ class ShellBolt(ForeignBolt):
                 self.child.send(message)
             except (TypeError, ValueError) as error:
                 self.reject(self.held.pop(tup_id), ValueError(f"cannot be sent to {self.command} as JSON: {error}"))
+            else:
+                if not self._has_reported_change and change_in(tup.values):
+                    self._report_change(tup)
+
+    def _report_change(self, tup: Tuple) -> None:
+        self._has_reported_change = True
+        changes = [(field, change_in(value)) for field, value in zip(tup.fields, tup.values, strict=False)]
+        listed = "; ".join(f"in the field '{field}', {change}" for field, change in changes if change)
+        self.mailbox.context.report_notice(
+            f"values from '{tup.component}' change when they are sent to {self.command} as JSON: {listed}. "
+            "To choose their format, convert them in an earlier bolt"
+        )
 
     def _has_read(self, tup_id: int) -> None:
         if tup_id > self.read_id:

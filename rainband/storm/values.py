@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import json
+import math
+from datetime import date, time, timedelta
 from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
 from rainband.formats import json_value
 
 SCALARS = frozenset({str, int, float, bool, type(None)})
+UNCHANGED = SCALARS - {float}
+SENT_AS_TEXT = (bytes, date, time, timedelta, Decimal, UUID)
 END = b"\nend\n"
 
 
@@ -53,3 +58,15 @@ def frame(message: object) -> bytes:
     except ValueError:
         text = _encode(json.loads(json.dumps(message, default=_other), parse_constant=lambda _: None))
     return text.encode() + END
+
+
+def change_in(value: object) -> str:
+    """Describe how `frame` changes a value or a part of it, or return "" if JSON can represent it."""
+    if isinstance(value, float):
+        return "" if math.isfinite(value) else f"{value} becomes null"
+    if isinstance(value, (list, tuple, dict)):
+        for item in value.values() if isinstance(value, dict) else value:
+            if type(item) not in UNCHANGED and (change := change_in(item)):
+                return change
+        return ""
+    return f"a value of type {type(value).__name__} becomes text" if isinstance(value, SENT_AS_TEXT) else ""

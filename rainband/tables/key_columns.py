@@ -22,6 +22,7 @@ from rainband.tables.contract import is_whole, plain
 
 CONVERTED = (int, float, Decimal, str, bool, UUID, date, datetime, time, timedelta)
 LOWEST, HIGHEST = -(2**63), 2**63 - 1
+JULIAN_DAYS = (2_378_496, 2_524_594)  # the years 1800 to 2200
 
 
 class KeyColumn:
@@ -108,6 +109,17 @@ class SqliteColumn(KeyColumn):
             return [value]
         meant = None if self.is_plain else super().value(value)
         return list(dict.fromkeys([*_spellings(value), *_spellings(meant)]))
+
+
+def unusual_time(stored: object) -> str:
+    """Describe a time in SQLite that is stored in none of the `_spellings` of an equal key. Otherwise return ""."""
+    if isinstance(stored, int | float) and JULIAN_DAYS[0] < stored < JULIAN_DAYS[1]:
+        return "as Julian days"
+    if isinstance(stored, str):
+        with suppress(ValueError):
+            if datetime.fromisoformat(stored).utcoffset():
+                return "with an offset other than UTC's"
+    return ""
 
 
 def _spellings(value: Any) -> list[Any]:

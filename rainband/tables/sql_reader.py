@@ -5,6 +5,7 @@ from __future__ import annotations
 import warnings
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
+from datetime import date, datetime
 from operator import itemgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -16,13 +17,14 @@ from rainband.connections.databases import engine_of, inode_of
 from rainband.formats import Fields
 from rainband.sources.sql_dialects import dialect_of
 from rainband.tables.contract import Found, TableUnavailable
-from rainband.tables.key_columns import key_columns
+from rainband.tables.key_columns import key_columns, unusual_time
 from rainband.tables.key_join import KeyJoin
 
 if TYPE_CHECKING:
     from rainband.tables.sql import SqlTable
 
 VALUES_MAX = 10_000  # in one statement. SQLite takes 32,766
+SAMPLE_ROWS = 1000
 # Errors about a value that drivers do not raise as DataError: MariaDB's about character sets, and PostgreSQL's
 # syntax_error and name_too_long, by which types such as ltree refuse a text.
 VALUE_ERRORS = (1267, 1270, 1271, 1300, 3854, 3988, "42601", "42622")
@@ -40,6 +42,7 @@ class KeyReader:
         self.file = self.engine.url.database or "" if self.engine.name == "sqlite" else ""
         self.inode = inode_of(self.file)
         self.told: set[str] = set()
+        self.sampled: set[str] = set()  # the key columns whose times were checked
 
     def close(self) -> None:
         with suppress(sql.exc.DBAPIError):
@@ -67,7 +70,7 @@ class KeyReader:
             fields.check_columns("it", names)
             names = [names[place] for places in fields.places_in(names) for place in places]
         self.names, selected = names, list(dict.fromkeys([*names, *keys]))
-        stored = sql.table(name, schema=schema or None)
+        self.stored = stored = sql.table(name, schema=schema or None)
         self.keys = key_columns(connection, stored, {key: kinds[key] for key in keys})
         self.key_places = list(map(selected.index, keys))
         self.key_in = itemgetter(*self.key_places)
@@ -112,7 +115,21 @@ class KeyReader:
             type(part) is key.kind for value in asked for key, part in zip(self.keys, self._parts(value), strict=True)
         )
         rows = self._all_rows(list(asked), joins=is_spelled or not self.is_plain)
+        if self.engine.name == "sqlite" and len(rows) < len(asked):
+            self._check_times(next(iter(asked)))
         return [(key, row) for value, row in rows for key in asked[value]]
+
+    def _check_times(self, value: Any) -> None:
+        """After a miss, look once at a sample of each column in which times are looked up. `value` is any key."""
+        for key, part in zip(self.keys, self._parts(value), strict=True):
+            if key.name in self.sampled or not (key.kind in (date, datetime) or isinstance(part, date)):
+                continue
+            self.sampled.add(key.name)
+            sample: Any = sql.select(sql.column(key.name)).select_from(self.stored).limit(SAMPLE_ROWS)
+            with suppress(sql.exc.DBAPIError), self.connection.begin():
+                if how := max(map(unusual_time, self.connection.execute(sample).scalars()), default=""):
+                    notice = f"the column {key.name} of {self.table.name} stores times {how}, so a key for the same"
+                    self._tell("times", f"{notice} time may find no row. Store them as text in UTC")
 
     def _all_rows(self, values: list[Any], joins: bool) -> Found:
         size = self.join.size if joins else VALUES_MAX // len(self.keys)

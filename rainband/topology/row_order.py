@@ -42,6 +42,25 @@ def ordered_keys(plan: Plan, name: str) -> dict[str, list[tuple[int, ...]]]:
     return found
 
 
+def sink_keys_below(plan: Plan, name: str) -> dict[str, list[tuple[str, tuple[int, ...]]]]:
+    """For each stream of a bolt, the sinks with a key that it feeds, and the positions of that key in its rows.
+
+    Steps in between are assumed to pass on the fields that have the same names.
+    """
+    found: dict[str, list[tuple[str, tuple[int, ...]]]] = {}
+    for sink in plan.components.values():
+        if not (sink.replaces_rows and sink.sink_key):
+            continue
+        for reader in [sink, *_steps_above(plan, list(sink.inputs))]:
+            for source in reader.inputs:
+                if source.component == name and source.stream not in (DEAD_LETTERS, LATE):
+                    fields = plan.components[name].streams[source.stream].fields
+                    if set(sink.sink_key) <= set(fields):
+                        positions = tuple([fields.index(field) for field in sink.sink_key])
+                        found.setdefault(source.stream, []).append((sink.id, positions))
+    return found
+
+
 def _needing_order(plan: Plan) -> set[str]:
     """The sinks with a key, the bolts that join inputs, and all bolts that lead to them."""
     todo = [one for one in plan.components.values() if one.replaces_rows or _joins(one)]

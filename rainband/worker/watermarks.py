@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import nextafter
 
 from rainband.acker.tree import Tree
-from rainband.errors import ValueRefused
+from rainband.errors import Notice, ValueRefused
 from rainband.messaging.frames import CONTROL
 from rainband.metrics.summary import LAG
 from rainband.metrics.user import Gauge
@@ -21,6 +21,11 @@ from rainband.worker.wiring import Wiring
 
 ZONES_S = 15 * 3600.0  # no local time is further ahead of UTC
 SILENCE_SLACK_S = 0.1  # for the other workers to hear that a spout has become silent
+CONTINUED_AFTER_END = (
+    "more rows have arrived after the input had ended. That end closed all open windows early, so a window with rows "
+    "from both before and after it gets a second result, which covers only the new rows. To keep windows open, do not "
+    "let the spouts finish while more rows may come"
+)
 
 
 class WorkerWatermarks:
@@ -36,6 +41,7 @@ class WorkerWatermarks:
         self.held: dict[int, float] = {}  # the spouts that are too far ahead, and until when they were paused anyway
         self.no_lag_at: dict[int, float] = {}  # when each spout of a side input first had nothing left to read
         self.with_others: dict[SideInputTask, list[str]] = {}  # tasks with other timers, and their side inputs
+        self.had_ended: set[int] = set()  # tasks with windows, restored from a savepoint taken after their input ended
         self.has_sides = self.exchange.names[-1] != RESTORED
         self.is_active = False
         self.wake_at = END  # when the next timer in real time is due
@@ -71,6 +77,8 @@ class WorkerWatermarks:
             known = self.exchange.bolts[bolt.emitter.component]
             # Tasks of one bolt may have saved different times, but the watermark of the bolt must not go back.
             known.watermark = max(known.watermark, bolt.input_watermark)
+            if not bolt.is_complete:  # the end of the input had not closed its windows yet
+                self.had_ended.discard(bolt.task)
 
     def advance(self, now: float) -> bool:
         """Report the watermarks of the tasks here to the other workers, and advance the watermarks of the bolts.
@@ -183,6 +191,9 @@ class WorkerWatermarks:
     def advance_bolt(self, component: str, bolt: StatefulTask) -> bool:
         """Give a task its watermark, or ask for a later one. Returns whether anything has changed."""
         known = self.exchange.bolts[component]
+        if self.had_ended and bolt.task in self.had_ended and not bolt.is_complete:
+            self.had_ended.remove(bolt.task)
+            self.wiring.errors.report(bolt.task, Notice(CONTINUED_AFTER_END), None)
         if known.watermark > bolt.given_watermark:
             bolt.last_input = known.last if bolt.in_order else known.last - known.lateness_s
             bolt.advance(known.watermark)

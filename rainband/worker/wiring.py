@@ -34,13 +34,14 @@ from rainband.topology.context import TopologyContext
 from rainband.topology.delivery import is_at_least_once
 from rainband.topology.limits import limits_of
 from rainband.topology.plan import ACKER, ComponentPlan, InputPlan, Plan
-from rainband.topology.row_order import only_passes_rows, order_warnings, ordered_keys
+from rainband.topology.row_order import only_passes_rows, order_warnings, ordered_keys, sink_keys_below
 from rainband.topology.stateful import FAILS, FAILS_WITHOUT_STATE
 from rainband.topology.tuples import Source
 from rainband.topology.whole_rows import gets_whole_rows, taking_whole_rows
 from rainband.watermarks.progress import SpoutProgress
 from rainband.worker.failures.outage import Outages
 from rainband.worker.failures.output_order import OutputOrder
+from rainband.worker.failures.overtaking import Overtaking
 from rainband.worker.failures.retries import RetryQueue
 from rainband.worker.failures.throttle import PATIENCE_IN_TESTS_S, Throttle
 from rainband.worker.flow.combining import CombiningTarget
@@ -376,6 +377,9 @@ class Wiring:
         else:
             bolt = self.add_plain_bolt(local_task, setup, instruments)
         self.keep_order(bolt, component, local_task.context)
+        if isinstance(bolt, RetryingTask) and component.key_fields:
+            if sink_keys := sink_keys_below(self.plan, component.id):
+                bolt.overtaking = Overtaking(sink_keys, local_task.context.report_notice)
         bolt.mixes_times |= instance.mixed_times is True
         bolt.queues = self.queues.setdefault(local_task.component, {})
         if keyed := self.key_positions(component):

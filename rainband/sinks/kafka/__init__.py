@@ -107,12 +107,13 @@ class KafkaSink(Sink):
             **self.settings,
             **settings_in(context, self.secret),
         }
-        self.__writer = TopicWriter(self.topic, client, self.__prefix)
+        self.__writer = TopicWriter(self.topic, client, self.__prefix, lambda text: context.report_notice(text))
         self.__direct = DirectWriter(self.topic, client)
 
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
         # The batch decides, because after a deploy it may have been made in the other mode.
         name = Batch(batch)
+        name.previous = getattr(batch, "previous", "")
         writer = self.__direct if name.is_at_least_once else self.__writer
         writer.write(tups, name, lambda some: encode_batch(some, self.__messages))
 

@@ -122,8 +122,10 @@ class TopicProducer:
 class TopicWriter(TopicProducer):
     """It connects at the first batch, and again after each error."""
 
-    def __init__(self, topic: str, client: Mapping[str, Any], prefix: str) -> None:
+    def __init__(self, topic: str, client: Mapping[str, Any], prefix: str, notify: Callable[[str], None]) -> None:
         super().__init__(topic, client)
+        self.notify = notify
+        self.has_reported_group = False
         self.prefix = prefix
         self.writer: str | None = None
         self.number = 0  # of the last batch that was begun
@@ -139,6 +141,7 @@ class TopicWriter(TopicProducer):
         try:
             if batch.writer != self.writer:
                 self._connect(batch.writer)
+                self._check_group(batch)
             while batch.number > self.number or (batch.number == self.number and self.rows_written is not None):
                 start = (self.rows_written or 0) if batch.number == self.number else 0
                 part = tups[start : start + self.part_rows]
@@ -171,6 +174,19 @@ class TopicWriter(TopicProducer):
         (found,) = committed_offsets(self.group, [TopicPartition(self.topic, 0)], TIMEOUT_S)
         self.writer, self.number = writer, int(found.offset)
         self.rows_written = int(found.metadata) if (found.metadata or "").isdigit() else None
+
+    def _check_group(self, batch: Batch) -> None:
+        """Report it if the group has no offset, although an earlier batch has committed one."""
+        previous = Batch(batch.previous)
+        has_committed = previous.writer == batch.writer and not previous.is_at_least_once
+        if has_committed and self.number < 0 and not self.has_reported_group:
+            self.has_reported_group = True
+            self.notify(
+                f"the consumer group '{batch.writer}', in which this sink records its batches, has no offset for "
+                f"'{self.topic}'. Unless the topic is new, the group was deleted or has expired, and an interrupted "
+                "batch may be written twice. Do not delete the group, and set Kafka's offsets.retention.minutes above "
+                "the longest downtime"
+            )
 
     def _start_over(self) -> None:
         """Abort any open transaction with a new producer. After a refusal, the old one has a gap in its sequence."""

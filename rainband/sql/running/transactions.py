@@ -257,6 +257,7 @@ class TransactionSink(Sink):
 
     def prepare(self, context: TopologyContext) -> None:
         self.context = context
+        self.with_table: set[str] = set()  # the components whose tables existed at the last write
         self._prepare_sinks(list(self.sinks.values()))
         if context.is_first_start:
             self._writer().forget_staged()
@@ -296,11 +297,22 @@ class TransactionSink(Sink):
         published = _by_component(tups[:last]) if last >= 0 else None
         try:
             with next(iter(self.sinks.values()))._writing(batch):  # which notices a restored database
-                self._writer().write(published, _by_component(tups[last + 1 :]), batch)
+                writer = self._writer()
+                self._report_dropped_tables(writer)
+                writer.write(published, _by_component(tups[last + 1 :]), batch)
+                self.with_table = {target.component for target in writer.targets if target.writer.table.columns}
         except Exception as error:
             if not isinstance(error, FailTuple):
                 self.writer = None  # read the tables again, because a user may repair them
             raise
+
+    def _report_dropped_tables(self, writer: TransactionWriter) -> None:
+        for target in writer.targets:
+            if target.component in self.with_table and not target.writer.exists():
+                self.with_table.remove(target.component)
+                sink = self.sinks[target.component]
+                problem = f"the table '{sink.table}' was dropped, so it lacks the rows that were written earlier"
+                sink._report_lost_rows(self.context, problem, "Restore it, or fill it again with a new topology")
 
     def cleanup(self) -> None:
         for sink in self.sinks.values():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from rainband.checkpoints.class_changes import notices_of_renamed_fields
-from rainband.checkpoints.files import INPUTS, SavedRows
+from rainband.checkpoints.files import INPUTS, WATERMARK, SavedRows
 from rainband.checkpoints.mapping import StateMapping
 from rainband.checkpoints.pieces import DamagedFile
 from rainband.checkpoints.snapshot import Restoring
@@ -50,6 +50,8 @@ def restore_tasks(
             inputs.setdefault(task, []).extend(rows)
         elif task in tasks:
             tasks[task].restore(part, rows, restoring)
+            if part == WATERMARK and len(rows) > 1:
+                watermarks.had_ended.add(task)
     # This comes after all rows, because the files of other workers can contain tuples for the tasks here.
     for task, found in sorted(inputs.items()):
         wiring.local_bolts[task].runner.take_back(restoring.tuples(found), watermarks.hold_back(task))

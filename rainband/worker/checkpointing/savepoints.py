@@ -254,8 +254,19 @@ class Redistribution:
             for task, (position, watermark) in zip(tasks, found, strict=False):
                 yield task, SPOUT, [(position, False, watermark)]
         for name, start in self._first_watermarks().items():
+            rows = [start, END] if self._has_closed_all_windows(name) else [start]
             for task in self.new.tasks[name]:
-                yield task, WATERMARK, [start]
+                yield task, WATERMARK, rows
+
+    def _has_closed_all_windows(self, name: str) -> bool:
+        """Whether it is a bolt with windows, and all spouts above it had finished. END then follows its watermark."""
+        if "window" not in self.new.components[name].layout:
+            return False
+        above = [name]
+        for each in above:  # which grows
+            above += {source.component for source in self.new.components[each].inputs}.difference(above)
+        spouts = [self.spouts.get(each) for each in above if self.new.components[each].kind == "spout"]
+        return all(states and all(finished for _, finished, _ in states.values()) for states in spouts)
 
     def _first_watermarks(self) -> dict[str, float]:
         """A bolt that combines for a window may be new. Behind the window's watermark, it would combine late rows."""

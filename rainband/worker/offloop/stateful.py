@@ -181,6 +181,8 @@ class BlockingStatefulTask(SideInputTask):
             if again is not None:
                 self.retries.ended(again)
             if timer is None:
+                if len(tups) == 1:
+                    self.watch_overtaking(tups[0])
                 self.finish_in_order(tups, self.own_trees)
             else:
                 self.finish_timer(timer)

@@ -16,6 +16,7 @@ from rainband.topology.tuples import Tuple
 from rainband.worker.failures.causes import Cause, failure_of
 from rainband.worker.failures.history import NO_KEY
 from rainband.worker.failures.output_order import OutputOrder
+from rainband.worker.failures.overtaking import Overtaking
 from rainband.worker.failures.retries import EXECUTE, FailedWork, RetryQueue
 from rainband.worker.flow.bulk import DEPTH, size_of
 from rainband.worker.flow.emitters import Emitter
@@ -39,6 +40,7 @@ class RetryingTask(BoltTask):
         self.emit_letter = emit_letter
         self.held_max = HELD_MAX
         self.order: OutputOrder | None = None  # if later steps need the results in the order of the input
+        self.overtaking: Overtaking | None = None  # if it has a key, and feeds a sink with a key
 
     @property
     def idle(self) -> bool:
@@ -71,6 +73,8 @@ class RetryingTask(BoltTask):
     def settle_failure(self, entry: FailedWork, callback: str, error: BaseException) -> bool:
         """Settle work whose `callback` has raised. Returns False if it will be retried, so that its key has to wait."""
         work = entry.work
+        if self.overtaking is not None and not self.retries.behind:
+            self.overtaking.forget()
         if self.order is not None and entry.key is NO_KEY and isinstance(work, Tuple):
             self.order.reserve([work])
         entry.refusals = self.must_wait([work] if isinstance(work, Tuple) else [], error, entry.refusals)

@@ -10,6 +10,7 @@ or it is in `dead_letters`.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from math import inf
@@ -178,6 +179,18 @@ class TransactionEmitter(BoltEmitter):
             notes, self.notes = self.notes, []
             for note in notes:
                 note()
+
+    def rows_of_call(self) -> list[tuple[str, Any]]:
+        """What the current call has emitted, with the names of the streams."""
+        rows: list[tuple[str, Any]] = []
+        for emit in self.held_emits[: self.held]:
+            if emit.row is not None:
+                rows.append((emit.out.source.stream, emit.row))
+        for target, count in Counter(self.delivered_to[: self.delivered]).items():
+            if target.runner is not None:
+                for tup in target.runner.inbox[-count:]:
+                    rows.append((tup.stream, tup.values))
+        return rows
 
     def take_held(self) -> HeldCall:
         """Take out everything that the call has emitted, so that `put_held` and `send` can send it later."""
@@ -461,8 +474,17 @@ class TransactionTask(RetryingTask):
 
     def note_success(self, tup: Tuple, again: FailedWork | None) -> None:
         self.retries.succeeded(EXECUTE, self.key_of(tup))
+        self.watch_overtaking(tup)
         if again is not None:
             self.retries.ended(again)
+
+    def watch_overtaking(self, tup: Tuple) -> None:
+        """The call for `tup` has returned, and its emits are about to be sent."""
+        overtaking = self.overtaking
+        if overtaking is not None and self.retries.behind and not overtaking.has_reported:
+            key = self.key_of(tup)
+            if key is not NO_KEY:
+                overtaking.see(key, self.transaction.rows_of_call(), key in self.retries.behind)
 
     def finish_tuple(self, tup: Tuple) -> None:
         """Send the emits that were held back as part of the tree of `tup`, then release the tuple."""
