@@ -1,0 +1,86 @@
+"""The connector pages of the guide work as printed, with real servers. See also tests/stores/test_store_pages.py."""
+
+import os
+from contextlib import closing, contextmanager
+
+import pytest
+from servers.brokers import Mosquitto, RabbitMq, Redis
+from servers.cassandra import Cassandra
+from servers.hdfs import MiniHdfs
+from servers.mongodb import MongoDb
+from servers.postgres import LogicalPostgres
+
+from kit.connectors import serving
+from kit.pages import GUIDE, needs_a_server
+from kit.server_pages import follow, statement_of
+
+TESTED_WITH_THE_STORES = {"clickhouse"}
+
+running = contextmanager(serving)
+long = pytest.mark.skipif(not os.environ.get("RAINBAND_LONG"), reason="set RAINBAND_LONG=1")
+
+
+def test_each_page_that_needs_a_server_has_a_test():
+    pages = {page.stem for page in GUIDE if needs_a_server(page)} - TESTED_WITH_THE_STORES
+    assert {f"test_{name.replace('-', '_')}" for name in pages} <= globals().keys()
+
+
+def test_kafka(broker, tmp_path):
+    broker.create_topic("orders", 1)
+    follow("kafka", tmp_path, "localhost:9092", broker.servers)
+
+
+def test_postgres_changes(tmp_path):
+    with running(LogicalPostgres) as server:
+        follow("postgres-changes", tmp_path, "postgresql://localhost/shop", server.url)
+
+
+def test_redis(tmp_path):
+    with running(Redis) as server:
+        follow("redis", tmp_path, "redis://localhost", server.url)
+
+
+def test_mqtt(tmp_path):
+    with running(Mosquitto) as server:
+        follow("mqtt", tmp_path, "mqtt://localhost", server.url)
+
+
+def test_mongodb(tmp_path):
+    with running(MongoDb) as server:
+        follow("mongodb", tmp_path, "mongodb://localhost", server.url)
+
+
+@long
+def test_rabbitmq(tmp_path):
+    pika = pytest.importorskip("pika")
+    with running(RabbitMq) as server:
+        with closing(pika.BlockingConnection(pika.URLParameters(server.url))) as connection:
+            connection.channel().queue_declare("orders", durable=True)
+        follow("rabbitmq", tmp_path, "amqp://localhost", server.url)
+
+
+@long
+def test_cassandra(tmp_path):
+    pytest.importorskip("cassandra")
+    with running(Cassandra) as server:
+        server.session.execute(statement_of("cassandra", "cql"))
+        follow("cassandra", tmp_path, "cassandra://localhost/shop", server.url)
+
+
+@long
+def test_hdfs(tmp_path):
+    with running(MiniHdfs) as server:
+        follow("hdfs", tmp_path, "webhdfs://rainband@namenode:9870", server.url)
+
+
+@long
+def test_kinesis(tmp_path):
+    pytest.importorskip("moto")
+    from kit.kinesis import KEYS, serving_kinesis
+
+    with serving_kinesis() as kinesis:
+        kinesis.create(name="orders")
+        # With keys in the environment, boto3 does not ask the host's metadata service for any.
+        login = {name.upper(): value for name, value in KEYS.items()} | {"AWS_EC2_METADATA_DISABLED": "true"}
+        region = 'region="eu-west-1"'
+        follow("kinesis", tmp_path, region, f'{region}, endpoint="{kinesis.endpoint}"', login)
