@@ -279,7 +279,7 @@ def announce(cluster: Any, as_json: bool, known: bool, page: str) -> None:
     if (blocked := supervisors * cluster.slots - cluster.usable_slots) > 0:
         print_note(f"{blocked} slot(s) cannot be used: other processes have their ports. See {cluster.state}/*.log")
     if page:
-        print_text(f"page        {page}")
+        print_text(f"web UI      {page}")
     where = "" if known or cluster.port == 6627 else f" --nimbus {cluster.address}"
     print_text(f"next:       rainband submit{where} FILE     (Ctrl-C stops everything; state is kept)")
 

@@ -118,7 +118,7 @@ def demo_command(kill_worker: str | None, limit: int | None, keep: bool, as_json
                 files = library_files()[:limit]
                 with served_page(cluster, daemon_config(None, ())) as page:
                     if page:
-                        display.line("page", f"{page} shows the topology live until the count is finished")
+                        display.line("web UI", f"{page} shows the topology live until the count is finished")
                     demo = _count(cluster, files, directory / "counts", kill_worker, display, clock)
             code = _prove(demo, files if limit else [], directory / "counts", display, as_json)
     except KeyboardInterrupt:

@@ -82,7 +82,7 @@ def edit_command(
         else:
             print_text(f"flows       {editor.folder.path}")
             print_text(f"nimbus      {', '.join(seeds)}" + "     (started now; Ctrl-C stops it too)" * bool(cluster))
-            print_text(f"page        {page}")
+            print_text(f"web UI      {page}")
         if not cluster and not _answers(config, seeds):
             print_note(NO_NIMBUS.format(", ".join(seeds)))
         while True:

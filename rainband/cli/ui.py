@@ -55,7 +55,7 @@ def ui_command(
             if as_json or config["log.format"] == "json":
                 print_json({"page": server.address})
             else:
-                print_text(f"page        {server.address}     (Ctrl-C stops it)")
+                print_text(f"web UI      {server.address}     (Ctrl-C stops it)")
             while True:
                 threading.Event().wait(60.0)
     finally:
