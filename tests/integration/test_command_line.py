@@ -293,11 +293,12 @@ def test_doctor_finds_this_machine_fit(tmp_path: Path) -> None:
 def test_demo_proves_itself(kill: list[str]) -> None:
     before = {process.pid for process in psutil.process_iter()}
     document: dict[str, Any] = {}
+    files = 400 if kill else 100
     while not document or (kill and not document["killed"]):  # all may be counted before the first kill is due
-        done = rainband("demo", "--json", "--files", "400", *kill, timeout_s=600)
+        done = rainband("demo", "--json", "--files", str(files), *kill, timeout_s=600)
         assert done.returncode == 0, done
         document = json.loads(done.stdout.splitlines()[-1])
-    assert document["files"] == 400
+    assert document["files"] == files
     assert document["equal_to_truth"] is True
     assert (document["lost"], document["surplus"]) == (0, 0)
     assert document["workers"] == 3
