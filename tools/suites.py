@@ -115,7 +115,7 @@ def compiled_packages() -> str:
 
 
 def full() -> list[Step]:
-    """Tests with real processes mostly wait, so the stages that only compute get what they leave of the cores."""
+    """Tests with real processes mostly wait, so the stages that only compute run beside them."""
     real = f"{BUILT} -n {JOBS + 1} --dist loadfile -m 'not (slow and faults)' {REAL_PROCESSES} {QUICK_STORES}"
     patient = "--timeout=2400"
     beams_quick = [f"transforms.{name}_test" for name in ("userstate", "sideinputs", "window")]
@@ -123,16 +123,17 @@ def full() -> list[Step]:
         Stage("real processes", real),
         Stage("Beam, our tests", f"{BEAM} -m 'not slow' tests/beam"),
     ]
+    # With a lower priority than this, one long simulation could wait for the cores until it times out.
     computing = [
-        Stage("slow tests", f"nice -n 8 {BUILT} {BY_TEST} {patient} -m slow tests/examples tests/unit"),
-        Stage("uncompiled tests", f"nice -n 8 {PLAIN} {BY_TEST} {patient} -m 'not slow' {compiled_packages()}"),
+        Stage("slow tests", f"nice -n 5 {BUILT} {BY_TEST} {patient} -m slow tests/examples tests/unit"),
+        Stage("simulations", f"nice -n 5 {PLAIN} {patient} tests/simulation"),
+        Stage("uncompiled tests", f"nice -n 5 {PLAIN} {BY_TEST} {patient} -m 'not slow' {compiled_packages()}"),
         Stage("Beam, its own tests", f"{beams_own(beams_quick)} -k 'not with_sdf'"),
     ]
-    simulating = [Stage("simulations", f"nice -n 19 {PLAIN} {patient} tests/simulation")]
     preparing = [Stage("Beam's libraries", "make .venv/beam/made")]
     if IN_CI or shutil.which("npx"):  # like a test without its server, it is skipped only outside CI
         preparing.append(Stage("oxlint", "npx --yes oxlint@1.97.0"))
-    return [[[INSTALL], preparing], [waiting, computing, simulating]]
+    return [[[INSTALL], preparing], [waiting, computing]]
 
 
 def long() -> list[Step]:
