@@ -343,7 +343,8 @@ class TransactionTask(RetryingTask):
             if not self.repeats_later(tups, error):
                 self.try_singly(tups, error)
             elif self.order is not None:
-                self.order.reserve(tups)
+                # The others never wait for their turn, so nothing would free their places.
+                self.order.reserve([tup for tup in tups if self.may_repeat(tup)])
             return 0
         self.retries.succeeded(EXECUTE)
         self.finish_in_order(tups, trees)

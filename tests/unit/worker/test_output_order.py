@@ -11,6 +11,7 @@ import pytest
 from kit.services import refusal
 from kit.settled import assert_settled
 from rainband import LocalCluster, RetryLater, Sink, Tuple
+from rainband.sources import PushSource
 from rainband.streams import Latest, StreamBuilder
 from rainband.worker.failures.output_order import OutputOrder
 
@@ -148,3 +149,18 @@ def test_several_tasks_before_a_sink_or_a_table_get_a_warning(cluster):
     (warning,) = [text for text in builder.create_topology().warnings if "overtake" in text]
     assert warning.startswith("'table' has 2 tasks")
     assert "in the join 'priced'" in warning
+
+
+def test_a_side_value_in_a_refused_batch_keeps_no_place(cluster):
+    rows, side = PushSource(), PushSource()
+    WORLD.errors = {("ann", 1): [RetryLater(0.05)]}
+    builder = StreamBuilder("versions", CONFIG)
+    latest = Latest(builder.source(side))
+    results = builder.source(rows).map_batches(lambda rows, _: list(map(call, rows)), side=latest, wait_s=0.5)
+    results.map(lambda row: (row[0], row[1])).to("store", History(), fields=["id", "version"])
+    cluster.submit(builder.create_topology())
+    for version in range(3):
+        side.put("ann")
+        rows.put(("ann", version))
+        cluster.advance(1.5)
+    assert written() == {"ann": [0, 1, 2]}
