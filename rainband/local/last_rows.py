@@ -82,9 +82,8 @@ class ClosingJob:
             engine.call(Deactivate(self.name))
         if not self.is_reading:
             self.is_done = self.save(engine, workers)
-        work = sum([bolt.work_done() for worker in workers for bolt in worker.wiring.bolts()])
         read = [min(buffer.read, end) for buffer, end in zip(self.buffers, self.ends, strict=True)]
-        return self.is_done, work, read, [buffer.safe for buffer in self.buffers]
+        return self.is_done, _useful_work(workers), read, [buffer.safe for buffer in self.buffers]
 
     def has_read_all(self, workers: list[Worker]) -> bool:
         """After `end()`, the spout must also have seen the end, so that the last windows close."""
@@ -116,7 +115,8 @@ class ClosingJob:
         lost = sum([buffer.end - buffer.safe for buffer in self.buffers])
         if not isinstance(engine.storage, DirectoryStorage):
             unread = sum([buffer.end - buffer.read for buffer in self.buffers])
-            lost = max(lost, unread + _waiting(workers))
+            # One row may have become many tuples, and others come from ticks or other sources.
+            lost = min(max(lost, unread + _waiting(workers)), sum([buffer.end for buffer in self.buffers]))
         if lost:
             rows = "1 row that was put is" if lost == 1 else f"{lost:,} rows that were put are"
             log.error(
@@ -125,6 +125,17 @@ class ClosingJob:
                 self.name,
                 rows,
             )
+
+
+def _useful_work(workers: list[Worker]) -> int:
+    """During an outage, ticks would keep bolts working forever without bringing the end any closer."""
+    bolts = [bolt for worker in workers for bolt in worker.wiring.bolts()]
+    ignored: set[str] = set()
+    if any(bolt.status().failure for bolt in bolts):
+        for worker in workers:
+            for ticking in worker.ticks:
+                ignored |= {ticking.component, *worker.plan.downstream(ticking.component)}
+    return sum([bolt.work_done() for bolt in bolts if bolt.emitter.component not in ignored])
 
 
 def _waiting(workers: list[Worker]) -> int:

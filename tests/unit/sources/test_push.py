@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from kit.queries import Collect, cluster_to_kill_in, written
-from rainband import LocalCluster, Sink, Tumbling, UsageError
+from rainband import Bolt, LocalCluster, Sink, TopologyBuilder, Tumbling, UsageError
 from rainband.packaging.bundle import pack
 from rainband.sources import PushSource
 from rainband.streams import StreamBuilder
@@ -158,3 +158,26 @@ def test_closing_says_how_many_rows_it_could_not_write(caplog, is_active):
         source.put((number, 0, 1))
     cluster.close(timeout_s=1)
     assert "views: 7 rows that were put are lost" in caplog.text
+
+
+class Ticking(Bolt):
+    outputs = ("key", "start", "value")
+
+    def execute(self, tup):
+        self.emit(tup.values)
+
+    def tick(self):
+        self.emit(["tick", 0, 0])
+
+
+def test_ticks_do_not_keep_a_cluster_open_whose_sink_is_down(caplog):
+    GOT[:] = ["down"]
+    source, builder = PushSource(outputs=Ticking.outputs), TopologyBuilder("views")
+    builder.set_spout("views", source)
+    builder.set_bolt("ticking", Ticking(), config={"topology.tick.tuple.freq.secs": 1}).shuffle_grouping("views")
+    builder.set_bolt("table", Table()).shuffle_grouping("ticking")
+    with LocalCluster(virtual_clock=True) as cluster:
+        cluster.submit(builder.create_topology())
+        source.put((1, 0, 1))
+        cluster.close(quiet=True, timeout_s=2)
+    assert "views: 1 row that was put is lost" in caplog.text
