@@ -55,7 +55,7 @@ class SourceContext:
         At a steady rate, the spout batches records for a few milliseconds. Pass `at_once` if their sender is waiting.
         """
         if self.feed is not None:
-            self.feed.wake(at_once)
+            self.feed.wake(bool(at_once))  # the compiled engine refuses other truthy values
 
     def settings_in(self, secret: str) -> dict[str, str]:
         """Parse a secret that has one `name=value` setting per line. Returns no settings if `secret` is ""."""

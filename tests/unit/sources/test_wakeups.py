@@ -7,8 +7,9 @@ import pytest
 
 from kit.reading import keeping
 from rainband import LocalCluster
-from rainband.sources import PushSource, Reader, Source, SourceSpout, Wakeup
+from rainband.sources import PushSource, Reader, Source, SourceContext, SourceSpout, Wakeup
 from rainband.testing import check_source
+from rainband.worker.tasks.source_sleep import SourceSleep
 
 LOG = SimpleNamespace()
 
@@ -104,3 +105,10 @@ def test_check_source_finds_a_reader_that_does_not_wake_its_spout(monkeypatch):
     monkeypatch.setattr(f"{check_source.__module__}.WAKE_S", 0.2)
     with pytest.raises(AssertionError, match=r"the added row \('added',\) did not wake the spout"):
         check_source(SourceSpout(Lines(Wakeup), outputs=["line"]), LOG.rows, add_row=add_row)
+
+
+def test_any_truthy_value_wakes_at_once():
+    wakes = []
+    sleep = SourceSleep(lambda: wakes.append(sleep.is_urgent), 0.01, False)
+    SourceContext(None, None, lambda: 0.0, True, feed=sleep).wake(at_once=["a waiting sender"])
+    assert wakes == [True]
