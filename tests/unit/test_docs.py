@@ -30,7 +30,7 @@ REFERENCE = [page for page in PAGES if page.is_relative_to(ROOT / "docs" / "refe
 BLOCK = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`(rainband [^`\n]+)`")
 LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)#?([^)\s]*)\)")
-CONTINUES = re.compile(r"The examples continue those of \[[^]]+\]\(([^)]+)\)")
+CONTINUES = re.compile(r"The examples build on those in \[[^]]+\]\(([^)]+)\)")
 SETTING = re.compile(r"`((?:topology|nimbus|supervisor|worker|state|keys)\.[a-z.]+)[`=\s]")
 NO_SETTINGS = {"state.db", "supervisor.json", "nimbus.log"}
 PLACEHOLDERS = {"COMMAND": "list"}
