@@ -51,6 +51,7 @@ def test_mongodb(tmp_path):
 
 
 @long
+@pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 def test_rabbitmq(tmp_path):
     pika = pytest.importorskip("pika")
     with running(RabbitMq) as server:
