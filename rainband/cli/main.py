@@ -55,7 +55,7 @@ SECTIONS = {
         "nimbus": ("daemons", "Run Nimbus, the master of a cluster."),
         "supervisor": ("daemons", "Run a supervisor, which manages this machine's workers."),
         "staged": ("staged", "List, commit or discard the rows that are staged for an Iceberg or Delta table."),
-    "drpc": ("drpc", "Serve topologies as functions over HTTP."),
+        "drpc": ("drpc", "Serve topologies as functions over HTTP."),
         "drain": ("drain", "Move all tasks and their state off a supervisor."),
         "savepoint": ("savepoints", "Write the whole state of a topology to a file."),
         "backup": ("backups", "Write all topologies of the cluster, with their code and state, to a file."),

@@ -37,7 +37,10 @@ class ModelConverter:
         for each in self._decoder.converters:
             name = each.field.name
             if name in self.types and type(values.get(name)) is str:
-                values[name] = each.cell(values[name])
+                try:
+                    values[name] = each.cell(values[name])
+                except ValueError as error:  # raised again from this module, so that the row is not retried
+                    raise ValueError(str(error)) from None
         return Tuple.of(list(values.values()), tup.fields, tup.component, tup.stream, tup.time)
 
     def instance(self, item: Any) -> Any:

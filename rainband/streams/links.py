@@ -13,7 +13,7 @@ from rainband.streams.elements import Windowed, fields_of, keeps_values, plain, 
 from rainband.streams.functions import field_read_by, is_async
 from rainband.streams.getters import Getter
 from rainband.streams.program import Inlet, Node, Outlet, Program
-from rainband.streams.writing import columns_of, has_columns
+from rainband.streams.writing import columns_of, has_columns, refuse_missing_column
 from rainband.topology.whole_rows import WHOLE_ROW
 
 
@@ -148,7 +148,7 @@ class EmitWholeRow(Emit):
         row = []
         for name in self.fields[:-1]:
             if name not in columns:
-                raise ValueError(f"the sink needs the column {name!r}, but the element has only {list(columns)!r:.300}")
+                refuse_missing_column(name, columns)
             row.append(columns[name])
         row.append(columns)
         self.send(row)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from os import PathLike
-from typing import Any
+from typing import Any, NoReturn
 from zlib import crc32
 
 from rainband import Sink, Tuple
@@ -24,7 +24,14 @@ def columns_of(element: Any) -> dict[str, Any]:
     for name in columns:
         if not isinstance(name, str):
             raise TypeError(f"write() got a dict with the key {name!r:.60}, but a column's name is text: use str(key)")
+        if not name:
+            raise TypeError("write() got a dict with the key '', but a column needs a name: rename or drop that key")
     return columns
+
+
+def refuse_missing_column(name: str, columns: Mapping[str, Any]) -> NoReturn:
+    """A row is not retried after an error from this module."""
+    raise ValueError(f"the sink needs the column {name!r}, but the element has only {list(columns)!r:.300}")
 
 
 def has_columns(element: Any) -> bool:

@@ -68,6 +68,26 @@ class TableWriter:
 
     def write(self, tups: Sequence[Tuple], batch: Batch) -> None:
         """Write all tuples or none. Raises FailTuple with those that are refused."""
+        try:
+            self._write(tups, batch)
+        except sql.exc.DBAPIError as error:
+            is_duplicate = "duplicate column name" in str(error.orig).lower()
+            if is_duplicate and (refused := self._with_other_spellings(tups)):
+                raise FailTuple("rejected by the database", tups=refused) from None
+            raise
+
+    def _with_other_spellings(self, tups: Sequence[Tuple]) -> dict[Tuple, str]:
+        """The rows with a field that differs only in case from a column, which SQLite and MariaDB cannot add."""
+        known = [*self.table.columns, *self.table.key, *self.shaper.annotated]
+        spellings = {name.lower(): name for name in reversed(known)}
+        refused = {}
+        for tup in tups:
+            for name in tup.fields:
+                if (other := spellings.setdefault(name.lower(), name)) != name:
+                    refused[tup] = f"the field '{name}' differs only in case from the column '{other}': rename it"
+        return refused
+
+    def _write(self, tups: Sequence[Tuple], batch: Batch) -> None:
         changes = self.changes_of(tups)
         if not self.table.columns:
             create_missing(self.engine, self.batches)

@@ -17,9 +17,11 @@ BUILT_IN_MODULES = frozenset(
         "rainband.aggregates",
         "rainband.sums",
         "rainband.streams.aggregates",
+        "rainband.streams.converting",
         "rainband.streams.getters",
         "rainband.streams.operators",
         "rainband.streams.panes",
+        "rainband.streams.writing",
     }
 )
 

@@ -9,7 +9,7 @@ from typing import NotRequired, TypedDict
 import pydantic
 import pytest
 
-from rainband import FailTuple, InvalidTopology, LocalCluster, Sink, Tumbling, complete_topology, sinks
+from rainband import FailTuple, InvalidTopology, LocalCluster, Sink, Spout, Tumbling, complete_topology, sinks
 from rainband.sinks import FileSink, PrintSink, SqlSink
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder
@@ -98,14 +98,42 @@ def test_dicts_with_other_keys_update_only_their_columns():
 @pytest.mark.slow
 def test_an_element_that_cannot_be_a_row_fails_alone():
     builder = StreamBuilder("shop")
-    elements = [{"item": "tea"}, None, {}, {"item": "jam", 1: 2}, {"cents": 3}, {"item": "oil"}]
+    elements = [{"item": "tea"}, None, {}, {"item": "jam", 1: 2}, {"cents": 3}, {"item": "ham", "": 0}, {"item": "oil"}]
     builder.source(elements).write(SqlSink("items", url="sqlite:///shop.db", key=["item"]))
     completed = complete_topology(builder.create_topology(), raise_errors=False)
-    assert (stored("items"), completed.statistics.dead_letters) == ([{"item": "tea"}, {"item": "oil"}], 4)
+    assert (stored("items"), completed.statistics.dead_letters) == ([{"item": "tea"}, {"item": "oil"}], 5)
+    assert completed.statistics.components["rows"].executed == len(elements), "none is retried"
     errors = " ".join(error.error for error in completed.errors())
     assert ".filter(bool)" in errors
     assert "use str(key)" in errors
     assert "needs the column 'item'" in errors
+    assert "a column needs a name" in errors
+
+
+@pytest.mark.slow
+def test_a_key_that_differs_from_a_column_only_in_case_fails_alone():
+    for elements in ([{"item": "tea"}, {"Item": "jam"}], [{"ITEM": "ham"}, {"item": "oil"}]):  # new table, old table
+        builder = StreamBuilder("shop")
+        builder.source(elements).write(SqlSink("items", url="sqlite:///shop.db"))
+        completed = complete_topology(builder.create_topology(), raise_errors=False)
+        assert completed.statistics.dead_letters == 1
+    assert stored("items") == [{"item": "tea"}, {"item": "oil"}]
+
+
+def test_text_that_its_model_refuses_is_not_retried(capsys):
+    class Orders(Spout):
+        outputs = ("item", "cents")
+
+        def next_tuple(self):
+            for cents in ("3", "many", "5"):
+                self.emit(["tea", cents], message_id=cents)
+            self.finish()
+
+    builder = StreamBuilder("shop")
+    builder.source(Orders(), of=Order).write(PrintSink())
+    statistics = complete_topology(builder.create_topology(), raise_errors=False).statistics
+    assert [json.loads(line)["cents"] for line in capsys.readouterr().out.splitlines()] == [3, 5]
+    assert (statistics.dead_letters, statistics.components["rows"].executed) == (1, 3)
 
 
 class Picky(Sink):
