@@ -25,16 +25,18 @@ BATCHES = "rainband:batches"
 PART_ROWS = 1000
 SCANS_MAX = 1000  # of PART_ROWS keys each, in the search for hashes of an earlier run
 ALWAYS_FITS_BYTES = 1 << 20  # the lowest proto-max-bulk-len
-# Redis never rolls back, and MULTI would store the number even if every row failed. So a script checks the types and
-# its right to store the number first. ARGV has writer, number and type, and then each command behind its length.
-# The number is that of the batch, and how many of its parts are still to come, if any: "7 2", "7 1", "7".
-WRITE_ONCE = """
+# A stored number is that of the batch, and how many of its parts are still to come, if any: "7 2", "7 1", "7".
+PARSED = """
 local function parsed(text)
     local batch, to_come = string.match(text, '(%S+) ?(%d*)')
     if batch == '-1' then return '', 0 end
     -- Padded text, because a number of Lua has only 53 bits.
     return string.rep('0', 20 - #batch) .. batch, tonumber(to_come) or 0
 end
+"""
+# Redis never rolls back, and MULTI would store the number even if every row failed. So a script checks the types and
+# its right to store the number first. ARGV has writer, number and type, and then each command behind its length.
+WRITE_ONCE = f"""{PARSED}
 local stored = redis.call('HGET', KEYS[1], ARGV[1]) or '-1'
 local stored_batch, stored_to_come = parsed(stored)
 local batch, to_come = parsed(ARGV[2])
@@ -55,9 +57,9 @@ end
 redis.call('HSET', KEYS[1], ARGV[1], ARGV[2])
 """
 # Deletes keys for a batch that truncates, unless a part of that batch or a later one has been written.
-DELETE_BEFORE = """
+DELETE_BEFORE = f"""{PARSED}
 local stored = redis.call('HGET', KEYS[1], ARGV[1]) or '-1'
-if tonumber(string.match(stored, '%S+')) < tonumber(ARGV[2]) then redis.call('DEL', unpack(KEYS, 2)) end
+if parsed(stored) < parsed(ARGV[2]) then redis.call('DEL', unpack(KEYS, 2)) end
 """
 
 Command = tuple[Any, ...]
