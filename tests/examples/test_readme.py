@@ -20,11 +20,15 @@ def test_the_readme_prints_what_it_shows(tmp_path):
     Reader(tmp_path).follow(README)
 
 
-def test_the_table_of_speed_has_the_stored_results():
+def test_the_tables_of_speed_have_the_stored_results():
     results = json.loads((ROOT / "docs" / "benchmarks" / "results.json").read_text())
-    jobs, acked = results["everyday"], results["peers"]["each"]
     engines = ("classes", "streams", "sql", "pathway", "bytewax")
-    rows = [[jobs[job][engine] for job in ("words", "sum", "window")] for engine in engines]
-    rows[0].append(acked["rainband_1"]["cpu_ns"])
-    cpu_ns = [*[cell for row in rows for cell in row], acked["storm"]["cpu_ns"]]
+    cpu_ns = [results["everyday"][job][engine] for engine in engines for job in ("words", "sum", "window")]
     assert re.findall(r"(?<=\| )[\d,]+(?= \|)", README) == [f"{round(1e6 / cell):,}" for cell in cpu_ns]
+
+    cells = []
+    for form in ("stream", "quix-exactly-once", "stream-at-least-once", "quix", "bytewax", "pathway"):
+        idle, *busy = results["steady"]["forms"][form]["by_rate"].values()
+        cells.append(f"{idle['cpu_percent']:.1f}%")
+        cells += [f"{figures['p50_ms']:,.0f} ms, {figures['cpu_percent']:.0f}%" for figures in busy]
+    assert re.findall(r"(?<=\| )\d[^|]*%(?= \|)", README) == cells
