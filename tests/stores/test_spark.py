@@ -5,6 +5,7 @@ It also maintains and replaces tables while a sink writes them.
 
 import runpy
 from datetime import UTC, datetime
+from importlib import resources
 from pathlib import Path
 from uuid import UUID
 
@@ -20,7 +21,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pyte
 
 JARS = (
     "org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:1.12.0",
-    "io.delta:delta-spark_4.1_2.13:4.1.0",
+    "io.delta:delta-spark_4.1_2.13:4.4.1",
     "org.xerial:sqlite-jdbc:3.50.3.0",
 )
 SETTINGS = {
@@ -57,12 +58,13 @@ for file, parts in BORROWED.items():
 
 @pytest.fixture(scope="module")
 def spark(tmp_path_factory):
-    jars = started(lambda: fetch_jars(SERVERS / "spark-4.1-lakes", *JARS))
+    jars = started(lambda: fetch_jars(SERVERS / "spark-4.1-delta-4.4", *JARS))
+    own_jars = resources.files("pyspark") / "jars" / "*"  # they go first, because Delta brings an older Jackson
     builder = pyspark.SparkSession.builder.master("local[1]").config(map=SETTINGS)
     builder.config("spark.sql.warehouse.dir", str(tmp_path_factory.mktemp("spark")))
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("SPARK_LOCAL_IP", "127.0.0.1")
-        session = builder.config("spark.driver.extraClassPath", jars).getOrCreate()
+        session = builder.config("spark.driver.extraClassPath", f"{own_jars}:{jars}").getOrCreate()
     yield session
     session.stop()
 
