@@ -75,12 +75,12 @@ class CassandraConnection:
         with self.failing():
             return self.session.prepare(statement)
 
-    def results(self, requests: Iterator[Request]) -> Iterator[Any]:
+    def results(self, requests: Iterator[Request], at_once: int = REQUESTS_AT_ONCE) -> Iterator[Any]:
         """Runs many requests at once. Gives the rows of each, or its error."""
         from cassandra.concurrent import execute_concurrent
 
         while part := list(islice(requests, PART_REQUESTS)):
-            for _, result in execute_concurrent(self.session, part, REQUESTS_AT_ONCE, False, results_generator=True):
+            for _, result in execute_concurrent(self.session, part, at_once, False, results_generator=True):
                 yield result
 
     def check_columns(self, names: Sequence[str]) -> None:

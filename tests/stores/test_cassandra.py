@@ -201,9 +201,25 @@ def test_what_the_server_refuses_is_one_dead_letter(server):
     assert rows(server, table) == [("a", b"1", "a"), ("b", None, "b"), ("d", b"4", "d")]
 
 
-@pytest.mark.parametrize(("similarity", "refused"), [("", [1, 2, 3, 4]), ("EUCLIDEAN", [2, 3, 4])])
-def test_a_vector_that_its_index_cannot_take_is_one_dead_letter(server, similarity, refused):
+@pytest.fixture
+def vector_table(server):
+    """It is dropped, because this server's vector index can fail the replay of the commit log at a later restart."""
     table = create(server, 'id int PRIMARY KEY, "Near" vector<float, 2>, other vector<float, 2>')
+    yield table
+    server.session.execute(f"DROP TABLE {table}")
+
+
+def test_a_large_batch_does_not_overrun_a_vector_index(server, vector_table):
+    server.session.execute(f"CREATE INDEX ON {vector_table}(\"Near\") USING 'sai'")
+    given = [(n, [n + 1.0, n % 37 - 18.0]) for n in range(1000)]
+    with task(sink_of(server, vector_table)) as sink:
+        assert write(sink, "w-1", "id Near", given) == {}
+    assert rows(server, vector_table, 'id, "Near"') == given
+
+
+@pytest.mark.parametrize(("similarity", "refused"), [("", [1, 2, 3, 4]), ("EUCLIDEAN", [2, 3, 4])])
+def test_a_vector_that_its_index_cannot_take_is_one_dead_letter(server, vector_table, similarity, refused):
+    table = vector_table
     options = f"WITH OPTIONS = {{'similarity_function': '{similarity}'}}" if similarity else ""
     server.session.execute(f"CREATE INDEX ON {table}(\"Near\") USING 'sai' {options}")
     vectors = [[1.0, 2.0], [0.0, -0.0], [float("nan"), 1.0], [1.0, float("-inf")], [1e18, 1.0], [1e17, 1.0], None]

@@ -21,8 +21,8 @@ from msgspec import UNSET
 
 from rainband import Batch, FailTuple, TopologyContext, Tuple, UsageError
 from rainband.connections.addresses import Address, checked_names
-from rainband.connections.cassandra import CASSANDRA, CassandraConnection, Request, quoted
-from rainband.sinks.cassandra.values import columns_of, warn_of_decimal_keys
+from rainband.connections.cassandra import CASSANDRA, REQUESTS_AT_ONCE, CassandraConnection, Request, quoted
+from rainband.sinks.cassandra.values import columns_of, has_vector_index, warn_of_decimal_keys
 from rainband.sinks.refusals import VALUE_ERRORS
 from rainband.sinks.table_sink import Deletions, TableSink
 
@@ -185,6 +185,8 @@ class Rows:
         where = " AND ".join([f"{quoted(name)} = ?" for name in key])
         self.delete = cassandra.prepare(f"DELETE FROM {cassandra.name} USING TIMESTAMP ? WHERE {where}")
         self.columns = columns_of(self.insert, cassandra.table)
+        # A vector index fails writes if it gets more at once than its node has cores (CASSANDRA-21644).
+        self.writes_at_once = 1 if has_vector_index(cassandra.table) else REQUESTS_AT_ONCE
 
     def changes_by_key(self, tups: Sequence[Tuple], deletions: Deletions) -> list[list[Change]]:
         """Raises FailTuple for values that do not fit."""
@@ -208,7 +210,7 @@ class Rows:
         refused = dict[Tuple, str]()
         while changes:
             sent, requests = tee((own, request) for own in changes for request in self._requests(own, stamp))
-            results, failed = self.cassandra.results(request for _, request in requests), {}
+            results, failed = self.cassandra.results((request for _, request in requests), self.writes_at_once), {}
             for (own, _), result in zip(sent, results, strict=True):
                 if isinstance(result, Exception):
                     why = f"Cassandra refuses it: {str(result).rpartition('message=')[2]}"

@@ -75,6 +75,11 @@ def _similarity_of(column: str, table: Any) -> str:
     return ""
 
 
+def has_vector_index(table: Any) -> bool:
+    vectors = [name for name, column in table.columns.items() if column.cql_type.startswith("vector<")]
+    return any(_similarity_of(name, table) for name in vectors)
+
+
 def _indexable(vectors: Fit, similarity: str) -> Fit:
     """For a vector that its index cannot take, Cassandra gives the same error as for an outage."""
 
