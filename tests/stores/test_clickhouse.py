@@ -240,6 +240,20 @@ def test_a_row_that_a_key_or_the_engine_refuses_is_one_dead_letter(server, engin
     assert rows(server, table, "id") == [(n,) for n in range(9) if n != 5]
 
 
+@pytest.mark.parametrize(
+    ("expression", "good", "bad"),
+    [("toInt32(text)", "1", ""), ("CAST(text, 'Array(Int8)')", "[1]", "1"), ("match('a', text)", "a", "(" + "x" * 900)],
+    ids=["number", "array", "pattern"],
+)
+def test_a_value_that_a_function_cannot_read_is_one_dead_letter(server, expression, good, bad):
+    computed = create(server, f"id UInt8, text String, result MATERIALIZED {expression}")
+    ordered = create(server, "id UInt8, text String", f"MergeTree PARTITION BY id % 3 ORDER BY {expression} {WINDOW}")
+    for table in computed, ordered:
+        with task(sink_of(server, table)) as sink:
+            assert list(write(sink, "w-1", "id text", [(n, bad if n == 2 else good) for n in range(7)])) == [2]
+        assert rows(server, table, "id") == [(n,) for n in range(7) if n != 2]
+
+
 def test_a_failing_view_multiplies_no_rows_also_across_restarts(server):
     table, parsed = (create(server, f"id UInt8, ip {kind}", "MergeTree ORDER BY id") for kind in ("String", "IPv4"))
     server.client.command(f"CREATE MATERIALIZED VIEW {table}_v TO {parsed} AS SELECT id, toIPv4(ip) ip FROM {table}")

@@ -25,6 +25,13 @@ ABOUT_ROW = re.compile(
     r"VIOLATED_CONSTRAINT|CANNOT_(PARSE|CONVERT|INSERT_NULL).*|.*(OVERFLOW|OUT_OF_(RANGE|BOUND)).*|BAD_ARGUMENTS"
     r"|ILLEGAL_DIVISION|INCORRECT_DATA|FUNCTION_THROW_IF.*|SIZES_OF_ARRAYS.*|TOO_LARGE_STRING_SIZE|UNKNOWN_ELEMENT.*"
 )
+# These are about a value only if a function raises them. A request that is cut off also reads after its end.
+ABOUT_ARGUMENT = re.compile(
+    r"ATTEMPT_TO_READ_AFTER_EOF|CANNOT_READ_(ALL_DATA|\w+_FROM_TEXT)|UNEXPECTED_DATA_AFTER_PARSED_VALUE|UNICODE_ERROR"
+    r"|CANNOT_(COMPILE_REGEXP|FORMAT_DATETIME|NORMALIZE_STRING|PRINT.*)|TOO_LARGE_ARRAY_SIZE|TOO_DEEP_RECURSION"
+    r"|ZERO_ARRAY_OR_TUPLE_INDEX|ILLEGAL_(INDEX|TYPE_OF_ARGUMENT)|TYPE_MISMATCH|NO_COMMON_TYPE|SIZE_OF_FIXED_STRING.*"
+    r"|SYNTAX_ERROR|OPENSSL_ERROR"
+)
 
 
 class ClickHouseSink(TableSink):
@@ -177,6 +184,9 @@ class ClickHouseSink(TableSink):
 
 
 def _reason_of(error: Exception) -> str | None:
-    if isinstance(error, ServerError) and ABOUT_ROW.fullmatch(error.name):
+    if not isinstance(error, ServerError):
+        return None
+    is_from_function = "while executing 'FUNCTION" in str(error)
+    if ABOUT_ROW.fullmatch(error.name) or (is_from_function and ABOUT_ARGUMENT.fullmatch(error.name)):
         return re.sub(r" for table \S+ \(\S+\)| at row \d+", "", str(error))
     return None
