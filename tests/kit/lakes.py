@@ -19,7 +19,7 @@ from servers import free_port
 from servers.daemon import wait_for_port
 
 from kit.sinks import tuples
-from rainband import Batch, FailTuple, ReliableSpout, TopologyBuilder, TopologyContext
+from rainband import Batch, FailTuple, ReliableSpout, TopologyBuilder, TopologyContext, Tuple
 from rainband.sinks import DeltaSink, IcebergSink
 from rainband.sinks.lake.iceberg import open_catalog
 
@@ -223,7 +223,16 @@ class Task:
 
     def write(self, fields, rows):
         """Stage a batch. Returns why rows were refused, by their first value."""
-        tups, batch, refused = tuples(fields, rows), Batch(f"{self.writer}-{next(self.numbers)}"), {}
+        return self._stage(tuples(fields, rows))
+
+    def commit_dicts(self, *rows):
+        """Each row has its own fields."""
+        refused = self._stage([Tuple.of(list(row.values()), list(row)) for row in rows])
+        self.sink.publish_staged()
+        return refused
+
+    def _stage(self, tups):
+        batch, refused = Batch(f"{self.writer}-{next(self.numbers)}"), {}
         batch.previous = self.previous
         try:
             self.sink.write(tups, batch)

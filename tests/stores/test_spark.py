@@ -14,6 +14,7 @@ from servers.maven import SERVERS, fetch_jars
 
 from kit.lakes import Delta, Iceberg, Lake, Task
 from kit.needs import started
+from rainband import UsageError
 
 pyspark = pytest.importorskip("pyspark.sql")
 # PySpark leaves its sockets to the garbage collector.
@@ -44,7 +45,8 @@ BORROWED = {
     ),
     "quick/test_lake_changes.py": (
         "new_keys", "model_states", "empty_values", "began_with_none", "by_time", "are_repaired", "follow_renamed",
-        "with_booleans", "local_times", "few_manifests",
+        "with_booleans", "local_times", "few_manifests", "another_case", "no_column_can", "cannot_be_a_struct",
+        "optional_keys", "reserved_iceberg", "rising_ids",
     ),
     "test_lakes.py": ("extreme_key", "nested_values", "nested_types", "types_of_sql"),
 }  # fmt: skip
@@ -106,16 +108,34 @@ def test_other_types_and_names(lake):
     assert task.commit("id inner", [[2, {"a b,;{}()=": 1, "local": datetime(1500, 3, 1)}]]) == {}
 
 
+def with_catalog(spark, lake):
+    """A new session, because each keeps its catalogs open."""
+    session, prefix = spark.newSession(), "spark.sql.catalog.default"
+    session.conf.set(prefix, "org.apache.iceberg.spark.SparkCatalog")
+    own = {"type": "jdbc", "uri": f"jdbc:sqlite:{lake.folder}/catalog.db", "warehouse": lake.place}
+    for name, value in (own | {"cache-enabled": "false"}).items():
+        session.conf.set(f"{prefix}.{name}", value)
+    return session
+
+
+def test_its_avro_files_are_refused_for_upserts_until_it_rewrites_them(spark, tmp_path):
+    lake = Iceberg(tmp_path)
+    Task(lake.sink(), "first").commit("id n", [[1, 0]])
+    spark = with_catalog(spark, lake)
+    spark.sql("SELECT 2L AS id, 0L AS n").writeTo("default.shop.orders").option("write-format", "avro").append()
+    with pytest.raises(UsageError, match="Avro data files"):
+        Task(lake.sink(key=["id"]), is_first_start=True)
+    spark.sql("CALL default.system.rewrite_data_files('shop.orders', options => map('rewrite-all', 'true'))")
+    Task(lake.sink(key=["id"]), is_first_start=True).commit("id n", [[2, 1]])
+    assert lake.rows() == [(1, 0), (2, 1)]
+
+
 def test_its_maintenance_is_no_loss_but_a_replaced_table_is(spark, lake):
     task = Task(lake.sink(key=["id"]))
     for number in range(3):
         task.commit("id n", [[number, 0]])
     if lake.name == "iceberg":
-        table, prefix = "default.shop.orders", "spark.sql.catalog.default"
-        spark.conf.set(prefix, "org.apache.iceberg.spark.SparkCatalog")
-        own = {"type": "jdbc", "uri": f"jdbc:sqlite:{lake.folder}/catalog.db", "warehouse": lake.place}
-        for name, value in (own | {"cache-enabled": "false"}).items():
-            spark.conf.set(f"{prefix}.{name}", value)
+        spark, table = with_catalog(spark, lake), "default.shop.orders"
         spark.sql("CALL default.system.rewrite_data_files('shop.orders', options => map('rewrite-all', 'true'))")
         spark.sql("CALL default.system.expire_snapshots('shop.orders', TIMESTAMP '2100-01-01')")
     else:

@@ -5,6 +5,7 @@ An *empty* value is None, or a list or dict of only empty values. It shows no ty
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
@@ -13,7 +14,6 @@ from typing import Any
 import pyarrow as arrow
 from msgspec import UNSET
 
-from rainband import UsageError
 from rainband.formats.plain import Columns, plain
 from rainband.sinks.arrow_tables import schema_of_columns
 from rainband.sinks.lake.table import FIELDS_MAX, LakeTable, is_field_name, storable
@@ -24,7 +24,7 @@ DEPTH_MAX = 20  # of a new field's type. Deeper values are stored as JSON text
 
 def chosen_types(columns: Columns, of: type | None, key: Collection[str], table: LakeTable) -> dict[str, Any]:
     """The types for new columns, with None for one that has only empty values and no stated type."""
-    samples = {name: values if name in key else list(map(_typed_parts, values)) for name, values in columns.items()}
+    samples = {name: values if name in key else _sample(values) for name, values in columns.items()}
     types: dict[str, Any] = {}
     for field in schema_of_columns(samples, of):
         if arrow.types.is_null(field.type):
@@ -36,13 +36,26 @@ def chosen_types(columns: Columns, of: type | None, key: Collection[str], table:
     return types
 
 
-def check_case(known: Iterable[str], new: Iterable[str], table: str) -> None:
-    """Raises UsageError for names that differ only in case, because Spark refuses every query of such a table."""
-    spellings = {name.lower(): name for name in known}
-    for name in new:
-        if (other := spellings.setdefault(name.lower(), name)) != name:
-            problem = f"the table '{table}' cannot have both '{other}' and '{name}', which differ only in case"
-            raise UsageError(problem, f"Emit the field as '{other}', or give it another name")
+def new_fields(known: Sequence[Any], types: Mapping[str, Any], table: LakeTable) -> list[Any]:
+    """The fields for those `types` that can be added beside the `known` fields. If two names clash, the first wins.
+
+    A nested type that the table cannot have becomes JSON text.
+    """
+    taken = {field.name.lower() for field in known}  # Spark refuses a table with names that differ only in case
+    wanted = []
+    for name, kind in types.items():
+        if kind is not None and name.lower() not in taken:
+            taken.add(name.lower())
+            wanted.append(arrow.field(name, kind if _depth(kind) <= DEPTH_MAX else arrow.string()))
+    if not wanted or table.takes_names([*known, *wanted]):
+        return wanted
+    added: list[Any] = []
+    for field in wanted:
+        for choice in field, field.with_type(arrow.string()):
+            if table.takes_names([*known, *added, choice]):
+                added.append(choice)
+                break
+    return added
 
 
 def _simple(value: Any) -> Any:
@@ -58,12 +71,39 @@ def is_empty(value: Any) -> bool:
     return all(map(is_empty, value)) if type(value) is list else value is None
 
 
+def _sample(values: list[Any]) -> list[Any]:
+    """Copies of the values, in a form from which their type can be inferred."""
+    copies = list(map(_typed_parts, values))
+    _align_keys(copies)
+    return copies
+
+
+def _align_keys(values: list[Any]) -> None:
+    """Give records with optional fields the same keys, in place, so that they become one struct.
+
+    Dicts count as records if most of them share a key. In others the keys are data, so they are left for JSON text.
+    """
+    if items := [item for value in values if type(value) is list for item in value]:
+        _align_keys(items)
+    dicts = [value for value in values if type(value) is dict]
+    counts = Counter(chain.from_iterable(dicts))
+    most_share_a_key = 2 * max(counts.values(), default=0) > len(dicts)
+    if not most_share_a_key or len(counts) > FIELDS_MAX:
+        return
+    for name in counts:
+        parts = [each.pop(name, None) for each in dicts]
+        if any(part is not None for part in parts):
+            _align_keys(parts)
+            for each, part in zip(dicts, parts, strict=True):
+                each[name] = part
+
+
 def _typed_parts(value: Any) -> Any:
     if is_empty(value):
         return None
     simple = _simple(value)
     if type(simple) is dict:
-        return {name: _typed_parts(part) for name, part in simple.items() if not is_empty(part)}
+        return {name: _typed_parts(part) for name, part in simple.items()}
     return list(map(_typed_parts, simple)) if type(simple) is list else value
 
 
@@ -136,15 +176,14 @@ def grown(kind: Any, values: list[Any], stated: Any, table: LakeTable) -> Any:
     fields = [
         each.with_type(grown(each.type, parts.get(each.name, []), stated_types.get(each.name), table)) for each in kind
     ]
-    taken = {name.lower() for name in kind.names}
+    known, types = set(kind.names), dict[str, Any]()
     for name, own in parts.items():
-        if len(fields) >= FIELDS_MAX or not is_field_name(name) or name.lower() in taken:
+        if len(fields) + len(types) >= FIELDS_MAX or not is_field_name(name) or name in known:
             continue
         new = stated_types[name] if name in stated_types else chosen_types({name: own}, None, (), table)[name]
         if new is not None:
-            fields.append(arrow.field(name, new if _depth(new) <= DEPTH_MAX else arrow.string()))
-            taken.add(name.lower())
-    return arrow.struct(fields)
+            types[name] = new
+    return arrow.struct(fields + new_fields(fields, types, table))
 
 
 def trimmed(value: Any, kind: Any, on_loss: Callable[[], None]) -> Any:

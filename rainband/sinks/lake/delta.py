@@ -118,6 +118,9 @@ class DeltaLakeTable:
                 self.table.alter.add_feature(TableFeatures.Invariants, allow_protocol_versions_increase=True)
         return []
 
+    def takes_names(self, fields: Sequence[Any]) -> bool:
+        return True
+
     def create(self, schema: Any, properties: Mapping[str, str]) -> None:
         if set(schema.names) <= set(self.partition_by):
             raise UsageError(f"all columns of the table '{self.name}' would be partitions", "Partition by fewer")

@@ -10,6 +10,7 @@ from __future__ import annotations
 import itertools
 import logging
 import os
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import reduce
@@ -30,7 +31,6 @@ from pyiceberg.io.pyarrow import (
     _dataframe_to_data_files,
     schema_to_pyarrow,
 )
-from pyiceberg.manifest import DataFileContent
 from pyiceberg.schema import index_by_id
 from pyiceberg.table.snapshots import Operation
 from pyiceberg.table.update import AssertTableUUID
@@ -39,7 +39,17 @@ from sqlalchemy.exc import DBAPIError
 
 from rainband import Batch, UsageError
 from rainband.sinks.folders import ArrowFolder, Folder, folder_at
-from rainband.sinks.lake.iceberg_snapshots import CachingTransaction, Marks, Rewrite, has_lost_rows, order_of, rows_of
+from rainband.sinks.lake.iceberg_checks import check_files, check_metadata, takes_names
+from rainband.sinks.lake.iceberg_compaction import FILES_STEP, small_files
+from rainband.sinks.lake.iceberg_snapshots import (
+    CachingTransaction,
+    Marks,
+    Rewrite,
+    count_of,
+    has_lost_rows,
+    order_of,
+    rows_of,
+)
 from rainband.sinks.lake.rows import bounds_of, has_keys
 from rainband.sinks.lake.sinks import Partition
 from rainband.sinks.lake.table import FOLDER, Change, Conflict, Unwritable
@@ -49,6 +59,7 @@ METRICS = "write.metadata.metrics."
 WRITERS_MAX = 1000
 FOR_SPARK = "rainband.readable-by-spark"  # a property of the tables that need no repair of their types
 VECTORIZED = "read.parquet.vectorization.enabled"
+METADATA_COLUMNS = {"_deleted", "_file", "_partition", "_pos", "_spec_id", "_row_id", "_last_updated_sequence_number"}
 PROPERTIES = {
     FOR_SPARK: "true",
     # Without these, each commit would make the next one slower, and leave a copy of all metadata.
@@ -126,12 +137,19 @@ class IcebergTable:
         self.table: Any = None
         self.marks = Marks()
         self.renames: tuple[object, dict[int, list[str]]] = None, {}  # for one version of the schema
+        self.checked: object = None  # what `check` has accepted last
+        self.fewest_files = 0  # that the table has had since the last search for small ones
 
     def load(self) -> bool:
         try:
             self._use(self.catalog.load_table(self.name))
         except (NoSuchTableError, NoSuchNamespaceError):
             return False
+        except Exception as error:  # its class depends on the catalog
+            if unknown := re.search(r"Unsupported field type: (\S+)", str(error)):
+                problem = f"the table '{self.name}' has the type {unknown[1]}, which PyIceberg cannot write"
+                raise Unwritable(problem, "Write to a table with format-version 1 or 2") from None
+            raise
         return True
 
     def _use(self, table: Any) -> None:
@@ -140,29 +158,27 @@ class IcebergTable:
 
     def check(self, removes_rows: bool) -> None:
         table = self.table
-        if table.format_version > 2:
-            problem = f"the table '{self.name}' has format version {table.format_version}, which PyIceberg cannot write"
-            raise Unwritable(problem, "Write to a table with format-version 1 or 2")
-        if (files := table.properties.get("write.format.default", "parquet")).lower() != "parquet":
-            problem = f"the table '{self.name}' asks for {files} files, but PyIceberg writes only Parquet"
-            raise Unwritable(problem, "Set its property write.format.default to parquet")
-        for field in table.spec().fields:
-            if isinstance(field.transform, transforms.UnknownTransform):
-                problem = f"the table '{self.name}' has the partition '{field.name}', whose transform is unknown"
-                raise Unwritable(problem, "Remove that partition field")
-        if removes_rows and self._has_equality_deletes():
-            problem = f"the table '{self.name}' has equality deletes, which PyIceberg cannot read for an upsert"
-            raise Unwritable(problem, "Compact the table, and let no other writer add such deletes")
+        options = {name: value for name, value in table.properties.items() if name.startswith("write.")}
+        definition = self.identity(), table.format_version, table.schema(), table.spec(), options, removes_rows
+        is_new = definition != self.checked
+        if is_new:
+            check_metadata(self.name, table.metadata)
+        if removes_rows and (is_new or count_of(table.current_snapshot(), "total-equality-deletes")):
+            check_files(self.name, table)
+        self.checked = definition
 
-    def _has_equality_deletes(self) -> bool:
-        snapshot, files = self.table.current_snapshot(), self.table.io
-        if snapshot is None or not int((snapshot.summary and snapshot.summary.get("total-equality-deletes")) or 0):
-            return False
-        entries = (entry for manifest in snapshot.manifests(files) for entry in manifest.fetch_manifest_entry(files))
-        return any(entry.data_file.content == DataFileContent.EQUALITY_DELETES for entry in entries)
+    def takes_names(self, fields: Sequence[Any]) -> bool:
+        return takes_names(fields)
 
     def repair(self) -> list[str]:
-        return [*self._repair_names(), *self._repair_types()]
+        # These are not renamed, because queries of other engines may depend on them.
+        reserved = [
+            f"Spark cannot read the column '{column.name}' of '{self.name}', because Iceberg reserves that name. "
+            "Rename the column in the table, and the sink will keep filling it"
+            for column in self.table.schema().fields
+            if column.name in METADATA_COLUMNS
+        ]
+        return [*self._repair_names(), *self._repair_types(), *reserved]
 
     def _repair_types(self) -> list[str]:
         """Release 0.3.0 may have written booleans that only Spark's slower reader decodes, and times of day."""
@@ -210,9 +226,11 @@ class IcebergTable:
             self.catalog.create_namespace_if_not_exists(self.name.rpartition(".")[0])
         try:
             creation = self.catalog.create_table_transaction(self.name, schema, properties={**PROPERTIES, **properties})
-            with creation, creation.update_spec() as spec:
+            with creation.update_spec() as spec:
                 for column, transform, width in self.partitions:
                     spec.add_field(column, transforms.parse_transform(f"{transform}[{width}]" if width else transform))
+            check_metadata(self.name, creation.table_metadata)
+            creation.commit_transaction()
         except ValueError as error:
             problem = f"the table '{self.name}' cannot be created: {error}"
             if "cannot transform" in str(error):
@@ -301,14 +319,18 @@ class IcebergTable:
 
         seen: dict[object, bool] = {}
         before, replaced = basis(), self._replaced(change, seen)
-        files = self._write(change, replaced)
+        merged = self._files_to_merge(replaced) if change.keys is not None else []
+        files = self._write(change, replaced + merged)
         while True:
             with suppress(CommitFailedException):
-                return self._offer(files, [task.file for task in replaced], last)
+                self._offer(files, [task.file for task in replaced + merged], last)
+                return
             head = self.table.current_snapshot()
             if not self.load() or (last and self.mark(last.writer) >= last.number):
                 raise Conflict  # it may be this commit, whose answer was lost, so its files must stay
             if basis() != before or {*map(_version_of, self._replaced(change, seen))} != {*map(_version_of, replaced)}:
+                break
+            if merged and not {*map(_version_of, merged)} <= {*map(_version_of, self._files(None))}:
                 break
             if self.table.current_snapshot() == head:  # no other snapshot is the reason, so count this try
                 break
@@ -326,6 +348,17 @@ class IcebergTable:
                 found = (compute.any(has_keys(rows, change.keys)).as_py() for rows in self._read(task, columns))
                 seen[_version_of(task)] = any(found)
         return [task for task in tasks if seen[_version_of(task)]]
+
+    def _files_to_merge(self, replaced: list[Any]) -> list[Any]:
+        """Finding them reads all manifests, so it is done only after the table has gained several files."""
+        count = count_of(self.table.current_snapshot(), "total-data-files")
+        self.fewest_files = min(self.fewest_files, count)
+        if count < self.fewest_files + FILES_STEP:
+            return []
+        self.fewest_files = count
+        rewritten = {*map(_version_of, replaced)}
+        others = [task for task in self._files(None) if _version_of(task) not in rewritten]
+        return small_files(others, self.table.spec().spec_id, self.file_bytes)
 
     def _write(self, change: Change, replaced: list[Any]) -> list[Any]:
         """The rows that stay share their files with the new ones, so that upserts do not leave ever smaller files."""

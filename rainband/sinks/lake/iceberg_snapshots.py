@@ -62,11 +62,12 @@ def order_of(snapshot: Any) -> tuple[int, int]:
 
 
 def rows_of(snapshot: Any) -> int:
-    return _count(snapshot, "total-records") - _count(snapshot, "total-position-deletes")
+    return count_of(snapshot, "total-records") - count_of(snapshot, "total-position-deletes")
 
 
-def _count(snapshot: Any, name: str) -> int:
-    return int((snapshot.summary and snapshot.summary.get(name)) or 0)
+def count_of(snapshot: Any, name: str) -> int:
+    """A number from its summary. An empty table has None for a snapshot."""
+    return int((snapshot and snapshot.summary and snapshot.summary.get(name)) or 0)
 
 
 def _keeps_no_file(snapshot: Any) -> bool:
@@ -74,7 +75,7 @@ def _keeps_no_file(snapshot: Any) -> bool:
     summary = snapshot.summary
     if summary is None or summary.operation == Operation.REPLACE or summary.get("total-data-files") is None:
         return False
-    return _count(snapshot, "total-data-files") == _count(snapshot, "added-data-files")
+    return count_of(snapshot, "total-data-files") == count_of(snapshot, "added-data-files")
 
 
 def has_lost_rows(metadata: Any, marks: Marks) -> bool:

@@ -57,9 +57,9 @@ def staged_rows(
         deleted = rule.deleted(some)
         deletions = sum(deleted) if rule.delete_if else 0
         arrays = {DELETED: arrow.array(deleted, arrow.bool_())} if key else {}
-        for name in columns.keys() - schema.names:  # it gets a column with its first value that has a type
-            if types_of(columns[name]) - {UnsetType}:
-                raise TypeError(f"field '{name}' has a value for which the table has no type")
+        for name in columns.keys() - schema.names:
+            stored = [value for value, is_deleted in zip(columns[name], deleted, strict=True) if not is_deleted]
+            _check_without_column(name, stored, spelling.keys(), is_upsert=bool(key))
         for field in schema:
             name = field.name
             if name not in columns and field.nullable:
@@ -83,6 +83,18 @@ def staged_rows(
         return arrow.table(list(arrays.values()), schema=arrow.schema(fields))
 
     return encode_batch(tups, encode)
+
+
+def _check_without_column(name: str, values: list[Any], columns: Iterable[str], is_upsert: bool) -> None:
+    """A field that has only None so far needs no column. Raises ValueError if anything would be lost."""
+    has_value = bool(types_of(values) - {UnsetType})
+    clears_column = is_upsert and any(value is None for value in values)
+    other = next((column for column in columns if column.lower() == name.lower()), None)
+    if other is not None and (has_value or clears_column):
+        problem = f"the table cannot have both '{other}' and '{name}', which differ only in case"
+        raise ValueError(f"{problem}. Emit the field as '{other}', or give it another name")
+    if has_value:
+        raise ValueError(f"the table cannot have a column for the field {name!r:.80}. Rename it, or convert its value")
 
 
 def _has_nan(array: Any) -> bool:

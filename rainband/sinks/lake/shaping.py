@@ -15,16 +15,17 @@ from rainband.formats import text_of
 from rainband.formats.plain import Columns
 from rainband.sinks.lake.columns import (
     as_spelled,
-    check_case,
     chosen_types,
     grown,
     has_unknown_keys,
     id_of,
     names_by_id,
+    new_fields,
     renamed,
     trimmed,
 )
-from rainband.sinks.lake.table import CREATED, UNTYPED, LakeTable
+from rainband.sinks.lake.rows import DELETED, UNSET_IN
+from rainband.sinks.lake.table import CREATED, UNTYPED, LakeTable, is_field_name
 from rainband.sinks.table_sink import Deletions
 
 
@@ -50,7 +51,6 @@ class Shaper:
     def first_schema(self, tups: Sequence[Tuple], columns: Columns) -> tuple[Any, dict[str, str]]:
         """The columns and the properties of a new table."""
         rules = self.rules
-        check_case((), columns, self.table.name)
         types = self._chosen(columns)
         if untyped := [name for name in rules.key if types.get(name) is None]:
             raise FailTuple(f"the key '{untyped[0]}' is None", tups=tups)
@@ -58,8 +58,10 @@ class Shaper:
         untyped = [name for name in needed if types.get(name) is None]
         for name in untyped:
             types[name] = arrow.timestamp("us", "UTC") if name in rules.times else arrow.string()
-        schema = arrow.schema({name: kind for name, kind in types.items() if kind is not None})
-        return schema, {UNTYPED: json.dumps(untyped)} if untyped else {}
+        fields = self._new_columns([], types, columns)
+        if not fields:
+            raise FailTuple("none of its fields has a name that a column can have", tups=tups)
+        return arrow.schema(fields), {UNTYPED: json.dumps(untyped)} if untyped else {}
 
     def schema_for(self, columns: Columns) -> Any:
         """The table's schema, with the names that these columns use."""
@@ -70,26 +72,43 @@ class Shaper:
         """Those for which the table lacks a column or a field. Raises UsageError for a column that cannot be added."""
         types = dict(zip(schema.names, schema.types, strict=True))
         unknown = [name for name in columns if name not in types]
-        check_case(self.table.schema().names, unknown, self.table.name)
         if CREATED in self.table.properties():
             return {name: own for name, own in columns.items() if name in unknown or has_unknown_keys(own, types[name])}
-        if unknown:
-            problem = f"the table '{self.table.name}' has no column '{unknown[0]}'"
+        taken = {name.lower() for name in types}  # the user could not add another spelling, so its rows are refused
+        if missing := [name for name in unknown if name.lower() not in taken]:
+            problem = f"the table '{self.table.name}' has no column '{missing[0]}'"
             raise UsageError(problem, "Add it, or emit no such field")
         return {}
 
     def additions(self, misfits: Columns, schema: Any) -> list[Any]:
         """The new columns, and those that gain fields, under their names in the table."""
-        new = self._chosen({name: values for name, values in misfits.items() if name not in schema.names})
-        fields = [arrow.field(name, kind) for name, kind in new.items() if kind is not None]
+        columns = {field.name: field for field in self.table.schema()}
+        fields = []
         nested = [field for field in schema if field.name in misfits]
         stated = self._chosen({field.name: [None] for field in nested})
         current = names_by_id(self.table.schema_with_ids())
         for field in nested:
-            kind = grown(field.type, misfits[field.name], stated[field.name], self.table)
-            if kind != field.type:
-                fields.append(renamed(field.with_type(kind), lambda each: current.get(id_of(each) or 0, each.name)))
-        return fields
+            kind = grown(field.type, misfits[field.name], stated.get(field.name), self.table)
+            if kind == field.type:
+                continue
+            wider = renamed(field.with_type(kind), lambda each: current.get(id_of(each) or 0, each.name))
+            widened = columns | {wider.name: wider}
+            if self.table.takes_names(list(widened.values())):
+                columns = widened
+                fields.append(wider)
+        new = self._chosen({name: values for name, values in misfits.items() if name not in schema.names})
+        return fields + self._new_columns(list(columns.values()), new, misfits)
+
+    def _new_columns(self, known: list[Any], types: dict[str, Any], columns: Columns) -> list[Any]:
+        """If names clash, the one that the sink's options use wins, or else the one that most rows have."""
+
+        def rank(name: str) -> tuple[bool, int]:
+            is_needed = name in self.rules.key or name in self.rules.partition_by
+            return is_needed, sum([value is not None and value is not UNSET for value in columns.get(name, ())])
+
+        ranked = {name: types[name] for name in sorted(types, key=rank, reverse=True)}
+        fields = {field.name: field for field in new_fields(known, ranked, self.table)}
+        return [fields[name] for name in types if name in fields]
 
     def add_columns(self, columns: Columns) -> None:
         """Raises Conflict."""
@@ -110,7 +129,12 @@ class Shaper:
         return fitted
 
     def _chosen(self, columns: Columns) -> dict[str, Any]:
-        return chosen_types(columns, self.rules.of, self.rules.key, self.table)
+        usable = {
+            name: values
+            for name, values in columns.items()
+            if is_field_name(name) and not name.startswith((DELETED, UNSET_IN))
+        }
+        return chosen_types(usable, self.rules.of, self.rules.key, self.table)
 
     def _report_empty_values(self, name: str) -> None:
         self.notify(

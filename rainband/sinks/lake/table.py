@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
@@ -14,6 +15,7 @@ FOLDER = ".rainband-"  # and the id of the table, so that a new one of the same 
 CREATED = "rainband.created"  # a property of the tables that gain a column for a new field
 UNTYPED = "rainband.untyped"  # a property with the partition columns that are text because they began with None
 FIELDS_MAX = 1000  # of a struct. A dict with ever new keys would otherwise make the table unusable
+NOT_IN_NAMES = re.compile("[\0\ud800-\udfff]")  # readers cut a name at a NUL, and a lone surrogate has no UTF-8
 
 
 class Change(NamedTuple):
@@ -51,6 +53,9 @@ class LakeTable(Protocol):
 
     def repair(self) -> list[str]:
         """Make a table that a sink has created readable for other engines. Returns notices. Raises Conflict."""
+
+    def takes_names(self, fields: Sequence[Any]) -> bool:
+        """Whether these Arrow fields, and those inside them, can exist together. This needs no `load`."""
 
     def create(self, schema: Any, properties: Mapping[str, str]) -> None: ...
 
@@ -90,8 +95,7 @@ class LakeTable(Protocol):
 
 
 def is_field_name(key: object) -> bool:
-    """Whether the key of a dict can be added to a struct. PyIceberg would take a dot for a path."""
-    return isinstance(key, str) and key.isprintable() and bool(key) and "." not in key
+    return isinstance(key, str) and not NOT_IN_NAMES.search(key)
 
 
 def storable(kind: Any, types: Sequence[Any]) -> Any:
@@ -111,8 +115,8 @@ def _storable(kind: Any, types: Sequence[Any]) -> Any:
         return arrow.map_(storable(kind.key_type, types), storable(kind.item_type, types))
     if arrow.types.is_struct(kind):
         parts = {field.name: _storable(field.type, types) for field in kind}
-        differ_beyond_case = len({name.lower() for name in parts}) == len(parts)
-        return arrow.struct(parts) if differ_beyond_case and None not in parts.values() else None
+        usable_names = {name.lower() for name in parts if is_field_name(name)}
+        return arrow.struct(parts) if len(usable_names) == len(parts) and None not in parts.values() else None
     if arrow.types.is_dictionary(kind):
         return _storable(kind.value_type, types)
     if arrow.types.is_nested(kind) and not arrow.types.is_union(kind):

@@ -17,7 +17,7 @@ from pyiceberg.types import StringType
 from kit.lakes import Delta, Iceberg, Task
 from rainband import RainbandError, UsageError
 from rainband.cli.staged import staged_command
-from rainband.sinks.lake import columns, iceberg_snapshots
+from rainband.sinks.lake import columns, iceberg, iceberg_snapshots
 from rainband.sinks.lake.table import CREATED
 
 LOCAL = datetime(2026, 3, 1, 12)
@@ -105,14 +105,74 @@ def test_a_partition_by_time_needs_times(tmp_path):
     assert lake.rows() == [(1, None), (2, LOCAL.replace(tzinfo=UTC))]
 
 
-def test_names_that_differ_only_in_case_are_refused(lake):
+@pytest.mark.parametrize("is_own_table", [True, False])
+def test_a_name_in_another_case_costs_only_its_row(lake, is_own_table):
+    if not is_own_table:
+        lake.create(arrow.schema({"id": "int64", "userId": "int64"}))
+    task = Task(lake.sink(key=["id"]))
+    refused = task.commit_dicts({"id": 1, "userid": 1}, {"id": 2, "userId": 2}, {"id": 3, "userId": 3})
+    refused |= task.commit_dicts({"id": 2, "USERID": None})
+    assert list(refused) == [1, 2]
+    assert "'userId' and 'userid'" in refused[1]
+    assert "'userId' and 'USERID'" in refused[2]
+    assert dicts(lake) == [{"id": 2, "userId": 2}, {"id": 3, "userId": 3}]
+
+
+@pytest.mark.parametrize("exists", [False, True])
+def test_a_name_that_no_column_can_have_costs_only_its_row(lake, exists):
+    task, good = Task(lake.sink(key=["id"])), {"who": {"name": "a"}}
+    if exists:
+        task.commit_dicts({"id": 9} | good)
+    odd = [{"id": n, name: 1} for n, name in enumerate(["rainband.deleted", "a\0", "\ud83d", "", "who.name"])]
+    refused = task.commit_dicts(*odd, {"id": 8} | good, {"id": 9} | good)
+    assert list(refused) == ([0, 1, 2, 3, 4] if lake.name == "iceberg" else [0, 1, 2])
+    assert (len(lake.rows()), lake.staged()) == (7 - len(refused), [])
+
+
+def test_a_dict_that_cannot_be_a_struct_is_stored_as_json(lake):
+    values = {"deep": json.loads('{"a":' * 70 + "1" + "}" * 70), "cut": {"a\0b": 1}}
+    if lake.name == "iceberg":
+        values |= {"nameless": {"": 1}, "ambiguous": {"a.b": 1, "a": {"b": 2}}}
     task = Task(lake.sink())
-    with pytest.raises(UsageError, match="'userId' and 'userid'"):
-        task.write("userId userid", [[1, 2]])
-    task.commit("userId", [[1]])
-    with pytest.raises(UsageError, match="'userId' and 'USERID'"):
-        task.write("USERID", [[2]])
-    assert lake.frame().columns == ["userId"]
+    task.commit_dicts({"id": 1, "inner": {"n": 1}})
+    assert task.commit_dicts({"id": 2, "inner": values, **values}) == {}
+    row = dicts(lake)[1]
+    for found in row, row["inner"]:
+        assert {name: json.loads(found[name]) for name in values} == values
+
+
+@pytest.mark.parametrize("batch_rows", [1, 4])
+def test_optional_keys_give_the_same_struct_in_a_trickle_and_a_backlog(lake, batch_rows):
+    people = [
+        {"name": "a", "age": None},
+        {"name": "b", "age": 7},
+        {"name": "c", "example.org/pets": [{"kind": "cat"}]},
+        {"name": None, "example.org/pets": [{"kind": "dog", "age": 3}]},
+    ]
+    task, rows = Task(lake.sink()), list(enumerate(people))
+    for at in range(0, len(rows), batch_rows):
+        assert task.commit("id who", rows[at : at + batch_rows]) == {}
+    assert [row["who"] for row in dicts(lake)] == [
+        {"name": "a", "age": None, "example.org/pets": None},
+        {"name": "b", "age": 7, "example.org/pets": None},
+        {"name": "c", "age": None, "example.org/pets": [{"kind": "cat", "age": None}]},
+        {"name": None, "age": None, "example.org/pets": [{"kind": "dog", "age": 3}]},
+    ]
+
+
+def test_dicts_whose_keys_are_data_are_stored_as_json(lake):
+    Task(lake.sink()).commit("id counts", [[1, {"tea": 1}], [2, {"rice": 2}]])
+    assert lake.rows() == [(1, '{"tea": 1}'), (2, '{"rice": 2}')]
+
+
+def test_a_reserved_iceberg_name_is_reported_and_can_be_renamed(tmp_path):
+    lake = Iceberg(tmp_path)
+    task = Task(lake.sink())
+    task.commit("id _deleted", [[1, True]])
+    lake.table().update_schema().rename_column("_deleted", "gone").commit()
+    task.commit("id _deleted", [[2, False]])
+    assert ["Spark cannot read the column '_deleted'" in str(each) for each in task.reports] == [True]
+    assert dicts(lake) == [{"id": 1, "gone": True}, {"id": 2, "gone": False}]
 
 
 def test_iceberg_columns_that_differ_only_in_case_are_repaired(tmp_path):
@@ -233,6 +293,33 @@ def test_iceberg_upserts_leave_few_manifests(tmp_path, monkeypatch):
     assert lake.rows("id", "n") == [(0, 5), (1, 6), (2, 2), (3, 3), (4, 4)]
 
 
+@pytest.mark.parametrize("partition_by", [[], ["zone"]])
+def test_iceberg_upserts_of_rising_ids_leave_few_files(tmp_path, partition_by):
+    lake, rows = Iceberg(tmp_path), [(n, n % 2) for n in range(20)]
+    task = Task(lake.sink(key=["id"], partition_by=partition_by))
+    for row in rows:
+        task.commit("id zone", [row])
+    assert len(lake.files()) < 8
+    assert (sorted(lake.rows()), task.reports) == (rows, [])
+
+
+def test_a_merge_of_small_files_keeps_the_upsert_of_a_faster_task(tmp_path, monkeypatch):
+    lake, offer = Iceberg(tmp_path), iceberg.IcebergTable._offer
+    slow, fast = Task(lake.sink(key=["id"]), "slow"), Task(lake.sink(key=["id"]), "fast")
+    for number in range(8):
+        fast.commit("id n", [[number, 0]])
+
+    def offer_late(table, added, deleted, last):
+        monkeypatch.setattr(iceberg.IcebergTable, "_offer", offer)
+        assert len(deleted) == 8
+        fast.commit("id n", [[3, 1]])
+        offer(table, added, deleted, last)
+
+    monkeypatch.setattr(iceberg.IcebergTable, "_offer", offer_late)
+    slow.commit("id n", [[8, 0]])
+    assert lake.rows() == [(number, int(number == 3)) for number in range(9)]
+
+
 # Tables that take no commit
 
 
@@ -250,6 +337,32 @@ def test_iceberg_tables_that_cannot_be_written_are_refused(tmp_path):
     path = Path(lake.table().metadata_location.removeprefix("file://"))
     path.write_text(json.dumps(json.loads(path.read_text()) | {"format-version": 3, "next-row-id": 0}))
     refuse(lake, "format version 3")
+    path.write_text(path.read_text().replace('"long"', '"variant"'))
+    refuse(lake, "the type 'variant'")
+
+
+@pytest.mark.parametrize(
+    ("properties", "says"),
+    [
+        ({"write.parquet.compression-codec": "snappy", "write.parquet.compression-level": "3"}, "compression level"),
+        ({"write.avro.compression-codec": "brotli"}, "to gzip"),
+    ],
+)
+def test_iceberg_compression_that_cannot_be_written_is_refused(tmp_path, properties, says):
+    lake = Iceberg(tmp_path)
+    lake.create(arrow.schema({"id": "int64"}))
+    lake.table().transaction().set_properties(properties).commit_transaction()
+    refuse(lake, says)
+
+
+def test_iceberg_partitions_that_cannot_be_written_are_refused(tmp_path):
+    lake = Iceberg(tmp_path)
+    with pytest.raises(UsageError, match="cannot write the partitions"):
+        Task(lake.sink(partition_by=["truncate(2, data)"])).write("id data", [[1, None], [2, b"abc"]])
+    assert lake.frame() is None
+    lake.create(arrow.schema({"id": "int64"}))
+    lake.table().update_spec().add_field("id", "bucket[4]", "hash").add_field("id", "truncate[9]", "range").commit()
+    refuse(lake, "'range' uses the same column as 'hash'")
 
 
 @pytest.mark.parametrize("append_only", ["true", "false"])
