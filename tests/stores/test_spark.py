@@ -46,7 +46,7 @@ BORROWED = {
     "quick/test_lake_changes.py": (
         "new_keys", "model_states", "empty_values", "began_with_none", "by_time", "are_repaired", "follow_renamed",
         "with_booleans", "local_times", "few_manifests", "another_case", "no_column_can", "cannot_be_a_struct",
-        "optional_keys", "reserved_iceberg", "rising_ids",
+        "optional_keys", "reserved_iceberg", "rising_ids", "required_fields",
     ),
     "test_lakes.py": ("extreme_key", "nested_values", "nested_types", "types_of_sql"),
 }  # fmt: skip

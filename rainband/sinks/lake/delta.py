@@ -29,7 +29,7 @@ from pyarrow.fs import PyFileSystem
 
 from rainband import Batch, UsageError
 from rainband.sinks.folders import ArrowFolder, Folder, folder_at
-from rainband.sinks.lake.rows import DELETED, bounds_of, has_keys
+from rainband.sinks.lake.rows import DELETED, bounds_of, has_keys, in_schema
 from rainband.sinks.lake.table import FOLDER, Change, Conflict, Unwritable
 from rainband.sinks.written_files import NO_VALUE
 
@@ -204,7 +204,7 @@ class DeltaLakeTable:
             f"{_quoted(name)} BETWEEN {low} AND {high}" for name, (low, high) in bounds.items() if type(low) is int
         ]
         for batch in arrow.RecordBatchReader.from_stream(self.table.scan(predicate=" AND ".join(limits) or None)):
-            yield arrow.Table.from_batches([batch]).cast(self.schema())
+            yield in_schema(arrow.Table.from_batches([batch]), self.schema())
 
     def commit(self, change: Change, last: Batch | None) -> None:
         now_ms = int(datetime.now(UTC).timestamp() * 1000)  # by which a mark expires
@@ -229,7 +229,7 @@ class DeltaLakeTable:
         same_key = " AND ".join([f"old.{name} = new.{name}" for name in map(_quoted, keys.column_names)])
         values, is_gone = {name: f"new.{name}" for name in map(_quoted, rows.column_names)}, f"new.{_quoted(DELETED)}"
         source = arrow.concat_tables(parts, promote_options="default")
-        source = source.cast(arrow.schema([field.with_nullable(True) for field in source.schema]))
+        source = in_schema(source, arrow.schema([field.with_nullable(True) for field in source.schema]))
         # Unless the source is streamed, its least and greatest keys spare the merge most files.
         merge = self.table.merge(source, same_key, "new", "old", streamed_exec=False, **options)
         merge.when_matched_delete(is_gone).when_matched_update(values).when_not_matched_insert(values, f"NOT {is_gone}")

@@ -50,7 +50,7 @@ from rainband.sinks.lake.iceberg_snapshots import (
     order_of,
     rows_of,
 )
-from rainband.sinks.lake.rows import bounds_of, has_keys
+from rainband.sinks.lake.rows import bounds_of, has_keys, in_schema
 from rainband.sinks.lake.sinks import Partition
 from rainband.sinks.lake.table import FOLDER, Change, Conflict, Unwritable
 
@@ -308,7 +308,7 @@ class IcebergTable:
     def _read(self, task: Any, columns: Any) -> Iterator[Any]:
         schema = schema_to_pyarrow(columns, include_field_ids=False)
         scan = ArrowScan(self.table.metadata, self.table.io, columns, expressions.AlwaysTrue())
-        return (arrow.Table.from_batches([batch]).cast(schema) for batch in scan.to_record_batches([task]))
+        return (in_schema(arrow.Table.from_batches([batch]), schema) for batch in scan.to_record_batches([task]))
 
     def commit(self, change: Change, last: Batch | None) -> None:
         """After another writer's commit, the same new files are offered again, if they replace the same old ones."""

@@ -58,7 +58,8 @@ def _trying(name: str, what: str, fix: str) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        raise Unwritable(f"PyIceberg cannot write the {what} of the table '{name}': {error}", fix) from None
+        reason = str(error).rstrip(".")
+        raise Unwritable(f"PyIceberg cannot write the {what} of the table '{name}': {reason}", fix) from None
 
 
 def _try_partitions(spec: Any, schema: Any) -> None:

@@ -147,7 +147,7 @@ def change_of(
 ) -> Change:
     """What consecutive batches come to. Only the first may truncate. `scan` finds the values that rows leave unset."""
     if not key:
-        return Change(arrow.concat_tables([_in_columns(rows, schema) for rows in staged]).cast(schema))
+        return Change(in_schema(arrow.concat_tables([_in_columns(rows, schema) for rows in staged]), schema))
     rows = arrow.concat_tables([_in_columns(each, schema) for each in staged])
     deleted = _joined([each[DELETED] for each in staged])
     unset = {
@@ -157,7 +157,7 @@ def change_of(
     }
     if unset and not truncates:
         wanted = rows.select(key)
-        found = [old.filter(has_keys(old, wanted)).cast(rows.schema) for old in scan(wanted)]
+        found = [in_schema(old.filter(has_keys(old, wanted)), rows.schema) for old in scan(wanted)]
         no = arrow.repeat(False, sum(map(len, found)))
         rows, deleted = arrow.concat_tables([*found, rows]), _joined([no, deleted])
         unset = {name: _joined([no, where]) for name, where in unset.items()}
@@ -172,6 +172,11 @@ def change_of(
     columns = [rows[name].take(kept[f"in {name}_max" if name in unset else f"{AT}_max"]) for name in schema.names]
     changed = None if truncates else rows.select(key).take(last[f"{AT}_max"])
     return Change(arrow.table(columns, schema=schema), changed, truncates)
+
+
+def in_schema(rows: Any, schema: Any) -> Any:
+    """Casts only the columns of another type, because any cast fails for a null struct that has required fields."""
+    return arrow.table(rows.columns, schema=schema)
 
 
 def _in_columns(rows: Any, schema: Any) -> Any:

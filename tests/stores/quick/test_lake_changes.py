@@ -75,6 +75,18 @@ def test_a_struct_grows_only_in_own_tables_and_within_a_limit(lake, monkeypatch,
     assert "'b' would be lost" in Task(other.sink()).commit("id seen", [[2, {"b": 1}]])[2]
 
 
+@pytest.mark.parametrize("key", [[], ["id"]])
+def test_a_struct_with_required_fields_may_be_missing(lake, key):
+    place = arrow.struct([arrow.field("city", "string", nullable=False)])
+    lake.create(arrow.schema({"id": "int64", "name": "string", "home": place}))
+    task = Task(lake.sink(key=key))
+    task.commit("id name", [[1, "a"]])
+    assert list(task.commit("id home", [[2, None], [3, {"city": "Ulm"}], [4, {"city": None}]])) == [4]
+    task.commit("id name", [[2, "b"]])
+    appended = [] if key else [(2, None, None)]
+    assert lake.rows() == [(1, "a", None), (2, "b", None), *appended, (3, None, {"city": "Ulm"})]
+
+
 def test_empty_values_leave_the_type_open(lake):
     task = Task(lake.sink())
     assert task.commit("id tags who", [[1, [], {}]]) == {}
