@@ -42,9 +42,9 @@ from rainband.sinks.folders import ArrowFolder, Folder, folder_at
 from rainband.sinks.lake.iceberg_checks import check_files, check_metadata, takes_names
 from rainband.sinks.lake.iceberg_compaction import FILES_STEP, small_files
 from rainband.sinks.lake.iceberg_snapshots import (
-    CachingTransaction,
     Marks,
     Rewrite,
+    SnapshotTransaction,
     count_of,
     has_lost_rows,
     order_of,
@@ -389,7 +389,7 @@ class IcebergTable:
             return list(_dataframe_to_data_files(metadata, rows, self.table.io, uuid4()))
 
     def _offer(self, added: list[Any], deleted: list[Any], last: Batch | None) -> None:
-        transaction = CachingTransaction(self.table)
+        transaction = SnapshotTransaction(self.table)
         if deleted:
             update = Rewrite(Operation.OVERWRITE, transaction, self.table.io)
         else:
@@ -403,7 +403,7 @@ class IcebergTable:
         if last:
             writers.pop(last.writer, None)
             writers[last.writer] = last.number
-        snapshot = transaction.table_metadata.current_snapshot()
+        snapshot = transaction.new_snapshot
         newest = dict(list(writers.items())[-WRITERS_MAX:])
         marks = Marks(newest, snapshot.snapshot_id, order_of(snapshot), rows_of(snapshot))
         transaction.set_properties({MARKS: msgspec.json.encode(marks).decode()})

@@ -8,6 +8,7 @@ import msgspec
 from pyiceberg.manifest import ManifestContent
 from pyiceberg.table import TableProperties, Transaction
 from pyiceberg.table.snapshots import Operation, ancestors_of
+from pyiceberg.table.update import AddSnapshotUpdate
 from pyiceberg.table.update.snapshot import _ManifestMergeManager, _OverwriteFiles
 from pyiceberg.utils.properties import property_as_int
 
@@ -23,18 +24,16 @@ class Marks(msgspec.Struct):
     rows: int | None = None
 
 
-class CachingTransaction(Transaction):  # type: ignore[misc]
+class SnapshotTransaction(Transaction):  # type: ignore[misc]
     """PyIceberg copies all metadata whenever it looks at it, dozens of times in a commit, with every snapshot."""
-
-    _cached: tuple[int, Any] = (-1, None)
 
     @property
     def table_metadata(self) -> Any:
-        if not self._updates:
-            return self._table.metadata
-        if self._cached[0] != len(self._updates):
-            self._cached = len(self._updates), super().table_metadata
-        return self._cached[1]
+        return super().table_metadata if self._updates else self._table.metadata
+
+    @property
+    def new_snapshot(self) -> Any:
+        return next(update.snapshot for update in self._updates if isinstance(update, AddSnapshotUpdate))
 
 
 class Rewrite(_OverwriteFiles):  # type: ignore[misc]
