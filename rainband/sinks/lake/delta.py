@@ -80,7 +80,7 @@ class DeltaLakeTable:
         problem = f"the library deltalake cannot write the table '{self.name}': {error}"
         return Unwritable(problem, "Write to a table without that feature, or drop the feature")
 
-    def check(self, removes_rows: bool) -> None:
+    def check(self, upserts: bool, truncates: bool = False) -> None:
         notes = [
             *self.table.metadata().configuration,
             *[key for one in self.table.schema().fields for key in one.metadata],
@@ -89,7 +89,7 @@ class DeltaLakeTable:
             problem = f"the table '{self.name}' has {rule}, so one bad row could block all that are staged with it"
             raise Unwritable(problem, "Write to a table without constraints and generated columns")
         is_append_only = self.properties().get("delta.appendOnly", "").lower() == "true"
-        if is_append_only and removes_rows:
+        if is_append_only and (upserts or truncates):
             problem = f"the table '{self.name}' has delta.appendOnly, but this sink replaces or deletes rows"
             raise Unwritable(problem, "Set that property to false, or leave out key and owns_table")
         protocol = self.table.protocol()

@@ -156,14 +156,15 @@ class IcebergTable:
         self.table = table
         self.marks = msgspec.json.decode(table.properties.get(MARKS, "{}"), type=Marks)
 
-    def check(self, removes_rows: bool) -> None:
+    def check(self, upserts: bool, truncates: bool = False) -> None:
         table = self.table
         options = {name: value for name, value in table.properties.items() if name.startswith("write.")}
-        definition = self.identity(), table.format_version, table.schema(), table.spec(), options, removes_rows
+        definition = self.identity(), table.format_version, table.schema(), table.spec(), options, upserts
         is_new = definition != self.checked
         if is_new:
             check_metadata(self.name, table.metadata)
-        if removes_rows and (is_new or count_of(table.current_snapshot(), "total-equality-deletes")):
+        equality_deletes = count_of(table.current_snapshot(), "total-equality-deletes")
+        if (upserts and is_new) or ((upserts or truncates) and equality_deletes):
             check_files(self.name, table)
         self.checked = definition
 
@@ -324,6 +325,8 @@ class IcebergTable:
         while True:
             with suppress(CommitFailedException):
                 self._offer(files, [task.file for task in replaced + merged], last)
+                if merged:  # only now, so that a merge is tried again after a conflict
+                    self.fewest_files = self._count_files()
                 return
             head = self.table.current_snapshot()
             if not self.load() or (last and self.mark(last.writer) >= last.number):
@@ -349,16 +352,21 @@ class IcebergTable:
                 seen[_version_of(task)] = any(found)
         return [task for task in tasks if seen[_version_of(task)]]
 
+    def _count_files(self) -> int:
+        return count_of(self.table.current_snapshot(), "total-data-files")
+
     def _files_to_merge(self, replaced: list[Any]) -> list[Any]:
         """Finding them reads all manifests, so it is done only after the table has gained several files."""
-        count = count_of(self.table.current_snapshot(), "total-data-files")
+        count = self._count_files()
         self.fewest_files = min(self.fewest_files, count)
         if count < self.fewest_files + FILES_STEP:
             return []
-        self.fewest_files = count
         rewritten = {*map(_version_of, replaced)}
         others = [task for task in self._files(None) if _version_of(task) not in rewritten]
-        return small_files(others, self.table.spec().spec_id, self.file_bytes)
+        small = small_files(others, self.table.spec().spec_id, self.file_bytes)
+        if not small:
+            self.fewest_files = count
+        return small
 
     def _write(self, change: Change, replaced: list[Any]) -> list[Any]:
         """The rows that stay share their files with the new ones, so that upserts do not leave ever smaller files."""

@@ -106,7 +106,7 @@ class LakeSink(TableSink):
         try:
             with closing(self._open(self._settings | settings_in(self._context, self._secret))) as table:
                 if table.load():
-                    table.check(removes_rows=bool(self.key or self._owns_table))
+                    table.check(upserts=bool(self.key), truncates=bool(self._owns_table))
         except Unwritable:
             raise
         except Exception:  # the first call of `publish_staged` reports it

@@ -48,7 +48,7 @@ class LakeTable(Protocol):
     def load(self) -> bool:
         """Read the newest version. Returns whether the table exists."""
 
-    def check(self, removes_rows: bool) -> None:
+    def check(self, upserts: bool, truncates: bool = False) -> None:
         """Raises Unwritable."""
 
     def repair(self) -> list[str]:

@@ -92,7 +92,7 @@ class LakeWriter:
         staged = batches_in(self.folder)
         exists = self.table.load()
         if exists:
-            self.table.check(removes_rows=bool(self.rules.key))
+            self.table.check(upserts=bool(self.rules.key))
             self._repair()
         for last in self.last.values():
             if last not in staged and not (exists and self._is_marked(last)):

@@ -315,21 +315,22 @@ def test_iceberg_upserts_of_rising_ids_leave_few_files(tmp_path, partition_by):
     assert (sorted(lake.rows()), task.reports) == (rows, [])
 
 
-def test_a_merge_of_small_files_keeps_the_upsert_of_a_faster_task(tmp_path, monkeypatch):
+def test_a_merge_of_small_files_is_repeated_after_a_concurrent_delete(tmp_path, monkeypatch):
     lake, offer = Iceberg(tmp_path), iceberg.IcebergTable._offer
-    slow, fast = Task(lake.sink(key=["id"]), "slow"), Task(lake.sink(key=["id"]), "fast")
-    for number in range(8):
-        fast.commit("id n", [[number, 0]])
+    task = Task(lake.sink(key=["id"]))
+    for number in range(0, 16, 2):
+        task.commit("id", [[number], [number + 1]])
 
     def offer_late(table, added, deleted, last):
         monkeypatch.setattr(iceberg.IcebergTable, "_offer", offer)
         assert len(deleted) == 8
-        fast.commit("id n", [[3, 1]])
+        lake.table().delete("id = 3")
         offer(table, added, deleted, last)
 
     monkeypatch.setattr(iceberg.IcebergTable, "_offer", offer_late)
-    slow.commit("id n", [[8, 0]])
-    assert lake.rows() == [(number, int(number == 3)) for number in range(9)]
+    task.commit("id", [[16]])
+    assert sorted(lake.rows()) == [(number,) for number in range(17) if number != 3]
+    assert len(lake.files()) == 1
 
 
 # Tables that take no commit
