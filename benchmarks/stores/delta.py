@@ -25,7 +25,7 @@ def measure(rounds: int) -> dict[str, Any]:
     return found
 
 
-def measure_ageing(commits: int = ageing.LATE) -> dict[str, float]:
+def measure_ageing(commits: int = ageing.LATE) -> dict[str, Any]:
     def maintain(name: str) -> None:
         table = DeltaTable(f"{home}/{name}")
         table.optimize.compact()

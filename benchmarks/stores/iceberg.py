@@ -26,7 +26,7 @@ def measure(rounds: int) -> dict[str, Any]:
         return lakes.measure(sink, append, files, rounds)
 
 
-def measure_ageing(commits: int = ageing.LATE) -> dict[str, float]:
+def measure_ageing(commits: int = ageing.LATE) -> dict[str, Any]:
     def maintain(name: str) -> None:
         table = catalog.load_table(f"default.{name}")
         older_than_an_hour = [snapshot.snapshot_id for snapshot in table.snapshots()[: -ageing.HOUR]]
