@@ -85,7 +85,15 @@ def compared_afterwards(spark, monkeypatch):
     for each in lakes:
         if (frame := each.frame()) is not None:
             place = each.place if each.name == "delta" else each.table().metadata_location
-            assert comparable(spark.read.format(each.name).load(place).toArrow()) == comparable(frame.to_arrow())
+            assert comparable(to_arrow(spark.read.format(each.name).load(place))) == comparable(frame.to_arrow())
+
+
+def to_arrow(frame):
+    """PySpark's conversion fails for a null struct that has required fields, so Spark makes them optional first."""
+    fields = frame.schema.toNullable().fields
+    numbered = frame.toDF(*[f"c{at}" for at in range(len(fields))])  # the names would need quoting
+    columns = [numbered[at].cast(field.dataType).alias(field.name) for at, field in enumerate(fields)]
+    return numbered.select(columns).toArrow()
 
 
 def comparable(table):
