@@ -58,6 +58,15 @@ def new_fields(known: Sequence[Any], types: Mapping[str, Any], table: LakeTable)
     return added
 
 
+def case_clash(name: str, columns: Iterable[str]) -> str:
+    """Why a new field cannot join these columns, if one of them differs from it only in case. Otherwise ''."""
+    for other in columns:
+        if other.lower() == name.lower():
+            problem = f"the table cannot have both '{other}' and '{name}', which differ only in case"
+            return f"{problem}. Emit the field as '{other}', or give it another name"
+    return ""
+
+
 def _simple(value: Any) -> Any:
     with suppress(TypeError, ValueError):  # such a value is refused later
         return plain(value)

@@ -18,7 +18,7 @@ from rainband.formats.arrow_columns import array_of
 from rainband.formats.plain import Columns, types_of
 from rainband.sinks.arrow_tables import values_by_field
 from rainband.sinks.files import NAME_BYTES_MAX
-from rainband.sinks.lake.columns import id_of, names_by_id, renamed
+from rainband.sinks.lake.columns import case_clash, id_of, names_by_id, renamed
 from rainband.sinks.lake.table import Change, LakeTable
 from rainband.sinks.refusals import encode_batch
 from rainband.sinks.table_sink import Deletions
@@ -89,10 +89,8 @@ def _check_without_column(name: str, values: list[Any], columns: Iterable[str], 
     """A field that has only None so far needs no column. Raises ValueError if anything would be lost."""
     has_value = bool(types_of(values) - {UnsetType})
     clears_column = is_upsert and any(value is None for value in values)
-    other = next((column for column in columns if column.lower() == name.lower()), None)
-    if other is not None and (has_value or clears_column):
-        problem = f"the table cannot have both '{other}' and '{name}', which differ only in case"
-        raise ValueError(f"{problem}. Emit the field as '{other}', or give it another name")
+    if (has_value or clears_column) and (clash := case_clash(name, columns)):
+        raise ValueError(clash)
     if has_value:
         raise ValueError(f"the table cannot have a column for the field {name!r:.80}. Rename it, or convert its value")
 

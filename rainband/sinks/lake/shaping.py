@@ -15,6 +15,7 @@ from rainband.formats import text_of
 from rainband.formats.plain import Columns
 from rainband.sinks.lake.columns import (
     as_spelled,
+    case_clash,
     chosen_types,
     grown,
     has_unknown_keys,
@@ -115,6 +116,12 @@ class Shaper:
         schema = self.schema_for(columns)
         if fields := self.additions(self.misfits(columns, schema), schema):
             self.table.add_columns(arrow.schema(fields))
+
+    def report_case_clashes(self, columns: Columns, schema: Any) -> None:
+        """They often come from a deploy, so the user should not have to find them among the dead letters."""
+        for name in columns.keys() - schema.names:
+            if clash := case_clash(name, self.table.schema().names):
+                self.notify(f"Rows that set '{name}' are not written to '{self.table.name}', because {clash}")
 
     def fitted(self, columns: Columns, schema: Any, misfits: Collection[str]) -> Columns:
         """Without the empty values that have no place yet, and with text for the columns that began without a type."""

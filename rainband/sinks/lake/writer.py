@@ -74,6 +74,7 @@ class LakeWriter:
             self._until_no_conflict(lambda: shaper.add_columns(whole))
             self._repair()
             schema = shaper.schema_for(whole)
+        shaper.report_case_clashes(whole, schema)
 
         def columns_of(some: Sequence[Tuple]) -> Columns:
             columns = whole if some is tups else columns_to_stage(some, rules.key, rules.deletions)

@@ -127,6 +127,7 @@ def test_a_name_in_another_case_costs_only_its_row(lake, is_own_table):
     assert list(refused) == [1, 2]
     assert "'userId' and 'userid'" in refused[1]
     assert "'userId' and 'USERID'" in refused[2]
+    assert ["differ only in case" in str(each) for each in task.reports] == [True, True]
     assert dicts(lake) == [{"id": 2, "userId": 2}, {"id": 3, "userId": 3}]
 
 
