@@ -10,6 +10,7 @@ import click
 
 from rainband.cli import options
 from rainband.cli.output import format_table, print_json, print_note, print_text
+from rainband.config.text import decode_text
 from rainband.errors import UsageError
 
 if TYPE_CHECKING:
@@ -21,7 +22,9 @@ if TYPE_CHECKING:
 @click.option("--url", default="", metavar="URI", help="The URI of the Iceberg catalog.")
 @click.option("--catalog", metavar="NAME", help="The name of the Iceberg catalog (default: default).")
 @click.option("--setting", "settings", multiple=True, metavar="NAME=VALUE", help="One of the sink's settings.")
-@click.option("--settings-file", type=click.File(), help="Additional settings, one per line, as in the sink's secret.")
+@click.option(
+    "--settings-file", type=click.File("rb"), help="Additional settings, one per line, as in the sink's secret."
+)
 @click.option("--rows", "shows_rows", is_flag=True, help="Print the rows as JSON lines.")
 @click.option("--commit", is_flag=True, help="Commit the rows to the table.")
 @click.option("--discard", is_flag=True, help="Delete the rows, so that they never reach the table.")
@@ -48,7 +51,8 @@ def staged_command(
     """
     if shows_rows + commit + discard > 1:
         raise UsageError("--rows, --commit and --discard exclude each other", "Give one of them")
-    from_file = [line for line in (settings_file or ()) if "=" in line]
+    text = decode_text(settings_file.read()) if settings_file else ""
+    from_file = [line for line in text.splitlines() if "=" in line]
     sink = sink_for(table, url, catalog, [*from_file, *settings])
     if shows_rows:
         print_rows(sink)

@@ -415,6 +415,15 @@ def test_staged_rows_are_listed_discarded_and_committed(lake):
     assert (lake.rows("id"), lake.staged()) == ([(1,), (4,)], [])
 
 
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_the_file_of_a_secret_serves_as_settings(tmp_path, encoding):
+    lake, secret = Iceberg(tmp_path), tmp_path / "secret"
+    Task(lake.sink()).write("id", [[1]])
+    secret.write_text(f"uri = {lake.url}\r\n", encoding)
+    arguments = ["shop.orders", "--settings-file", str(secret), "--rows"]
+    assert json.loads(CliRunner().invoke(staged_command, arguments, catch_exceptions=False).stdout) == {"id": 1}
+
+
 def test_rows_of_another_sink_that_block_a_table_are_named(tmp_path):
     lake = Delta(tmp_path)
     old = Task(lake.sink(key=["id"]), "old")
