@@ -11,15 +11,25 @@ from servers.postgres import Postgres
 from kit.needs import missing, started
 
 
-@pytest.fixture(scope="session")
-def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
-    """A Kafka broker."""
+def serving_kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
     if not (CACHE / "jars").is_dir():
         missing("there is no Kafka")
     made = started(lambda: KafkaBroker(tmp_path_factory.mktemp("kafka")))
     made.start()
     yield made
     made.kill()
+
+
+@pytest.fixture(scope="session")
+def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
+    """A Kafka broker that all files share, so each test needs its own topic names."""
+    yield from serving_kafka(tmp_path_factory)
+
+
+@pytest.fixture
+def own_broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
+    """For a test that cannot choose its topic names."""
+    yield from serving_kafka(tmp_path_factory)
 
 
 @pytest.fixture(scope="session")
