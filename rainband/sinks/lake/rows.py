@@ -174,7 +174,7 @@ def change_of(
 
 def in_schema(rows: Any, schema: Any) -> Any:
     """Casts only the columns of another type, because any cast fails for a null struct that has required fields."""
-    return arrow.table(rows.columns, schema=schema)
+    return arrow.table(rows.select(schema.names).columns, schema=schema)
 
 
 def _in_columns(rows: Any, schema: Any) -> Any:

@@ -61,7 +61,7 @@ class Shaper:
             types[name] = arrow.timestamp("us", "UTC") if name in rules.times else arrow.string()
         fields = self._new_columns([], types, columns)
         if not fields:
-            raise FailTuple("none of its fields has a name that a column can have", tups=tups)
+            raise FailTuple("none of its fields has a valid column name", tups=tups)
         return arrow.schema(fields), {UNTYPED: json.dumps(untyped)} if untyped else {}
 
     def schema_for(self, columns: Columns) -> Any:
@@ -75,8 +75,8 @@ class Shaper:
         unknown = [name for name in columns if name not in types]
         if CREATED in self.table.properties():
             return {name: own for name, own in columns.items() if name in unknown or has_unknown_keys(own, types[name])}
-        taken = {name.lower() for name in types}  # the user could not add another spelling, so its rows are refused
-        if missing := [name for name in unknown if name.lower() not in taken]:
+        # The user cannot add a second spelling of a column, so rows that use one are refused later.
+        if missing := [name for name in unknown if not case_clash(name, types)]:
             problem = f"the table '{self.table.name}' has no column '{missing[0]}'"
             raise UsageError(problem, "Add it, or emit no such field")
         return {}
@@ -119,8 +119,12 @@ class Shaper:
 
     def report_case_clashes(self, columns: Columns, schema: Any) -> None:
         """They often come from a deploy, so the user should not have to find them among the dead letters."""
-        for name in columns.keys() - schema.names:
-            if clash := case_clash(name, self.table.schema().names):
+        unknown = columns.keys() - schema.names
+        if not unknown:
+            return
+        existing = self.table.schema().names
+        for name in unknown:
+            if clash := case_clash(name, existing):
                 self.notify(f"Rows that set '{name}' are not written to '{self.table.name}', because {clash}")
 
     def fitted(self, columns: Columns, schema: Any, misfits: Collection[str]) -> Columns:
