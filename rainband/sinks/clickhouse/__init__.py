@@ -25,7 +25,7 @@ ABOUT_ROW = re.compile(
     r"VIOLATED_CONSTRAINT|CANNOT_(PARSE|CONVERT|INSERT_NULL).*|.*(OVERFLOW|OUT_OF_(RANGE|BOUND)).*|BAD_ARGUMENTS"
     r"|ILLEGAL_DIVISION|INCORRECT_DATA|FUNCTION_THROW_IF.*|SIZES_OF_ARRAYS.*|TOO_LARGE_STRING_SIZE|UNKNOWN_ELEMENT.*"
 )
-# These are about a value only if a function raises them. A request that is cut off also reads after its end.
+# These blame a value only if a function raises them, because a truncated request can cause some of them too.
 ABOUT_ARGUMENT = re.compile(
     r"ATTEMPT_TO_READ_AFTER_EOF|CANNOT_READ_(ALL_DATA|\w+_FROM_TEXT)|UNEXPECTED_DATA_AFTER_PARSED_VALUE|UNICODE_ERROR"
     r"|CANNOT_(COMPILE_REGEXP|FORMAT_DATETIME|NORMALIZE_STRING|PRINT.*)|TOO_LARGE_ARRAY_SIZE|TOO_DEEP_RECURSION"

@@ -138,7 +138,7 @@ class IcebergTable:
         self.marks = Marks()
         self.renames: tuple[object, dict[int, list[str]]] = None, {}  # for one version of the schema
         self.checked: object = None  # what `check` has accepted last
-        self.fewest_files = 0  # that the table has had since the last search for small ones
+        self.fewest_files = 0  # the lowest file count since the last search for small files
 
     def load(self) -> bool:
         try:

@@ -17,7 +17,7 @@ FILES_MAX = 200  # in one commit
 
 
 def small_files(tasks: Sequence[Any], spec_id: int, memory_bytes: int) -> list[Any]:
-    """Those of the partitions that have several, grouped by partition, up to about `memory_bytes` on disk."""
+    """The small files of each partition that has several, up to a total size of `memory_bytes` on disk."""
     by_partition: dict[object, list[Any]] = {}
     for task in tasks:
         file = task.file
