@@ -349,7 +349,8 @@ def test_sink_conforms(db, url, key):
         rows = stored(db.rows, "id", "text")
         return [[int(str(each)) if type(each) is bson.Decimal128 else each for each in row] for row in rows]
 
-    assert check_sink(MongoSink("rows", url=url, key=key), read, refused="bad") == []
+    # Without a time budget, every fault is tried, however slow the machine is.
+    assert check_sink(MongoSink("rows", url=url, key=key), read, refused="bad", faults_s=float("inf")) == []
 
 
 def test_values_are_unchanged_or_refused(db, url):
