@@ -51,6 +51,7 @@ DEADLINE = "__deadline"  # the row is late if the clock is already here
 IS_LATE = "__is_late"  # its own watermark was already there
 ORIGINS = "__origins"  # the rows of the input for which it stands, in case it is late
 GROUP = "__group"  # its key as one text, for stages that keep something per key
+LATEST_OF_GROUP = f"true QUALIFY {DUE} = max({DUE}) OVER (PARTITION BY {GROUP})"  # the condition of running totals
 SINCE, UNTIL = "__since", "__until"  # a release is for the results that are due after the one, up to the other
 RELEASED = dict.fromkeys((DUE, LAST, SINCE, UNTIL), "BIGINT")
 

@@ -11,7 +11,20 @@ from dataclasses import dataclass, replace
 
 from sqlglot import exp
 
-from rainband.sql.plan import DUE, GROUP, HASH, LAST, SINCE, TIME, UNTIL, WATERMARK, Columns, Holding, Side
+from rainband.sql.plan import (
+    DUE,
+    GROUP,
+    HASH,
+    LAST,
+    LATEST_OF_GROUP,
+    SINCE,
+    TIME,
+    UNTIL,
+    WATERMARK,
+    Columns,
+    Holding,
+    Side,
+)
 from rainband.sql.planning.aggregates import aggregated, recomputed
 from rainband.sql.planning.arguments import Arguments
 from rainband.sql.planning.clauses import GROUPING_SETS, keys_in, substituted
@@ -181,7 +194,7 @@ class Grouping:
         self.rows = self.rows.keep(self.rows.columns, {GROUP: group_text(self.keys)})
         side = self._side()
         # Several batches may be released together. The latest totals of a key are those with the highest DUE.
-        latest = released(side.columns, where=f"true QUALIFY {DUE} = max({DUE}) OVER (PARTITION BY {GROUP})")
+        latest = released(side.columns, where=LATEST_OF_GROUP)
         merges = {name: partial.merge for name, partial in self.partials.items()}
         holding = Holding("totals", "none", (side,), self._release(latest, "NULL::BIGINT"), merges=merges)
         keys = [name for key, name in self.computed.items() if name in self.keys and key.find(exp.Column)]

@@ -10,10 +10,22 @@ import numpy as np
 import pyarrow as pa
 
 from rainband.sql.database import Connection, empty, reason
-from rainband.sql.plan import DUE, INPUT, NUMBER, RELEASED, TIME, WATERMARK, WEIGHT, Holding, side_name
+from rainband.sql.plan import (
+    DUE,
+    GROUP,
+    INPUT,
+    LATEST_OF_GROUP,
+    NUMBER,
+    RELEASED,
+    TIME,
+    WATERMARK,
+    WEIGHT,
+    Holding,
+    side_name,
+)
 from rainband.sql.running.bad_rows import ROW_ERRORS, bad_rows, by_halving
 from rainband.sql.running.broken_functions import BROKEN_ROWS, FunctionWatch
-from rainband.sql.running.statements import Statement, Tables
+from rainband.sql.running.statements import FEW_ROWS, Statement, Tables
 from rainband.sql.running.tables import Arrow, with_column, without
 
 Result = TypeVar("Result")
@@ -90,8 +102,9 @@ def _widened(table: Arrow | None, nothing: Arrow) -> Arrow:
     """Rows that an earlier release has kept may lack an internal column."""
     if table is None:
         return nothing
+    present = table.column_names
     for field in nothing.schema:
-        if field.name not in table.column_names:
+        if field.name not in present:
             table = table.append_column(field, pa.nulls(len(table), field.type))
     return table
 
@@ -102,13 +115,15 @@ class Release:
     def __init__(self, connection: Connection, holding: Holding) -> None:
         self.holding = holding
         self.statement = Statement(connection, holding.release)
+        # For a few rows, the window function that finds each group's latest total costs more than all the rest.
+        self.of_distinct_groups = Statement(connection, holding.release.replace(LATEST_OF_GROUP, "true"))
         self.no_rows = [as_table(connection.sql(empty({**side.columns, **RELEASED}))) for side in holding.sides]
 
     def results(self, sides: Sequence[Arrow | None]) -> tuple[Arrow, list[tuple[Arrow, str]]]:
         """The results, and the rows of each key that has none, with the error. A sum may overflow, for example."""
         tables = [_widened(table, nothing) for table, nothing in zip(sides, self.no_rows, strict=True)]
         try:
-            return as_table(self.statement.run(_named(tables))), []
+            return as_table(self._statement_for(tables[0]).run(_named(tables))), []
         except ROW_ERRORS as error:
             if self.holding.answers_empty:
                 return self._of_all_input(tables, reason(error))
@@ -120,6 +135,11 @@ class Release:
         bad = by_halving(lambda chosen: self._run(rows_of(chosen)), range(count))
         failed = [(table, error) for group, error in bad.items() for table in rows_of([group])]
         return self._run(rows_of([group for group in range(count) if group not in bad])), failed
+
+    def _statement_for(self, table: Arrow) -> Statement:
+        if self.holding.kind == "totals" and len(table) <= FEW_ROWS and len(table[GROUP].unique()) == len(table):
+            return self.of_distinct_groups
+        return self.statement
 
     def _of_all_input(self, tables: list[Arrow], error: str) -> tuple[Arrow, list[tuple[Arrow, str]]]:
         """Without the rows of the first side that fail alone. If that does not help, there is no result at all."""

@@ -45,7 +45,12 @@ def from_bytes(data: bytes) -> Arrow:
 
 def combined(tables: Sequence[Arrow]) -> Arrow:
     """Columns are matched by name, because a changed query may have them in another order than its state."""
-    return (tables[0] if len(tables) == 1 else pa.concat_tables(tables, promote_options="default")).combine_chunks()
+    if len(tables) == 1:
+        return tables[0].combine_chunks()
+    try:
+        return pa.concat_tables(tables).combine_chunks()
+    except pa.ArrowInvalid:  # their schemas differ, and unifying them is slow
+        return pa.concat_tables(tables, promote_options="default").combine_chunks()
 
 
 def filtered(table: Arrow, mask: Any) -> Arrow:

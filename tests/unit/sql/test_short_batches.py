@@ -4,10 +4,16 @@ import contextlib
 import sqlite3
 from types import SimpleNamespace
 
+import pyarrow as pa
 import pytest
 
 from kit.queries import cluster_to_kill_in, topology_of
+from rainband.sql.database import connect
+from rainband.sql.plan import DUE, GROUP
 from rainband.sql.running.batching import BatchTimer, stop_collecting
+from rainband.sql.running.run import Results
+from rainband.sql.running.statements import RUNS_BEFORE_KEEPING
+from rainband.sql.running.steps import Release
 
 
 class FakeFeed:
@@ -87,3 +93,21 @@ def test_rows_of_all_files_reach_an_at_least_once_table_soon(tmp_path, option, i
             cluster.advance(0.4)
             counts += database.execute("SELECT count(*) FROM lines").fetchone()
     assert (counts == [6, 9, 12, 15]) == is_soon
+
+
+@pytest.mark.parametrize(("keys", "totals"), [("abc", {"a": 10, "b": 20, "c": 30}), ("aba", {"a": 30, "b": 20})])
+def test_totals_that_are_released_together_give_the_latest_of_each_key(keys, totals):
+    topology = topology_of("""
+        CREATE TABLE t (k TEXT, n DOUBLE) WITH (connector = 'kafka', servers = '127.0.0.1:1', topic = 'in');
+        CREATE TABLE sums (k TEXT PRIMARY KEY, n DOUBLE) WITH (connector = 'sql', url = 'sqlite:///unused.db');
+        INSERT INTO sums SELECT k, sum(n) FROM t GROUP BY k""")
+    (results,) = [bolt for bolt in topology.components.values() if isinstance(bolt, Results)]
+    (holding,) = [feed.holding for feed in results.feeds.values() if feed.holding]
+    (partial,) = holding.merges
+    released = pa.table({"k": list(keys), GROUP: list(keys), partial: [10.0, 20.0, 30.0], DUE: [1, 1, 2]})
+    with connect() as connection:
+        release = Release(connection, holding)
+        for _ in range(RUNS_BEFORE_KEEPING + 1):
+            table, failed = release.results([released])
+            assert not failed
+            assert [(row["k"], row["sum(n)"]) for row in table.to_pylist()] == list(totals.items())
