@@ -135,8 +135,8 @@ class KafkaSpout(SourceSpout[Model]):
         """The next offset of each partition."""
         positions = super().position()
         notes = self.engine_feed().notes
-        for name, (_, topic_id, *history) in positions.items():
-            notes[name], notes[name + HISTORY] = topic_id, tuple(history)
+        for name, at in positions.items():
+            notes[name], notes[name + HISTORY] = at[1], at[2:]
         return {name: at[0] for name, at in positions.items()}
 
     def seek(self, position: dict[str, int]) -> None:

@@ -15,6 +15,8 @@ import heapq
 from math import nextafter
 
 from rainband.acker.tree import Tree, TreeGroup, anchor_of_all
+from rainband.checkpoints.files import WATERMARK, encode_record
+from rainband.checkpoints.snapshot import Snapshot
 from rainband.state.timers import Timers, items_below
 from rainband.topology.tuples import Tuple
 from rainband.watermarks.progress import BEGINNING, END
@@ -67,6 +69,8 @@ class EventTime:
         self.number = 0
         self.awaits_sides = len(state.waits.sides) > 0 and "sides_are_ready" in state.waits.callbacks
         self.kept_tree: Tree | None = None
+        self.saved_watermark = BEGINNING
+        self.saved_record = b""  # reused, so that an idle task encodes nothing for most checkpoints
 
     @property
     def has_due(self) -> bool:
@@ -148,6 +152,13 @@ class EventTime:
     def watermark_to_save(self) -> float:
         """At the end of all input it is that of the last row, because a savepoint may continue with more rows."""
         return self.last_input if self.input_watermark == END else self.input_watermark
+
+    def take_snapshot(self, snapshot: Snapshot) -> None:
+        watermark = self.watermark_to_save
+        if watermark != self.saved_watermark or not self.saved_record:
+            self.saved_watermark = watermark
+            self.saved_record = encode_record((self.task.task, WATERMARK, [watermark]))
+        snapshot.records.append(self.saved_record)
 
     def restore(self, watermark: float) -> None:
         self.input_watermark = self.given_watermark = self.processed_watermark = self.state.scope.clock = watermark
