@@ -29,6 +29,8 @@ class MemoryHub:
         self._serial = 0
         self._is_woken = False
         self._bell: WakeUp | None = None  # made by the first `wait`, which a virtual clock never calls
+        self._poll = select.poll()
+        self._registered: list[int] = []
 
     def network(self, address: str) -> MemoryNetwork:
         """The network of a new process at `address`, which replaces an earlier process there."""
@@ -86,12 +88,14 @@ class MemoryHub:
             self._bell = WakeUp()
             # Not earlier, because the threads of sources may ring it as long as they exist.
             weakref.finalize(self, self._bell.close).atexit = False
-        poll = select.poll()
-        for descriptor in (self._bell.descriptor, *descriptors):
-            poll.register(descriptor, select.POLLIN)
-        ready = poll.poll(0 if self._is_woken else poll_ms(timeout_s))
-        if any(descriptor == self._bell.descriptor for descriptor, _ in ready):
-            self._bell.clear()
+        bell = self._bell.descriptor
+        if (wanted := [bell, *descriptors]) != self._registered:
+            self._poll, self._registered = select.poll(), wanted
+            for descriptor in wanted:
+                self._poll.register(descriptor, select.POLLIN)
+        for descriptor, _ in self._poll.poll(0 if self._is_woken else poll_ms(timeout_s)):
+            if descriptor == bell:
+                self._bell.clear()
         self._is_woken = False
 
 

@@ -35,4 +35,4 @@ class Batch(str):
     @property
     def _first_of_generation(self) -> int:
         """At least once: a number above those of all earlier generations, and below those of this one."""
-        return self.number - self.number % GENERATION_SPAN
+        return self.number // GENERATION_SPAN * GENERATION_SPAN

@@ -12,6 +12,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from itertools import chain
 from operator import attrgetter
 from typing import Any
 
@@ -20,6 +21,7 @@ from rainband.topology.plan import Plan
 from rainband.topology.tuples import Tuple
 
 WHOLE_ROW = "**row"
+FIELDS_OF = attrgetter("fields")
 
 
 def gets_whole_rows(plan: Plan, sink: str) -> bool:
@@ -39,9 +41,13 @@ def refitted(values: Sequence[Any], old: Sequence[str], row: tuple[Any, ...], ne
     return (*[columns if name == WHOLE_ROW else columns.get(name) for name in new], *row[len(new) :])
 
 
+def _has_whole_rows(tups: Sequence[Tuple]) -> bool:
+    return WHOLE_ROW in chain.from_iterable(set(map(FIELDS_OF, tups)))
+
+
 def spread_out(tups: Sequence[Tuple]) -> Sequence[Tuple]:
     """The tuples with a field for each column. Rows with the same columns get the same order of fields."""
-    if not any(WHOLE_ROW in fields for fields in set(map(attrgetter("fields"), tups))):
+    if not _has_whole_rows(tups):
         return tups
     orders: dict[frozenset[str], tuple[str, ...]] = {}
     spread = []
@@ -58,6 +64,8 @@ def taking_whole_rows(write: Callable[[Sequence[Tuple], Any], Any]) -> Callable[
     """The `write` of a sink, for tuples that may be in this form."""
 
     def write_rows(tups: Sequence[Tuple], batch: Any) -> Any:
+        if not _has_whole_rows(tups):
+            return write(tups, batch)
         with _spread(tups) as rows:
             return write(rows, batch)
 

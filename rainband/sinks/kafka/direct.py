@@ -82,15 +82,15 @@ class DirectWriter(TopicProducer):
 
     def _may_send(self, batch: Batch) -> bool:
         """Renew the lease if it has ended. False if the batch is written, or a later generation has taken over."""
-        claim = batch._first_of_generation
+        number, claim = batch.number, batch._first_of_generation
         has_lease = claim <= self.passed and 0 <= _now() - self.checked_at < LEASE_S
-        if batch.number > self.passed and not has_lease:
+        if number > self.passed and not has_lease:
             self.checked_at = _now()
             (found,) = committed_offsets(self.group, [TopicPartition(self.topic, 0)], TIMEOUT_S)
             if found.offset < claim:
                 self._claim(claim, has_predecessor=found.offset >= 0)
             self.passed = max(self.passed, claim, found.offset)
-        return batch.number > self.passed
+        return number > self.passed
 
     def _claim(self, claim: int, has_predecessor: bool) -> None:
         (answer,) = self.group.commit(offsets=[TopicPartition(self.topic, 0, claim)], asynchronous=False)
