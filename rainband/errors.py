@@ -143,10 +143,10 @@ class FailTuple(RainbandError):
         their tuples with `Tuple.of`, and must leave them out when the whole batch comes again.
         """
         super().__init__(message, fix)
-        self.rest_is_written = rest_is_written
-        self.were_staged = were_staged
+        self.rest_is_written = bool(rest_is_written)
+        self.were_staged = bool(were_staged)
         self.tups = tuple(tups)
-        self.reasons: Mapping[object, str] = tups if isinstance(tups, Mapping) else {}
+        self.reasons: Mapping[object, object] = tups if isinstance(tups, Mapping) else {}
 
 
 class RetryLater(RainbandError):

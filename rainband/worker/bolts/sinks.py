@@ -15,7 +15,9 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
+
+from mypy_extensions import i64
 
 from rainband.checkpoints.files import SINK, encode_record
 from rainband.checkpoints.snapshot import Restoring, Snapshot
@@ -37,9 +39,9 @@ from rainband.worker.letters.letter import Letter
 from rainband.worker.offloop.call import CallsInFlight, OffLoopCall
 from rainband.worker.offloop.runners import CallRunner
 
-NEVER = float("inf")
-WRITE = "write"
-MOVED = 0  # the number of a batch from a savepoint whose sink had another number of tasks
+NEVER: Final = float("inf")
+WRITE: Final = "write"
+MOVED: Final = 0  # the number of a batch from a savepoint whose sink had another number of tasks
 UNWRITTEN_MAX = 100_000  # small tuples in memory. Beyond that, a slow sink slows down its sources
 GATHER_AT_ONCE = 1024
 LAST_ROWS = 1000  # that the page shows of a sink that cannot be read back
@@ -318,7 +320,7 @@ class SinkProcessor(Processor):
 
     def settle_refusal(self, batch: SinkBatch, refused: set[int], error: FailTuple) -> None:
         """Give up the refused rows, unless the sink refuses every row. Then it is out, and keeps them."""
-        why = error.reasons.get(batch.tups[0], str(error))
+        why = str(error.reasons.get(batch.tups[0], error))
         if len(refused) < len(batch.tups):
             self.retries.queue.succeeded(WRITE)
         elif not self.retries.queue.counts(WRITE, len(refused), why, self.task.run_queue.now):
@@ -352,7 +354,7 @@ class SinkProcessor(Processor):
         named: Sequence[Any] = error.tups if error.were_staged else batch.tups
         for tup in named:
             if id(tup) in refused:
-                reason = describe_error(FailTuple(error.reasons[tup]) if tup in error.reasons else error)
+                reason = describe_error(FailTuple(str(error.reasons[tup])) if tup in error.reasons else error)
                 self.retries.give_up(tup, reason, 0, self.transaction.send_letter)
         kept = [tup for tup in batch.tups if id(tup) not in refused]
         if error.rest_is_written:  # so a restart finds the whole batch or none, and never sends a part in another way
@@ -377,7 +379,7 @@ class SinkProcessor(Processor):
     def take_inbox(self) -> list[Tuple]:
         return [] if self.is_full else self.task.take_inbox()
 
-    def process(self, limit: int) -> int:
+    def process(self, limit: i64) -> i64:
         """A tuple counts as executed once it is gathered, so its tree does not wait for the database."""
         tups = self.input.next_tuples(GATHER_AT_ONCE, None) if self.task.gate.blocked == 0 else []
         if tups:

@@ -560,3 +560,18 @@ def test_large_values_do_not_pile_up_before_a_sink_that_is_down(monkeypatch):
         Away.is_down = False
         running.wait_drained(60)
     assert written == list(range(99))
+
+
+@pytest.mark.parametrize("rows", [[[2]], [[1], [2]]])
+def test_the_reason_for_a_refused_row_may_be_an_exception(rows):
+    class Loose(Sink):
+        def write(self, tups, batch):
+            reasons = {tup: ValueError("too large") for tup in tups if tup["n"] > 1}
+            raise FailTuple("refused", tups=reasons, rest_is_written=len(tups) - len(reasons))
+
+    builder = TopologyBuilder("loose")
+    builder.set_spout("numbers", Numbers())
+    builder.set_bolt("loose", Loose()).shuffle_grouping("numbers")
+    sources = {"numbers": [["a", *row] for row in rows]}
+    done = complete_topology(builder.create_topology(), sources=sources, raise_errors=False)
+    assert done.emitted("loose", "dead_letters") == [("numbers", "default", ("a", 2), 0, "FailTuple: too large")]
