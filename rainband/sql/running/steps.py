@@ -115,7 +115,7 @@ class Release:
     def __init__(self, connection: Connection, holding: Holding) -> None:
         self.holding = holding
         self.statement = Statement(connection, holding.release)
-        # For a few rows, the window function that finds each group's latest total costs more than all the rest.
+        # For a few rows, the window function that finds each group's latest total is a large part of the cost.
         self.of_distinct_groups = Statement(connection, holding.release.replace(LATEST_OF_GROUP, "true"))
         self.no_rows = [as_table(connection.sql(empty({**side.columns, **RELEASED}))) for side in holding.sides]
 
