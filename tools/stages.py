@@ -8,6 +8,7 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from threading import Lock
 
 
 @dataclass(frozen=True)
@@ -28,6 +29,7 @@ class Outcome:
 
 
 # The stages of a lane run one after another, and the lanes of a step run side by side.
+# A stage that is in several lanes runs once, in the lane that reaches it first.
 Lane = list[Stage]
 Step = list[Lane]
 
@@ -49,8 +51,10 @@ def run_stage(stage: Stage, is_live: bool) -> Outcome:
 
 
 def run_step(step: Step) -> list[Outcome]:
+    claims = {stage: Lock() for lane in step for stage in lane}
+
     def run_lane(lane: Lane) -> list[Outcome]:
-        return [run_stage(stage, is_live=lane is step[0]) for stage in lane]
+        return [run_stage(stage, is_live=lane is step[0]) for stage in lane if claims[stage].acquire(blocking=False)]
 
     with ThreadPoolExecutor(len(step)) as pool:
         return [outcome for outcomes in pool.map(run_lane, step) for outcome in outcomes]

@@ -133,7 +133,8 @@ def full() -> list[Step]:
     preparing = [Stage("Beam's libraries", "make .venv/beam/made")]
     if IN_CI or shutil.which("npx"):  # like a test without its server, it is skipped only outside CI
         preparing.append(Stage("oxlint", "npx --yes oxlint@1.97.0"))
-    return [[[INSTALL], preparing], [waiting, computing]]
+    # On a slow machine the real processes leave little CPU, so their lane ends first, and then helps the other.
+    return [[[INSTALL], preparing], [[*waiting, *reversed(computing)], computing]]
 
 
 def long() -> list[Step]:
