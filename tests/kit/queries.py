@@ -95,7 +95,7 @@ def outcome(running):
 
 @contextmanager
 def cluster_to_kill_in(seed=0):
-    """A worker that is killed inside this process leaves its files open."""
+    """A worker that is killed inside this process leaves its connections open."""
     WRITTEN.clear()
     with warnings.catch_warnings(action="ignore", category=ResourceWarning):
         with LocalCluster(virtual_clock=True, seed=seed) as cluster:

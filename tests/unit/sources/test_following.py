@@ -1,12 +1,15 @@
 """Followed files grow and are rotated, while the spout runs or while it is down. Each line counts once."""
 
+import gc
 import gzip
 import io
 import os
 import shutil
+import warnings
 import zlib
 from random import Random
 
+import psutil
 import pyarrow.parquet
 import pytest
 
@@ -53,6 +56,21 @@ class Log:
 def cluster():
     with LocalCluster(virtual_clock=True) as cluster:
         yield cluster
+
+
+def test_the_files_of_a_killed_worker_are_closed_without_a_warning(tmp_path):
+    log = Log(tmp_path / "logs")
+    log.write()
+    with warnings.catch_warnings(record=True, action="always", category=ResourceWarning) as caught:
+        with LocalCluster(virtual_clock=True) as cluster:
+            cluster.submit(keeping(FileSpout(log.path, follow=True)))
+            cluster.advance(3)
+            assert str(log.path) in [file.path for file in psutil.Process().open_files()]
+            cluster.kill_worker()
+        del cluster
+        gc.collect()
+    assert [str(warning.message) for warning in caught] == []
+    assert str(log.path) not in [file.path for file in psutil.Process().open_files()]
 
 
 def test_half_a_line_waits_and_new_files_are_found(cluster, tmp_path):

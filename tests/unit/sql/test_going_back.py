@@ -71,7 +71,6 @@ def test_an_owned_table_is_rewritten_only_once_the_copy_is_active(game, config):
     assert (game.best(), game.suspects()) == ({"ann": 100, "dan": 40}, [])
 
 
-@pytest.mark.filterwarnings("ignore::ResourceWarning")  # a killed worker does not close its file
 @pytest.mark.parametrize("after_s", [0.0, 0.05, 1.2])
 def test_a_rewrite_resumes_after_a_crash(game, after_s):
     game.run_past_savepoint()

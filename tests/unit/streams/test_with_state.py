@@ -102,7 +102,6 @@ def totals_of(path, config, parallelism, steps):
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore::ResourceWarning")  # a killed worker does not close its file
 @pytest.mark.parametrize("config", [{}, {"topology.state.memory.mb": 1}], ids=["in memory", "on disk"])
 def test_the_state_outlives_a_kill_a_new_step_and_a_rescaling(tmp_path, config):
     def add_orders(cluster):
