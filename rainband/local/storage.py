@@ -92,7 +92,7 @@ class DirectoryStorage(MemoryStorage):
     def __init__(self, directory: Path) -> None:
         super().__init__()
         self.directory = directory.expanduser().absolute()
-        self._runs: dict[str, tuple[Plan, Path]] = {}  # by the key of their checkpoints
+        self._runs: dict[str, tuple[bytes, Path]] = {}  # encoded plan and folder, by the key of their checkpoints
         self._positions: list[PositionStore] = []
         try:
             if not self.directory.exists():
@@ -127,7 +127,7 @@ class DirectoryStorage(MemoryStorage):
                 write_file(home / PLAN, plan.encode())
         except OSError as error:
             raise state_not_writable(home, error) from None
-        self._runs[f"checkpoint/{topology_id}"] = plan, run
+        self._runs[f"checkpoint/{topology_id}"] = plan.encode(), run
         return marked_files(run)
 
     def positions(self, name: str) -> PositionStore:
@@ -193,7 +193,7 @@ def has_run(directory: Path, plan: Plan) -> bool:
     return (home / POSITIONS).exists() and not Plan.decode((home / PLAN).read_bytes()).has_state
 
 
-def keep(checkpoint: Checkpoint, plan: Plan, run: Path) -> None:
+def keep(checkpoint: Checkpoint, plan: bytes, run: Path) -> None:
     """Make this the checkpoint from which the next run continues, and delete earlier runs. Raises StoreError."""
     home = run.parent
     inside = f"{home}/"  # this runs up to ten times a second, and `relpath` is slow
@@ -202,7 +202,7 @@ def keep(checkpoint: Checkpoint, plan: Plan, run: Path) -> None:
         return name.removeprefix(inside) if name.startswith(inside) else os.path.relpath(name, home)
 
     parts = [replace(part, files=list(map(relative, part.files))) for part in checkpoint.parts]
-    record = replace(checkpoint, parts=parts, plan=plan.encode(), before=None)
+    record = replace(checkpoint, parts=parts, plan=plan, before=None)
     try:
         write_file(home / CHECKPOINT, msgspec.msgpack.encode(record))
         sync_directory(home)

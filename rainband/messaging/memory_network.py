@@ -28,6 +28,7 @@ class MemoryHub:
         self._delayed: list[tuple[float, int, str, bytes]] = []
         self._serial = 0
         self._is_woken = False
+        self._is_waiting = False
         self._bell: WakeUp | None = None  # made by the first `wait`, which a virtual clock never calls
         self._poll = select.poll()
         self._registered: list[int] = []
@@ -77,7 +78,8 @@ class MemoryHub:
     def wake(self) -> None:
         if not self._is_woken:
             self._is_woken = True
-            if self._bell is not None:
+            # `wait` sets its flag before it reads the other, so at least one of the two threads sees both.
+            if self._is_waiting and self._bell is not None:
                 self._bell.ring()
 
     def wait(self, timeout_s: float, descriptors: Sequence[int] = ()) -> None:
@@ -93,10 +95,12 @@ class MemoryHub:
             self._poll, self._registered = select.poll(), wanted
             for descriptor in wanted:
                 self._poll.register(descriptor, select.POLLIN)
-        for descriptor, _ in self._poll.poll(0 if self._is_woken else poll_ms(timeout_s)):
-            if descriptor == bell:
-                self._bell.clear()
-        self._is_woken = False
+        self._is_waiting = True
+        if not self._is_woken:
+            for descriptor, _ in self._poll.poll(poll_ms(timeout_s)):
+                if descriptor == bell:
+                    self._bell.clear()
+        self._is_waiting = self._is_woken = False
 
 
 class MemoryNetwork:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from queue import SimpleQueue
+from threading import Thread
+
 from rainband.messaging.memory_network import MemoryHub
 
 
@@ -64,3 +67,22 @@ def test_wait_ends_at_once_when_there_is_something() -> None:
     there.wait(60.0)
     assert there.receive() == [b"x"]
     there.wait(0.0)
+
+
+def test_no_wake_from_another_thread_is_lost() -> None:
+    hub, turns, work = MemoryHub(), SimpleQueue(), []
+
+    def post() -> None:
+        while turns.get():
+            work.append(1)
+            hub.wake()
+
+    thread = Thread(target=post)
+    thread.start()
+    for done in range(2000):
+        turns.put(True)
+        while len(work) == done:
+            hub.wait(60.0)  # a few lost wakes exceed the test's timeout
+    turns.put(False)
+    thread.join()
+    assert len(work) == 2000
