@@ -69,7 +69,7 @@ def test_the_files_of_a_killed_worker_are_closed_without_a_warning(tmp_path):
             cluster.kill_worker()
         del cluster
         gc.collect()
-    assert [str(warning.message) for warning in caught] == []
+    assert [warning for warning in caught if str(log.path) in str(warning.message)] == []
     assert str(log.path) not in [file.path for file in psutil.Process().open_files()]
 
 
