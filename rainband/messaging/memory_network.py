@@ -78,7 +78,7 @@ class MemoryHub:
     def wake(self) -> None:
         if not self._is_woken:
             self._is_woken = True
-            # `wait` sets its flag before it reads the other, so at least one of the two threads sees both.
+            # `wait` sets `_is_waiting` before it reads `_is_woken`, so it either skips its poll or gets this ring.
             if self._is_waiting and self._bell is not None:
                 self._bell.ring()
 

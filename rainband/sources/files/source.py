@@ -189,7 +189,7 @@ class FileSource(Source):
     def content_of(self, entry: Entry) -> Content:
         is_text = not isinstance(self.format_of(entry), TABLES)
         content = Content(self.files.open(entry), entry.path, is_text, self.options.encoding)
-        # A worker that LocalCluster kills closes nothing, and no process ends that would release its files.
+        # LocalCluster kills a worker without closing its spouts, and the process keeps running.
         weakref.finalize(content, content.file.close).atexit = False
         if self.is_bounded and is_text and entry.size > 0 and content.file.seekable():
             content.size_max = entry.size
