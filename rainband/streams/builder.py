@@ -292,7 +292,7 @@ class StreamBuilder(TopologyBuilder):
             parallelism = self._parallelism if made.parallelism is None else made.parallelism
             inputs = builder.set_bolt(
                 made.name, made.bolt, parallelism, config=made.config, rate=made.rate, cost=made.cost,
-                ordered=made.ordered,
+                ordered=made.ordered, **made.reserved,
             )
             for component, stream in made.inputs:
                 if stream == TRUNCATIONS and isinstance(made.bolt, Lookup):

@@ -43,7 +43,7 @@ class Stage:
 
     def can_run(self, step: Step) -> bool:
         """Whether the step fits this kind of bolt."""
-        if step.calls_service or step.retry_options or not step.ordered:
+        if step.calls_service or step.retry_options or step.reserved or not step.ordered:
             return False
         if isinstance(self.first, Head) and (step.is_async or step.blocking):
             return False
@@ -51,7 +51,8 @@ class Stage:
             return False  # if the step raised, all elements of a partial result would be given up together
         if (step.is_async and self.blocking) or (step.blocking and self.is_async):
             return False
-        return step.parallelism in (None, self.parallelism) or (self.parallelism is None and not has_state(self.first))
+        may_add_tasks = self.parallelism is None and not has_state(self.first) and not self.first.reserved
+        return step.parallelism in (None, self.parallelism) or may_add_tasks
 
     def wanted_name(self) -> str:
         """The last `name=`, or else the names of its functions, or else those of its methods."""

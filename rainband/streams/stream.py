@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, NoReturn, ParamSpec, TypeGuard, TypeVar, Unpack, overload
 
@@ -48,7 +48,8 @@ class Stream(Generic[T]):
 
     When calling a service, `rate` limits the calls per second across all tasks of the step, with each call weighted by
     `cost(element)`. `keep_answers` is a directory in which up to `keep_mb` of results are cached for replays.
-    `max_retries`, `retry_delay_s` and `retry_delay_max_s` work as for a Bolt, and `ordered` as in `set_bolt`.
+    `gives_up_on`, `waits_out`, `max_retries`, `retry_delay_s` and `retry_delay_max_s` work as for a Bolt. `ordered`,
+    `cpu`, `memory_mb` and `resources` work as in `set_bolt`.
     """
 
     def __init__(self, builder: StreamBuilder, *steps: Step) -> None:
@@ -236,6 +237,9 @@ class Stream(Generic[T]):
         fields: Sequence[str] = (),
         parallelism: int = 1,
         delivery: str | None = None,
+        cpu: float | None = None,
+        memory_mb: float | None = None,
+        resources: Mapping[str, float] | None = None,
     ) -> None:
         """Write each element to a sink as a row. The keys of a dict, or the fields of a model or Tuple, become columns.
 
@@ -254,7 +258,8 @@ class Stream(Generic[T]):
         if isinstance(fields, str):
             raise InvalidTopology(f"write() was given fields={fields!r:.80}", f"Write fields=[{fields!r:.80}]")
         name = name or self.builder.name_of_sink(sink, tuple(fields) or self.shape.fields)
-        self._write(name, sink, fields, (), delivery, {"parallelism": parallelism, "takes_columns": True})
+        options = {"parallelism": parallelism, "cpu": cpu, "memory_mb": memory_mb, "resources": resources}
+        self._write(name, sink, fields, (), delivery, {**options, "takes_columns": True})
 
     def to(
         self,

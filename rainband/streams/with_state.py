@@ -57,7 +57,7 @@ def key_fields_of(key_by: Step) -> tuple[str, ...]:
 def can_group_sources(builder: StreamBuilder, key_by: Step) -> bool:
     """Whether the tuples of the sources have the key as fields. Then no bolt is needed to compute it."""
     names = fields_read_by(key_by.function)
-    if names != key_fields_of(key_by) or key_by.name or key_by.parallelism is not None:
+    if names != key_fields_of(key_by) or key_by.name or key_by.parallelism is not None or key_by.reserved:
         return False
     read, *others = key_by.inputs
     return not others and isinstance(read, Read) and has_fields(builder, read, names)
