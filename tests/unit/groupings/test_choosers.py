@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from datetime import date
 from decimal import Decimal
 from fractions import Fraction
 from typing import Any
+from uuid import UUID
 
 import pytest
 from hypothesis import given
@@ -315,3 +317,11 @@ def test_groupings_that_do_not_fit_together_are_refused(arguments: tuple[Any, ..
 def test_a_custom_grouping_must_choose() -> None:
     with pytest.raises(NotImplementedError, match="CustomGrouping must define choose_tasks"):
         CustomGrouping().choose_tasks(ROW)
+
+
+def test_a_key_keeps_its_task_when_the_cache_is_full():
+    keys = [UUID(int=7), ("ann", date(2026, 3, 1)), ("ann", 1), ("ann", True), ("ann", None), ()]
+    chooser = fields(32)
+    for key in keys:
+        chooser.cache = dict.fromkeys(range(module.CACHE_ENTRIES_MAX), 0)
+        assert chooser.choose((key,)) == chooser.owners[key_group(key, chooser.groups)]

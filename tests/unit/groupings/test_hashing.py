@@ -27,6 +27,7 @@ from rainband.groupings.hashing import (
     INT_MAX,
     WORD_MASK,
     key_group,
+    spread_of_common,
     spread_of_int,
     spread_of_str,
     stable_hash,
@@ -373,3 +374,19 @@ def test_keys_spread_evenly_over_groups() -> None:
     for number in range(6400):
         counts[key_group(number * 64, 64)] += 1
     assert 60 <= min(counts) <= max(counts) <= 145
+
+
+class Uncommon(tuple):
+    """Has the hash of a tuple, but takes no shortcut."""
+
+
+@given(st.lists(st.text(max_size=40) | st.integers() | st.uuids() | st.dates(), max_size=3))
+def test_the_shortcut_for_common_keys_gives_the_same_hash(items):
+    expected = stable_hash(Uncommon(items))
+    assert stable_hash(tuple(items)) == expected
+    assert spread_of_common(tuple(items)) == expected & WORD_MASK
+
+
+@pytest.mark.parametrize("key", [1.5, ("ann", None), ("x" * 300, 1), (("a",),), datetime(2026, 3, 1)])
+def test_other_keys_have_no_shortcut(key):
+    assert spread_of_common(key) == -1
