@@ -10,9 +10,9 @@ from random import Random
 from typing import Any
 
 from rainband import Bolt, TopologyBuilder, Tuple
-from rainband.nimbus.admission import apply_reshape
+from rainband.nimbus.autoscaling.sizing import HISTORY, Resize, decide, tasks_for
+from rainband.nimbus.deploys.admission import apply_reshape
 from rainband.nimbus.entries import Reshape
-from rainband.nimbus.sizing import HISTORY, Resize, decide, tasks_for
 from rainband.records.statistics import ComponentStatistics, EdgeStatistics, Statistics, TaskStatistics, WorkerLoad
 from rainband.sources import IterableSpout
 

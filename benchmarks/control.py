@@ -15,7 +15,7 @@ from benchmarks import harness
 from benchmarks.harness import Cluster, Wish, cpu_of, status_mb
 from benchmarks.results import Result, WrongCount, histogram, percentiles, result
 from rainband.messaging.sockets import endpoint, split_address
-from rainband.nimbus.scheduler import place
+from rainband.nimbus.placement.scheduler import place
 from rainband.packaging.bundle import load_topology
 from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat, TaskCount, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Executor, Slot

@@ -105,7 +105,7 @@ def _describe(cluster: ClusterSummary) -> str:
 
 def liveness(supervisor: SupervisorSummary) -> str:
     """The state of a supervisor: 'alive', 'silent for 9 s', 'lost', 'draining' or 'drained'."""
-    from rainband.nimbus.registry import SILENT_S
+    from rainband.nimbus.hosts.registry import SILENT_S
 
     if supervisor.draining and (supervisor.alive or not supervisor.used):
         return "draining" if supervisor.used else "drained"
@@ -206,7 +206,7 @@ def rebalance_command(
 def side_effects(earlier: Statistics, moved: Collection[str], plan: Plan) -> Iterator[str]:
     """What may change the results, now that these components have `moved` or have more tasks."""
     from rainband.client.running import positioned
-    from rainband.nimbus.sizing import feeds_keyed_sink
+    from rainband.nimbus.autoscaling.sizing import feeds_keyed_sink
 
     for name, was in sorted(earlier.components.items()):
         if name not in moved:

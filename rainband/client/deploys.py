@@ -1,7 +1,7 @@
 """The steps of a deploy whose code has been uploaded. Until the last one, the old version can simply continue.
 
     load the new code on the cluster        the old version runs
-    copy its state, and load that           only if it is large: see nimbus/early_copies.py
+    copy its state, and load that           only if it is large: see nimbus/deploys/early_copies.py
     take a savepoint of the old version     its spouts pause
     load the rest with the new code
     submit                                  Nimbus ends the old version, keeps it for a rollback, and starts the new one

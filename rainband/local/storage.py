@@ -37,7 +37,7 @@ from rainband.cluster.store import Change, Put
 from rainband.errors import StoreError, state_not_writable
 from rainband.host.directories import database_path, write_file
 from rainband.messaging.values import decode_rows, encode_rows
-from rainband.nimbus.handover import carried
+from rainband.nimbus.deploys.handover import carried
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.letters import letters_key
 from rainband.records.placement import Assignment

@@ -22,7 +22,7 @@ from rainband.cluster.store import Store
 from rainband.errors import NotCopied, RainbandError, StoreError
 from rainband.messaging.keys import Keys
 from rainband.messaging.rpc import RpcClient
-from rainband.nimbus.bundle_store import UnreferencedBundles
+from rainband.nimbus.deploys.bundle_store import UnreferencedBundles
 from rainband.nimbus.entries import read_entries
 from rainband.records.requests import Download, Piece, Submit, Upload
 

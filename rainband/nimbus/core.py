@@ -17,15 +17,21 @@ from rainband.cluster.blobs import Blobs
 from rainband.cluster.store import Put, Store
 from rainband.config.settings import Config
 from rainband.errors import NotUploaded, RainbandError, Refused, StoreError, TopologyExists, TopologyUnreadable
-from rainband.nimbus import admission, assignments, ending, lineage, rescaling, savepoints, versions, views
-from rainband.nimbus.backups import Backups, is_scheduled
-from rainband.nimbus.bad_hosts import BadHosts
-from rainband.nimbus.bundle_store import BundleStore
-from rainband.nimbus.checkpoint_records import read_checkpoint
-from rainband.nimbus.checkpoints import TopologyCheckpoints
-from rainband.nimbus.dead_hosts import DeadHosts, PortCheck
-from rainband.nimbus.drains import Drains, leaving, read_drained
-from rainband.nimbus.early_copies import EarlyCopies
+from rainband.nimbus.checkpointing import lineage, savepoints
+from rainband.nimbus.checkpointing.backups import Backups, is_scheduled
+from rainband.nimbus.checkpointing.checkpoint_records import read_checkpoint
+from rainband.nimbus.checkpointing.checkpoints import TopologyCheckpoints
+from rainband.nimbus.checkpointing.manifests import Manifests, WriteResult
+from rainband.nimbus.checkpointing.pace import ClusterPace
+from rainband.nimbus.checkpointing.position_records import read_positions, save_positions
+from rainband.nimbus.checkpointing.savepoints import check_last
+from rainband.nimbus.deploys import admission, rescaling, versions
+from rainband.nimbus.deploys.bundle_store import BundleStore
+from rainband.nimbus.deploys.early_copies import EarlyCopies
+from rainband.nimbus.deploys.handover import check_can_follow
+from rainband.nimbus.deploys.lifecycle import Phase, TopologyEvent
+from rainband.nimbus.deploys.load_checks import LoadChecks
+from rainband.nimbus.deploys.transitions import Transitions
 from rainband.nimbus.entries import (
     COUNTER,
     Successor,
@@ -37,20 +43,18 @@ from rainband.nimbus.entries import (
     removal,
     unreadable,
 )
-from rainband.nimbus.handover import check_can_follow
-from rainband.nimbus.lifecycle import Phase, TopologyEvent
-from rainband.nimbus.liveness import Liveness
-from rainband.nimbus.load_checks import LoadChecks
-from rainband.nimbus.manifests import Manifests, WriteResult
-from rainband.nimbus.pace import ClusterPace
-from rainband.nimbus.position_records import read_positions, save_positions
-from rainband.nimbus.questions import Questions
-from rainband.nimbus.registry import SupervisorRegistry, check_cluster
-from rainband.nimbus.savepoints import check_last
-from rainband.nimbus.statistics import TopologyStatistics
+from rainband.nimbus.hosts.bad_hosts import BadHosts
+from rainband.nimbus.hosts.dead_hosts import DeadHosts, PortCheck
+from rainband.nimbus.hosts.liveness import Liveness
+from rainband.nimbus.hosts.registry import SupervisorRegistry, check_cluster
+from rainband.nimbus.placement import assignments
+from rainband.nimbus.placement.drains import Drains, leaving, read_drained
+from rainband.nimbus.reporting import views
+from rainband.nimbus.reporting.queries import Queries
+from rainband.nimbus.reporting.statistics import TopologyStatistics
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
-from rainband.nimbus.waits import Waits
-from rainband.nimbus.worker_questions import WorkerQuestions
+from rainband.nimbus.workers import end_of_input
+from rainband.nimbus.workers.questions import WorkerQuestions
 from rainband.records.checkpoints import Checkpoint, CheckpointPart, PacedCheckpoint, PassPart
 from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, LoadChecked
 from rainband.records.drains import Drain
@@ -146,7 +150,7 @@ class NimbusCore:
         self._load_checks = LoadChecks(topologies.to_notify.update)
         self._copies = EarlyCopies(topologies, self._load_checks)
         launch_s = float(self.config["nimbus.task.launch.secs"])
-        self._waits = Waits(topologies, self._copies, launch_s, now)
+        self._transitions = Transitions(topologies, self._copies, launch_s, now)
         self._bad_hosts = BadHosts(topologies, launch_s, self.config["nimbus.supervisor.avoid.secs"])
         self.dead_hosts = DeadHosts(topologies)
         write = partial(store.write, self.epoch)
@@ -166,7 +170,7 @@ class NimbusCore:
             CopyEarly: self._copy_early,
             GetVersions: lambda request, now, wall: versions.versions_of(topologies.find(request.name).entry),
             Kill: self._kill,
-            GetLeftStaged: lambda request, now, wall: Done(note=self._waits.left_staged(request.topology_id)),
+            GetLeftStaged: lambda request, now, wall: Done(note=self._transitions.left_staged(request.topology_id)),
             Drain: self._drains.handle,
             Rebalance: self._rebalance,
             Activate: partial(self._set_status, TopologyEvent.ACTIVATE),
@@ -177,10 +181,14 @@ class NimbusCore:
             Download: lambda request, now, wall: self._bundles.give(request, now),
             TakeSavepoint: self._take_savepoint,
             StateCopied: self._state_copied,
-            **Questions(
-                topologies, self.worker_questions, store,
+            **Queries(
+                topologies,
+                self.worker_questions,
+                store,
                 lambda: (address, *[known for known in self.members if known != address]),
-                self.config.plain(), self._backups, self.manifests,
+                self.config.plain(),
+                self._backups,
+                self.manifests,
             ).handlers(),
         }
 
@@ -189,7 +197,7 @@ class NimbusCore:
         try:
             self._backups.check_turn(request)
             if (saving := self._backups.in_the_way_of(request)) is not None:
-                self._waits.end(saving, now)
+                self._transitions.end(saving, now)
             return self._handlers[type(request)](request, now, wall)
         except RainbandError as error:
             return Failure(error.code, error.message, error.fix)
@@ -200,7 +208,7 @@ class NimbusCore:
         If a write fails, that topology is unchanged. `troubles` has the reason, and the next call tries again.
         """
         self._advance(now)
-        self._waits.save(now)
+        self._transitions.save(now)
         for known in self._topologies.selections.probed:
             if (prober := known.statistics.prober).is_due(known.entry, now):
                 prober.look(known.entry, self.worker_questions, known.statistics.exhausted(), now)
@@ -222,7 +230,7 @@ class NimbusCore:
             self._silence(supervisor)
         self._watch(now)
         self._copies.expire(now)
-        self._waits.advance(now)
+        self._transitions.advance(now)
         # This comes after the waits above, which may have freed slots for other topologies.
         if self._registry.take_changed():
             # Older topologies get free slots before newer ones.
@@ -242,7 +250,7 @@ class NimbusCore:
             if savepoints.is_paused_to_copy(entry) and (not statistics.moved(entry) or statistics.write_error(entry)):
                 self._savepoints.fall_back(entry, self._topologies.last_checkpoint(entry), now)
         if (due := self._drains.next_move(now)) is not None:
-            self._waits.begin(due, TopologyEvent.REBALANCE, admission.timeout_s(due), now)
+            self._transitions.begin(due, TopologyEvent.REBALANCE, admission.timeout_s(due), now)
             self._drains.move_begun(due, now)
 
     def _silence(self, supervisor: str) -> None:
@@ -291,7 +299,7 @@ class NimbusCore:
 
     def next_deadline(self) -> float:
         """When the next `tick` is due, if no request comes earlier."""
-        return min(self._waits.deadline(), self._registry.liveness.deadline(), self._bundles.deadline())
+        return min(self._transitions.deadline(), self._registry.liveness.deadline(), self._bundles.deadline())
 
     # Commands. Each makes a single write.
 
@@ -391,7 +399,7 @@ class NimbusCore:
         # Once `old` has ended, it is too late to find out that `new` has no room.
         self._capacity.check(new, views.workers_wanted_by(new))
         entry = old.with_row(successor=following)
-        self._waits.begin(entry, TopologyEvent.KILL, wait_s, now, Put(COUNTER, b"%d" % new.row.number))
+        self._transitions.begin(entry, TopologyEvent.KILL, wait_s, now, Put(COUNTER, b"%d" % new.row.number))
         self._counter = new.row.number
         return Done(new.topology_id)
 
@@ -406,7 +414,9 @@ class NimbusCore:
             last = self._topologies.last_checkpoint(entry)
             wait_s = check_last(entry, request.savepoint, request.checkpoint, last, wait_s)
         # Killing a topology that is being replaced also cancels its successor.
-        self._waits.begin(entry.with_row(successor=None, saving=request.savepoint), TopologyEvent.KILL, wait_s, now)
+        self._transitions.begin(
+            entry.with_row(successor=None, saving=request.savepoint), TopologyEvent.KILL, wait_s, now
+        )
         return Done(entry.topology_id)
 
     def _remove(self, topology_id: str) -> Done:
@@ -442,10 +452,10 @@ class NimbusCore:
         if rescales:
             number = self._counter + 1
             entry = rescaling.with_successor(entry, new.plan, number, wall)
-            self._waits.begin(entry, TopologyEvent.REBALANCE, wait_s, now, Put(COUNTER, b"%d" % number))
+            self._transitions.begin(entry, TopologyEvent.REBALANCE, wait_s, now, Put(COUNTER, b"%d" % number))
             self._counter = number
         else:
-            self._waits.begin(entry.with_row(reshape=reshape), TopologyEvent.REBALANCE, wait_s, now)
+            self._transitions.begin(entry.with_row(reshape=reshape), TopologyEvent.REBALANCE, wait_s, now)
         return Done(entry.topology_id)
 
     def _take_upload(self, piece: Upload, now: float, wall: float) -> Response:
@@ -467,7 +477,7 @@ class NimbusCore:
         has_begun = entry.row.saving == request.token
         if request.done:
             if has_begun and entry.phase is Phase.SAVING:
-                self._waits.end(known, now)
+                self._transitions.end(known, now)
         elif has_begun:
             savepoints.check_pause(entry, request.token)
             known.due = now + savepoints.PAUSE_S
@@ -475,7 +485,7 @@ class NimbusCore:
                 return self._savepoints.answer(entry, last, known.statistics.can_checkpoint(entry), now)
         else:
             wait_s = savepoints.check_state(entry, request.wait_s)
-            self._waits.begin(entry.with_row(saving=request.token), TopologyEvent.SAVE, savepoints.PAUSE_S, now)
+            self._transitions.begin(entry.with_row(saving=request.token), TopologyEvent.SAVE, savepoints.PAUSE_S, now)
             self._savepoints.begin(entry.topology_id, now + wait_s, last)
         return Savepoint(entry.topology_id)
 
@@ -498,9 +508,12 @@ class NimbusCore:
             statistics = self.handle(GetStatistics(entry.topology_id), now, wall)
             assert isinstance(statistics, Statistics)
             line = autoscaler.look(
-                entry, statistics, len(self._capacity.usable(entry, leaving=True)),
-                lambda request, tasks: self._rebalance(request, now, wall, tasks), now,
-            )  # fmt: skip
+                entry,
+                statistics,
+                len(self._capacity.usable(entry, leaving=True)),
+                lambda request, tasks: self._rebalance(request, now, wall, tasks),
+                now,
+            )
             if line:
                 self._topologies.tell_scaling(entry, line)
 
@@ -528,13 +541,15 @@ class NimbusCore:
         # This answer contains everything that a push would announce.
         self._topologies.to_notify.discard(beat.supervisor)
         wanted = dict(sorted([(one.entry.topology_id, one.entry) for one in self._topologies.on(beat.supervisor)]))
-        changed = tuple([
-            entry.assignment
-            for topology_id, entry in wanted.items()
-            if entry.assignment is not None
-            and beat.known.get(topology_id) != (entry.assignment.epoch, entry.assignment.version)
-            and not self.manifests.withholds_assignment(self._topologies.by_id[topology_id])
-        ])
+        changed = tuple(
+            [
+                entry.assignment
+                for topology_id, entry in wanted.items()
+                if entry.assignment is not None
+                and beat.known.get(topology_id) != (entry.assignment.epoch, entry.assignment.version)
+                and not self.manifests.withholds_assignment(self._topologies.by_id[topology_id])
+            ]
+        )
         alive = self._registry.liveness.alive
         lacking = self._bundles.to_ask_for(beat.supervisor, wanted.values(), alive, now) if self._require_bundle else ()
         newest = {i: (entry, self._topologies.last_checkpoint(entry)) for i, entry in wanted.items()}
@@ -555,9 +570,21 @@ class NimbusCore:
         cluster_id, copying = self._store.cluster_id, self._copies.sources()
         paces = {i: pace_s for i, (entry, last) in newest.items() if (pace_s := self._pace_s(entry, last, now))}
         return HeartbeatReply(
-            changed, known, self.epoch, cluster_id, lacking, done, state, checks, ended, copying, damaged,
-            (*restoring,), paces, unknown,
-        )  # fmt: skip
+            changed,
+            known,
+            self.epoch,
+            cluster_id,
+            lacking,
+            done,
+            state,
+            checks,
+            ended,
+            copying,
+            damaged,
+            (*restoring,),
+            paces,
+            unknown,
+        )
 
     def _check_known_assignments(self, beat: SupervisorHeartbeat) -> None:
         """Rewrite assignments of which a supervisor has a later version."""
@@ -589,7 +616,8 @@ class NimbusCore:
             # `rainband checkpoints` shows why no checkpoint followed for a while.
             self._topologies.by_id[entry.topology_id].checkpoints.restarted(wall)
 
-    def _hear_workers(self, beat: SupervisorHeartbeat, known: KnownTopology, restarted: bool, now: float, wall: float
+    def _hear_workers(
+        self, beat: SupervisorHeartbeat, known: KnownTopology, restarted: bool, now: float, wall: float
     ) -> None:
         entry, statistics = known.entry, known.statistics
         own = entry.slots_by_supervisor.get(beat.supervisor, set())
@@ -609,7 +637,7 @@ class NimbusCore:
         statistics.silence(own - reported)
         statistics.observe(entry)
         if (level := statistics.end_level) is not None and known.entry is entry:
-            self._topologies.try_write(entry, ending.notified(entry, level, self.epoch))
+            self._topologies.try_write(entry, end_of_input.notified(entry, level, self.epoch))
         if restarted or beat.supervisor not in known.heard_since:
             known.heard_since[beat.supervisor] = now
         self.worker_questions.hear(entry.topology_id, beat.answers.get(entry.topology_id, ()))

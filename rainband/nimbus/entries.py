@@ -17,7 +17,7 @@ import msgspec
 
 from rainband.cluster.store import Change, Delete, Put
 from rainband.errors import InvalidTopology
-from rainband.nimbus.lifecycle import Phase, TopologyAction, TopologyEvent, step
+from rainband.nimbus.deploys.lifecycle import Phase, TopologyAction, TopologyEvent, step
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import KeptVersion
 from rainband.records.lineage import Lineage, lineage_or_implied

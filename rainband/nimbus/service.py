@@ -27,8 +27,6 @@ from rainband.errors import (
 from rainband.host.disk_space import disk_space
 from rainband.messaging.keys import cluster_keys
 from rainband.messaging.rpc import RpcServer, error_of, failure_of
-from rainband.nimbus import event_log
-from rainband.nimbus.audit import OrderLog
 from rainband.nimbus.bundle_replication import (
     COPY_S,
     BundleCopied,
@@ -38,12 +36,14 @@ from rainband.nimbus.bundle_replication import (
     HeldSubmit,
     HeldSubmits,
 )
-from rainband.nimbus.bundle_store import BundleStore
+from rainband.nimbus.checkpointing.manifest_writer import ManifestWriter
 from rainband.nimbus.core import NimbusCore
-from rainband.nimbus.history import HistoryRecorder
-from rainband.nimbus.log_requests import LogRequests
-from rainband.nimbus.manifest_writer import ManifestWriter
-from rainband.nimbus.port_checker import PortChecker
+from rainband.nimbus.deploys.bundle_store import BundleStore
+from rainband.nimbus.hosts.port_checker import PortChecker
+from rainband.nimbus.reporting import event_log
+from rainband.nimbus.reporting.audit import OrderLog
+from rainband.nimbus.reporting.history import HistoryRecorder
+from rainband.nimbus.reporting.log_requests import LogRequests
 from rainband.nimbus.storage import OpenedStorage, open_storage
 from rainband.records.checkpoints import PassPart
 from rainband.records.heartbeats import HeartbeatWanted, SupervisorHeartbeat
@@ -276,9 +276,16 @@ class NimbusService:
         try:
             settings = self.config.plain()
             self._nimbus = NimbusCore(
-                opened.store, opened.blobs, settings, now, address=self.address, above=self._above,
-                errors=self._history.errors(), totals=self._history.totals(), writes_manifests=True,
-            )  # fmt: skip
+                opened.store,
+                opened.blobs,
+                settings,
+                now,
+                address=self.address,
+                above=self._above,
+                errors=self._history.errors(),
+                totals=self._history.totals(),
+                writes_manifests=True,
+            )
         except ClusterUnavailable as error:
             log.error("elected, but cannot lead: %s", error)
             opened.election.resign()

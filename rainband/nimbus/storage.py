@@ -38,7 +38,9 @@ class CredentialsNotMade(NotAllowed):
 
 @dataclass(frozen=True, slots=True)
 class OpenedStorage:
-    """`shared`: other Nimbuses may be candidates on the same store. `remote_bundles` is their common store of bundles.
+    """`shared`: other Nimbuses may be candidates on the same store.
+
+    `remote_bundles` is their common store of bundles.
     """
 
     store: Store
@@ -83,7 +85,9 @@ def open_storage(config: Config) -> OpenedStorage:
 
 
 def tls(config: Config) -> ZooKeeperTls | None:
-    """The TLS files for ZooKeeper, or None without TLS. Raises UsageError or NotAllowed with the name of the bad file.
+    """The TLS files for ZooKeeper, or None without TLS.
+
+    Raises UsageError or NotAllowed with the name of the bad file.
     """
     from rainband.cluster.zookeeper_connection import ZooKeeperTls
 
@@ -127,7 +131,9 @@ def derived_credentials(keys: Keys) -> str:
 
 
 def read_credentials(path: Path) -> str:
-    """Read `user:password`. Raises NotAllowed if the file is missing, not ours, open to others or has another format.
+    """Read `user:password`.
+
+    Raises NotAllowed if the file is missing, not ours, open to others or has another format.
     """
     try:
         with open(path, "rb", opener=open_without_links) as file:

@@ -11,18 +11,19 @@ from dataclasses import dataclass, field
 
 from rainband.cluster.store import Change, Store
 from rainband.errors import RainbandError
-from rainband.nimbus import assignments, views
-from rainband.nimbus.autoscaler import Autoscaler
-from rainband.nimbus.capacity import Capacity
-from rainband.nimbus.checkpoint_records import CheckpointWriter
-from rainband.nimbus.checkpoints import TopologyCheckpoints
+from rainband.nimbus.autoscaling.autoscaler import Autoscaler
+from rainband.nimbus.checkpointing.checkpoint_records import CheckpointWriter
+from rainband.nimbus.checkpointing.checkpoints import TopologyCheckpoints
+from rainband.nimbus.checkpointing.savepoints import Savepoints
 from rainband.nimbus.entries import TopologyEntry, changes
-from rainband.nimbus.event_log import EventLog
-from rainband.nimbus.prober import INTERVAL
-from rainband.nimbus.registry import SupervisorRegistry
-from rainband.nimbus.savepoints import Savepoints
-from rainband.nimbus.scheduler import Schedule
-from rainband.nimbus.statistics import TopologyStatistics
+from rainband.nimbus.hosts.registry import SupervisorRegistry
+from rainband.nimbus.placement import assignments
+from rainband.nimbus.placement.capacity import Capacity
+from rainband.nimbus.placement.scheduler import Schedule
+from rainband.nimbus.reporting import views
+from rainband.nimbus.reporting.event_log import EventLog
+from rainband.nimbus.reporting.statistics import TopologyStatistics
+from rainband.nimbus.workers.prober import INTERVAL
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.placement import Executor, Slot
 from rainband.topology.plan import Plan

@@ -11,7 +11,7 @@ class Manifest(Record, frozen=True):
     """The newest complete `checkpoint` of a run, as the Nimbus with this `epoch` knows it.
 
     `plan` is the digest of the encoded plan. `gap` is the number of the last gap that had ended when it was made: see
-    `nimbus/manifests.py`.
+    `nimbus/checkpointing/manifests.py`.
     """
 
     name: str

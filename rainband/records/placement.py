@@ -73,8 +73,8 @@ class Assignment(Record, frozen=True):
     checkpoint: Checkpoint | None = None
     end_level: int | None = None
     tallies: dict[str, Tally] = {}  # the rows that were given up before this generation
-    on_hold: bool = False  # a restored copy that has never been active: see `nimbus/lineage.py`
-    gap_mark: str = ""  # a file that workers store before they act on a checkpoint: see `nimbus/manifests.py`
+    on_hold: bool = False  # a restored copy that has never been active: see `nimbus/checkpointing/lineage.py`
+    gap_mark: str = ""  # a file that workers store before they act on a checkpoint: see Nimbus's `manifests.py`
 
     def slots(self) -> list[Slot]:
         """Slots in use, sorted."""

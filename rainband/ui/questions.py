@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from rainband.nimbus.admission import WAIT_MAX_S
+from rainband.nimbus.deploys.admission import WAIT_MAX_S
 from rainband.records.logs import LINES_MAX
 from rainband.records.questions import LogLevel
 

@@ -10,7 +10,7 @@ import msgspec
 from rainband.clock import VirtualClock
 from rainband.messaging.memory_network import MemoryHub
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
-from rainband.nimbus.statistics import TopologyStatistics
+from rainband.nimbus.reporting.statistics import TopologyStatistics
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
 from rainband.records.statistics import Statistics
 from rainband.topology.graph import Topology

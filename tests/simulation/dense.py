@@ -22,7 +22,7 @@ from rainband.checkpoints import file_chain
 from rainband.clock import VirtualClock
 from rainband.host.messages import CheckpointDone
 from rainband.messaging.memory_network import MemoryHub
-from rainband.nimbus.checkpoints import TopologyCheckpoints
+from rainband.nimbus.checkpointing.checkpoints import TopologyCheckpoints
 from rainband.records.heartbeats import WorkerState
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
 from rainband.worker.checkpointing import disk_chain, disk_state, disk_tables

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from rainband.nimbus.checkpoint_records import read_checkpoint
+from rainband.nimbus.checkpointing.checkpoint_records import read_checkpoint
 from rainband.nimbus.entries import read_entries
 from rainband.records.drains import Drain, DrainProgress
 from rainband.records.requests import Failure

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from rainband.nimbus.admission import apply_reshape
+from rainband.nimbus.deploys.admission import apply_reshape
 from rainband.nimbus.entries import Reshape
 from rainband.records.probes import AskProbe
 from rainband.records.requests import Activate, Deactivate, Kill, Rebalance, Submit

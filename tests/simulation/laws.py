@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rainband.nimbus.drains import read_drained
+from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.entries import TopologyEntry, read_entries
-from rainband.nimbus.lifecycle import Phase
-from rainband.nimbus.views import workers_wanted_by
+from rainband.nimbus.placement.drains import read_drained
+from rainband.nimbus.reporting.views import workers_wanted_by
 from rainband.records.placement import Slot, TopologyStatus
 from simulation.control import DAMAGED, POOR
 from simulation.ensemble import SLOW_TICKS

@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING
 
-from rainband.nimbus.manifests import WRITE_S, ManifestWrite, WriteResult
+from rainband.nimbus.checkpointing.manifests import WRITE_S, ManifestWrite, WriteResult
 from rainband.records.manifests import Manifest
 from simulation.stateful import StateOracle
 

@@ -18,12 +18,14 @@ from rainband.messaging import frames
 from rainband.messaging.link import Link
 from rainband.messaging.link_receiver import LinkReceiver
 from rainband.messaging.links import Links
-from rainband.nimbus import assignments, core, lifecycle, scheduler
-from rainband.nimbus.capacity import Capacity
+from rainband.nimbus import core
 from rainband.nimbus.core import NimbusCore
-from rainband.nimbus.lifecycle import Phase, TopologyEvent
-from rainband.nimbus.liveness import Liveness
-from rainband.nimbus.waits import Waits
+from rainband.nimbus.deploys import lifecycle
+from rainband.nimbus.deploys.lifecycle import Phase, TopologyEvent
+from rainband.nimbus.deploys.transitions import Transitions
+from rainband.nimbus.hosts.liveness import Liveness
+from rainband.nimbus.placement import assignments, scheduler
+from rainband.nimbus.placement.capacity import Capacity
 from rainband.records.placement import Assignment, TopologyStatus
 from rainband.supervisor import assignment_changes, slot
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
@@ -514,7 +516,7 @@ def killed_topologies_come_back() -> None:
 
 @bug(faulty("kill_topology"), bolts=5)
 def kills_do_not_wait() -> None:
-    put(Waits, "_is_over", lambda self, known, now: True)
+    put(Transitions, "_is_over", lambda self, known, now: True)
 
 
 @bug(faulty("kill_topology", "rebalance"), bolts=5)

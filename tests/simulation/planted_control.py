@@ -15,7 +15,7 @@ from rainband.errors import RainbandError, StoreError
 from rainband.nimbus import core, service
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.entries import TopologyEntry, read_entries
-from rainband.nimbus.questions import Questions
+from rainband.nimbus.reporting.queries import Queries
 from rainband.nimbus.service import NimbusService
 from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.requests import ListTopologies, Response, Submit
@@ -141,9 +141,9 @@ def the_next_leader_does_it_again() -> None:
 
 @bug(THREE, faults=("kill_topology", "pause", "rebalance"))
 def lists_are_old() -> None:
-    real = Questions._list
+    real = Queries._list
 
-    def answer(self: Questions, request: ListTopologies, now: float, wall: float) -> Response:
+    def answer(self: Queries, request: ListTopologies, now: float, wall: float) -> Response:
         at, known = self.__dict__.get("known_list", (float("-inf"), None))
         if known is None or now > at + 3.0:
             at, known = now, real(self, request, now, wall)
@@ -151,7 +151,7 @@ def lists_are_old() -> None:
         found: Response = known
         return found
 
-    put(Questions, "_list", answer)
+    put(Queries, "_list", answer)
 
 
 @bug(THREE, faults=("disk_full", "kill_topology", "pause"), nimbuses=1)

@@ -1,6 +1,6 @@
 """The connections that Nimbus makes to worker ports. Only a host that is on and reachable can refuse one."""
 
-from rainband.nimbus.port_checker import CONNECT_S
+from rainband.nimbus.hosts.port_checker import CONNECT_S
 
 
 class SimPortChecker:

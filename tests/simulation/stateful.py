@@ -22,7 +22,7 @@ from rainband.checkpoints.files import INPUTS, SINK, SPOUT, MemoryStateFiles
 from rainband.checkpoints.parts import part_records
 from rainband.checkpoints.run_folder import LISTED
 from rainband.errors import StoreError
-from rainband.nimbus.checkpoint_records import read_checkpoint
+from rainband.nimbus.checkpointing.checkpoint_records import read_checkpoint
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.manifests import Manifest
 from rainband.records.placement import Assignment

@@ -23,7 +23,7 @@ from typing import Any
 from unittest.mock import patch
 
 from kit.settled import unsettled
-from rainband.nimbus import early_copies
+from rainband.nimbus.deploys import early_copies
 from rainband.nimbus.entries import read_entries
 from rainband.records.heartbeats import HeartbeatWanted, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Slot, TopologyStatus

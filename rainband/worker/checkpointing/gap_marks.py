@@ -1,4 +1,4 @@
-"""Tells a later restore that the stored manifests are outdated. See `nimbus/manifests.py`."""
+"""Tells a later restore that the stored manifests are outdated. See `nimbus/checkpointing/manifests.py`."""
 
 from __future__ import annotations
 

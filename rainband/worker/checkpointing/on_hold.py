@@ -1,4 +1,4 @@
-"""Keeps a restored copy away from its sinks until it is activated. See `nimbus/lineage.py`."""
+"""Keeps a restored copy away from its sinks until it is activated. See `nimbus/checkpointing/lineage.py`."""
 
 from __future__ import annotations
 

@@ -7,7 +7,8 @@ from rainband.checkpoints import file_chain
 from rainband.checkpoints.files import MemoryStateFiles
 from rainband.client import drains
 from rainband.errors import Refused, StoreError
-from rainband.nimbus import early_copies, savepoints
+from rainband.nimbus.checkpointing import savepoints
+from rainband.nimbus.deploys import early_copies
 from rainband.records.drains import Drain
 from rainband.sources import IterableSpout
 

@@ -6,7 +6,7 @@ from rainband import LocalCluster, ReliableSpout, State, StatefulBolt, TopologyB
 from rainband.client.savepoints import take_savepoint
 from rainband.errors import Refused, SavepointOutdated
 from rainband.local.engine import Engine
-from rainband.nimbus import early_copies
+from rainband.nimbus.deploys import early_copies
 from rainband.records.backups import SCHEDULED
 from rainband.records.deploys import CopyEarly
 from rainband.records.placement import TopologyStatus

@@ -37,7 +37,7 @@ from rainband import (
 from rainband.client.running import Running
 from rainband.client.savepoints import RECORD, read_savepoint
 from rainband.errors import TopologyNotFound
-from rainband.nimbus.savepoints import PAUSE_S
+from rainband.nimbus.checkpointing.savepoints import PAUSE_S
 from rainband.records.requests import Request, Response
 from rainband.sinks import FileSink
 

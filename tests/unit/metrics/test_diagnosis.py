@@ -10,7 +10,7 @@ from kit.parallel import Parallel, compute, now, wait
 from rainband.local.cluster import LocalCluster
 from rainband.metrics.diagnosis import diagnose
 from rainband.metrics.terms import ComponentTerms, Terms
-from rainband.nimbus.terms import terms_of
+from rainband.nimbus.reporting.plan_traits import terms_of
 from rainband.records.heartbeats import StateSize
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import (

@@ -790,7 +790,7 @@ def test_bundles_that_were_lost_are_asked_back_from_one_supervisor_at_a_time() -
 
 
 def test_names_that_somebody_invented_keep_nobody_out_for_long(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rainband.nimbus.registry.SUPERVISORS_MAX", 3)
+    monkeypatch.setattr("rainband.nimbus.hosts.registry.SUPERVISORS_MAX", 3)
     nimbus = make()
     for number in range(3):
         assert isinstance(ask(nimbus, heartbeat(f"invented-{number}", ports=())), HeartbeatReply)

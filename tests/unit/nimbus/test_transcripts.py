@@ -96,8 +96,16 @@ class Story:
         without = {int(word[1:]) for word in rest if word.startswith("-")}
         workers = tuple(
             WorkerHeartbeat(
-                topology_id, slot.port, 100 + slot.port, 1, assignment.version, WorkerState.RUNNING,
-                uptime_s=now, pending=pending, idle=not pending, paused=assignment.status != TopologyStatus.ACTIVE,
+                topology_id,
+                slot.port,
+                100 + slot.port,
+                1,
+                assignment.version,
+                WorkerState.RUNNING,
+                uptime_s=now,
+                pending=pending,
+                idle=not pending,
+                paused=assignment.status != TopologyStatus.ACTIVE,
             )
             for topology_id, assignment in sorted(known.items())
             for slot in assignment.slots()

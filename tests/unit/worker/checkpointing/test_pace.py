@@ -99,7 +99,9 @@ def test_a_shared_folder_gets_the_fast_pace(like_real_time, url):
 
 
 def test_a_nimbus_that_would_not_wait_for_the_manifest_sees_no_offer(like_real_time, monkeypatch):
-    monkeypatch.setattr("rainband.nimbus.pace.offered_s", lambda done: max(part.pace_s for part in done.parts))
+    monkeypatch.setattr(
+        "rainband.nimbus.checkpointing.pace.offered_s", lambda done: max(part.pace_s for part in done.parts)
+    )
     assert checkpoints_per_s([Cheap()], **{"topology.state.url": "/mnt/state"}) == 1
 
 

@@ -1,0 +1,88 @@
+"""Collects the statistics of one topology for `sizing`, and turns its decisions into rebalances and log lines. Pure."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+
+import msgspec
+
+from rainband.config.settings import Config
+from rainband.errors import RainbandError
+from rainband.nimbus.autoscaling.sizing import HISTORY, LOOKS, Resize, Stay, decide, is_pressed, tasks_for
+from rainband.nimbus.deploys.admission import timeout_s
+from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.reporting.event_log import count_of
+from rainband.records.placement import TopologyStatus
+from rainband.records.requests import Rebalance
+from rainband.records.statistics import Statistics
+
+MOST = "topology.autoscale.workers.max"
+QUEUES_MAX_S = 600.0
+Order = Callable[[Rebalance, dict[str, int]], object]
+
+
+class Autoscaler:
+    """It stores nothing: a new Nimbus only has to watch for one more window."""
+
+    def __init__(self) -> None:
+        self._seen: deque[Statistics] = deque(maxlen=HISTORY)
+        self._run = (0, 0)
+        self._next_at = 0.0
+        self._told = ""
+
+    def is_due(self, entry: TopologyEntry, now: float) -> bool:
+        return entry.plan.config.get(MOST) is not None and now >= self._next_at
+
+    def look(self, entry: TopologyEntry, statistics: Statistics, slots: int, order: Order, now: float) -> str:
+        """Returns a line for the log, or ''. `order` starts a rebalance with these numbers of tasks, or raises."""
+        config = Config(entry.plan.config)
+        self._next_at = now + config["topology.autoscale.window.secs"] / LOOKS
+        if not self._record(entry, statistics, now):
+            return ""
+        seen, fewest = list(self._seen), config["topology.autoscale.workers.min"]
+        refusal = None
+        most = min(config[MOST], slots)
+        while isinstance(decision := decide(entry.plan, seen, fewest, most), Resize):
+            request = Rebalance(entry.name, wait_s(entry, statistics), decision.workers, decision.executors)
+            try:
+                order(request, tasks_for(entry.plan, decision))
+            except RainbandError as error:
+                refusal = Stay("refused", str(error))
+                most = decision.workers - 1  # the hosts may have the resources for fewer
+                if most < statistics.workers_wanted:
+                    return self._once(refusal)
+            else:
+                self._told = ""
+                return described(decision, statistics.workers_wanted)
+        return self._once(refusal or decision)
+
+    def _record(self, entry: TopologyEntry, statistics: Statistics, now: float) -> bool:
+        """Returns whether it runs normally. What was seen before a pause, a move or a restart is forgotten."""
+        is_whole = statistics.workers_running == statistics.workers_wanted
+        is_steady = is_whole and statistics.status is TopologyStatus.ACTIVE and not statistics.drained
+        run = (entry.assignment.version if entry.assignment is not None else 0, statistics.restarts)
+        if not is_steady or run != self._run:
+            self._seen.clear()
+        self._run = run
+        if is_steady:
+            self._seen.append(msgspec.structs.replace(statistics, uptime_s=now, workers=()))  # wall time may jump
+        return is_steady
+
+    def _once(self, stay: Stay) -> str:
+        """Say why it stays when that begins, and again when it has passed."""
+        if stay.kind == self._told or (not stay.kind and is_pressed(self._seen[-1])):
+            return ""
+        self._told = stay.kind
+        return f"autoscaling left the size unchanged: {stay.reason or 'it is enough now'}"
+
+
+def wait_s(entry: TopologyEntry, now: Statistics) -> float:
+    """Without state, a restart loses what is queued. So the queues of an overloaded topology get time to run empty."""
+    queues_s = max([task.queued / task.executed_per_s for task in now.tasks if task.executed_per_s], default=0.0)
+    return timeout_s(entry) + (0.0 if entry.plan.has_state else min(2 * queues_s, QUEUES_MAX_S))
+
+
+def described(resize: Resize, workers: int) -> str:
+    executors = "".join([f", {name}={count}" for name, count in sorted(resize.executors.items())])
+    return f"autoscaling from {workers} to {count_of(resize.workers, 'worker')}{executors}, because {resize.reason}"

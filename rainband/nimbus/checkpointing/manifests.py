@@ -1,0 +1,184 @@
+"""Decides when the manifest of a checkpoint is written to `topology.state.url`, and what must wait for that. Pure.
+
+    Nimbus stores checkpoint 7      its manifest is written      the workers hear that 7 is complete
+
+So no sink writes, and no file is deleted, before a restore could find the checkpoint. Until then no later checkpoint
+becomes complete, and no worker gets an assignment that restarts it from this one.
+
+If a manifest cannot be written, a *gap* begins, and checkpoints go on without waiting. The assignment then names a
+mark, which each worker stores before it acts on a checkpoint. A manifest says which gap had ended when it was made, so
+the mark outdates every earlier one, even one that arrives late. Nimbus keeps trying, and a success ends the gap.
+
+A run that may change its sinks before its first checkpoint, such as a rollback with state, begins with the gap 0.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass
+from math import inf
+from typing import NamedTuple
+
+from rainband.metrics.diagnosis import sentence
+from rainband.metrics.proofs import degraded
+from rainband.nimbus.checkpointing import lineage
+from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.placement import assignments
+from rainband.nimbus.topologies import KnownTopologies, KnownTopology
+from rainband.records.checkpoints import Checkpoint
+from rainband.records.health import Finding
+from rainband.records.manifests import Manifest
+from rainband.records.placement import TopologyStatus
+from rainband.topology.plan import Plan
+
+WRITE_S = 10.0  # how long sinks wait for a manifest
+RETRY_FIRST_S, RETRY_MAX_S = 1.0, 60.0
+CURE = (
+    "Give Nimbus access to topology.state.url, with its driver and credentials. Until then, a restore after the loss "
+    "of Nimbus goes back to an older state."
+)
+
+
+class ManifestWrite(NamedTuple):
+    """With a `plan`, that and its code are stored first. `supersedes` are the runs that a restore has left behind.
+
+    `stands_by_for` is a run and a checkpoint number. The writer finds out whether that run has gone on since.
+    Those runs wrote to `moved_from`, if the restore has changed the URL.
+    """
+
+    url: str
+    manifest: Manifest
+    plan: Plan | None
+    supersedes: tuple[str, ...] = ()
+    stands_by_for: tuple[str, int] | None = None
+    moved_from: str = ""
+
+
+class WriteResult(NamedTuple):
+    """`problem` is '' if the manifest is durable. `was_overtaken` answers `stands_by_for`, if that was asked."""
+
+    manifest: Manifest
+    problem: str = ""
+    was_overtaken: bool | None = None
+
+
+@dataclass
+class Progress:
+    """What this leader has written for one run."""
+
+    durable: Manifest | None = None
+    plan: Plan | None = None
+    plan_digest: str = ""
+    writing_since: float = inf
+    retry_at: float = 0.0
+    retry_s: float = RETRY_FIRST_S
+    problem: str = ""
+
+
+class Manifests:
+    """Without `is_enabled`, as in a cluster of one process, nothing is written and nothing waits."""
+
+    def __init__(self, topologies: KnownTopologies, is_enabled: bool) -> None:
+        self._topologies = topologies
+        self._is_enabled = is_enabled
+        self._progress: dict[str, Progress] = {}
+
+    def is_pending(self, known: KnownTopology) -> bool:
+        """Whether its last checkpoint must not take effect yet."""
+        entry, last = known.entry, known.checkpoints.last
+        if not self._is_enabled or last is None or not entry.state_url or entry.row.lacks_manifests:
+            return False
+        durable = self._progress_of(entry).durable
+        return durable is None or durable.checkpoint.number < last.number or durable.gap != (entry.row.gap or 0)
+
+    def withholds_assignment(self, known: KnownTopology) -> bool:
+        """Workers write the waiting batches of the checkpoint that they start from, without a confirmation."""
+        assignment = known.entry.assignment
+        if assignment is None or assignment.checkpoint is None or not self.is_pending(known):
+            return False
+        return assignment.checkpoint.number >= known.checkpoints.number
+
+    def starts_in_use(self, supervisor: str) -> dict[str, Checkpoint]:
+        """Like `restoring_from`. The folder of a predecessor is all that a restore has until our first manifest."""
+        return {
+            known.entry.name: start
+            for known in self._topologies.selections.restored
+            if (start := known.entry.row.start) is not None and supervisor in start.sent_by
+            if self.is_pending(known) and self._progress_of(known.entry).durable is None
+        }
+
+    def due(self, now: float) -> list[ManifestWrite]:
+        """The writes to begin now. Each must be answered with `finished`."""
+        shared = self._topologies.selections.shared if self._is_enabled else []
+        self._progress = {known.entry.topology_id: self._progress_of(known.entry) for known in shared}
+        writes = []
+        for known in shared:
+            progress = self._progress[known.entry.topology_id]
+            if now >= progress.writing_since + WRITE_S:
+                progress.problem = f"the storage has not responded for {WRITE_S:g} s"
+            if progress.problem and self.is_pending(known):
+                self._begin_gap(known.entry)
+            is_free = progress.writing_since == inf and now >= progress.retry_at
+            if is_free and (write := self._next_write(known, progress)) is not None:
+                progress.writing_since = now
+                writes.append(write)
+        return writes
+
+    def finished(self, result: WriteResult, now: float) -> KnownTopology | None:
+        """Record that a manifest is durable, and return its topology. Or record why it is not."""
+        manifest, problem, was_overtaken = result
+        known, progress = self._topologies.by_id.get(manifest.topology_id), self._progress.get(manifest.topology_id)
+        if known is None or progress is None or manifest.epoch != self._topologies.epoch:
+            return None
+        progress.writing_since, progress.problem = inf, problem
+        if problem:
+            progress.retry_at, progress.retry_s = now + progress.retry_s, min(RETRY_MAX_S, 2 * progress.retry_s)
+            return None
+        progress.durable, progress.retry_s = manifest, RETRY_FIRST_S
+        if was_overtaken is not None:
+            self._topologies.try_write(known.entry, lineage.after_standby(known.entry, was_overtaken))
+        if known.entry.row.moved_from:  # that storage may be shut down, and later leaders must not wait for it
+            self._topologies.try_write(known.entry, known.entry.with_row(moved_from=""))
+        if known.entry.row.lacks_manifests:
+            if not self._topologies.try_write(known.entry, known.entry.with_row(lacks_manifests=False)):
+                progress.retry_at = now + RETRY_FIRST_S
+        return known
+
+    def findings(self, entry: TopologyEntry) -> list[Finding]:
+        if not entry.row.lacks_manifests or entry.row.on_hold:
+            return []
+        problem = self._progress_of(entry).problem or "the last attempt failed"
+        text = sentence(f"Nimbus cannot store checkpoint manifests at topology.state.url: {problem}")
+        return [degraded("no_manifest", text, CURE)]
+
+    def _progress_of(self, entry: TopologyEntry) -> Progress:
+        return self._progress.get(entry.topology_id) or Progress()
+
+    def _begin_gap(self, entry: TopologyEntry) -> None:
+        new = entry.with_row(gap=(entry.row.gap or 0) + 1, lacks_manifests=True)
+        self._topologies.try_write(entry, assignments.with_gap_mark(new, self._topologies.epoch))
+
+    def _next_write(self, known: KnownTopology, progress: Progress) -> ManifestWrite | None:
+        entry, row, last = known.entry, known.entry.row, known.checkpoints.last
+        if last is None:
+            return None
+        if progress.plan is not entry.plan:
+            progress.plan, progress.plan_digest = entry.plan, hashlib.sha256(entry.plan.encode()).hexdigest()
+        ended_gap = (row.gap or 0) - 1 if row.lacks_manifests else row.gap or 0
+        manifest = Manifest(
+            row.name,
+            row.topology_id,
+            entry.lineage,
+            self._topologies.epoch,
+            ended_gap,
+            row.version,
+            row.resume is TopologyStatus.ACTIVE,
+            progress.plan_digest,
+            last,
+        )
+        if manifest == progress.durable and not row.lacks_manifests:
+            return None
+        has_plan = progress.durable is not None and progress.durable.plan == manifest.plan
+        if has_plan and not row.lacks_manifests:
+            return ManifestWrite(entry.state_url, manifest, None)
+        return ManifestWrite(entry.state_url, manifest, entry.plan, row.supersedes, row.stands_by_for, row.moved_from)

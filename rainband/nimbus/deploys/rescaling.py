@@ -1,0 +1,105 @@
+"""A rebalance that changes the numbers of tasks. Pure.
+
+All tasks get other ids then, so the topology hands over to a successor with the same code and version:
+
+    the spouts pause                the successor is stored in the row
+    a savepoint is taken            it becomes the successor's start; no checkpoint may follow it
+    sinks write, spouts are acked
+    one write ends the old topology and places the new one
+
+Without state there is no savepoint, and only the positions pass on. Until the last step, the old one can continue.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+from msgspec import structs
+
+from rainband.acker.pending import INDEX_MAX
+from rainband.errors import Refused
+from rainband.groupings.specs import FIELDS, GLOBAL
+from rainband.messaging.positions import is_by_partition
+from rainband.metrics.sums import lasting, plus
+from rainband.nimbus.checkpointing.lineage import next_run
+from rainband.nimbus.deploys import admission
+from rainband.nimbus.entries import Successor, TopologyEntry
+from rainband.nimbus.placement import assignments
+from rainband.records.checkpoints import Checkpoint
+from rainband.records.heartbeats import TaskCount
+from rainband.topology.plan import PARALLELISM_MAX, ComponentPlan, Plan
+
+SETTLE_S = 5.0  # after the savepoint. What sinks have not written by then, their successors write
+CAP = "topology.max.task.parallelism"
+
+
+def most_tasks(plan: Plan, component: ComponentPlan) -> int:
+    cap = component.config.get(CAP, plan.config.get(CAP))
+    return cap if isinstance(cap, int) else PARALLELISM_MAX
+
+
+def check(old: Plan, new: Plan, positions: Mapping[int, bytes], last: Checkpoint | None) -> None:
+    """Raises Refused if `new` cannot continue from the `positions` of `old`, or from its `last` checkpoint."""
+    fixed = spouts_with_fixed_tasks(old, positions, last)
+    for name, component in new.components.items():
+        before = old.components[name].tasks
+        cannot = f"{name} cannot have {component.tasks} tasks"
+        if component.tasks > max(before, most_tasks(new, component)):
+            raise Refused(f"{cannot}: {CAP} allows {most_tasks(new, component):,}", "Use fewer")
+        if component.tasks != before and name in fixed:
+            why = "its position() does not return a dict by partition, so other tasks cannot share it"
+            raise Refused(f"{cannot}: {why}", f"Use at most {before}")
+        if component.tasks > before == 1 and not keeps_keys_together(component):
+            fix = f"Subscribe it with fields_grouping on {list(component.sink_key or ())}, and submit with --replace"
+            raise Refused(f"{cannot}: an older row of a key could replace a newer one", fix)
+    if len(new.component_of) > admission.TASKS_MAX or len(new.root_tasks) > INDEX_MAX:
+        fix = f"The limit is {admission.TASKS_MAX:,}, and {INDEX_MAX:,} for spouts or with state"
+        raise Refused(f"{new.name} cannot have {len(new.component_of):,} tasks", fix)
+
+
+def spouts_with_fixed_tasks(plan: Plan, positions: Mapping[int, bytes], last: Checkpoint | None) -> set[str]:
+    if not plan.has_state:
+        known = [task for task in plan.spout_tasks if task in positions]
+        return {plan.component_of[task] for task in known if not is_by_partition(positions[task])}
+    if last is None:
+        return set()
+    saved = Plan.decode(last.plan) if last.plan else plan
+    return {saved.component_of[task] for part in last.parts for task, shared in part.positions.items() if not shared}
+
+
+def keeps_keys_together(sink: ComponentPlan) -> bool:
+    """Whether all rows that replace each other go to the same task."""
+    key = set(sink.sink_key or ())
+    return not key or all(one.kind == GLOBAL or (one.kind == FIELDS and {*one.fields} <= key) for one in sink.inputs)
+
+
+def with_successor(entry: TopologyEntry, plan: Plan, number: int, wall: float) -> TopologyEntry:
+    row = structs.replace(entry.row, topology_id=f"{entry.name}-{number}-{int(wall)}", number=number, saving="")
+    row = structs.replace(row, lineage=next_run(entry.lineage, wall))
+    if not (row.lacks_manifests or row.on_hold):  # the successor continues exactly, so it outdates no manifest
+        row = structs.replace(row, gap=None)
+    if entry.assignment is not None:  # or else it has never run, and still starts from the same savepoint
+        row = structs.replace(row, start=None)
+    return replace(entry, row=structs.replace(entry.row, successor=Successor(row, plan.encode(), plan.bundle)))
+
+
+def with_savepoint(entry: TopologyEntry, savepoint: Checkpoint, epoch: int) -> TopologyEntry:
+    """Workers that report the new version of the assignment have also heard that the savepoint is complete."""
+    following = entry.row.successor
+    assert following is not None
+    assert entry.assignment is not None
+    following = structs.replace(following, row=structs.replace(following.row, start=savepoint))
+    row = structs.replace(entry.row, successor=following, remaining_s=SETTLE_S)
+    return replace(entry, row=row, assignment=assignments.newer(entry.assignment, epoch))
+
+
+def renumbered(counts: Iterable[TaskCount], old: Plan, new: Plan) -> tuple[TaskCount, ...]:
+    """The sums of the old tasks as those of the new ones. Rows that were given up pass on as tallies instead."""
+    found: dict[int, TaskCount] = {}
+    for count in counts:
+        tasks = new.tasks[count.component]
+        task = tasks[(count.task - old.tasks[count.component].start) % len(tasks)]
+        sums = structs.replace(lasting(count), task=task, dead_letters=0, late=0, evicted=0)
+        found[task] = plus(found.get(task), sums)
+    return tuple(found.values())

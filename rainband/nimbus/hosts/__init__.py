@@ -1,0 +1,10 @@
+"""Tracks which supervisors are alive, what they offer, and which of them cannot run a topology.
+
+`liveness` holds the leases, and `registry` the last heartbeat of each supervisor. `dead_hosts` finds hosts whose
+processes are gone before their lease expires, through the connections of `port_checker`. `bad_hosts` moves workers that
+keep failing, and `broken_links` names hosts that cannot reach each other.
+
+Invariants
+- Heartbeats are not stored. So a new leader declares no supervisor dead for one lease, unless its worker ports refuse.
+- A Nimbus that hears no supervisor takes no tasks from any, and resigns if there is a standby.
+"""

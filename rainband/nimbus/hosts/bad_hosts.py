@@ -1,0 +1,134 @@
+"""Moves workers away from hosts that are alive but cannot run them. Pure.
+
+    the worker of wc on b fails four times in a row     its tasks move to a free slot on another host, and wc avoids b
+    they fail on three more hosts                       they stay, because the fault is in the code
+    ten minutes have passed                             wc may get workers on b again
+
+Other workers stay on the host. Nothing is stored, so the next leader finds a bad host out for itself.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Iterator, Mapping
+
+from rainband.metrics.diagnosis import sentence
+from rainband.metrics.proofs import degraded
+from rainband.nimbus.deploys.lifecycle import Phase
+from rainband.nimbus.hosts.registry import AvoidedHost, SupervisorRegistry
+from rainband.nimbus.topologies import KnownTopologies, KnownTopology
+from rainband.records.health import Finding
+from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
+from rainband.records.placement import Slot
+
+FAILURES_MIN = 4  # a row that crashes its worker is dead-lettered after three, by a count that stays on the host
+UNWRITTEN_S = 5.0
+MOVES_MAX = 3  # of one executor, until its topology has run without a failure for CALM_S
+CALM_S = 600.0
+REASON_CHARS_MAX = 300
+DISK_FULL = re.compile("no space left|disk is full|quota exceeded", re.IGNORECASE)
+
+
+class BadHosts:
+    """A worker must report within `launch_s`. A topology avoids a host for `avoid_s`."""
+
+    def __init__(self, topologies: KnownTopologies, launch_s: float, avoid_s: float) -> None:
+        self._topologies = topologies
+        self._registry = topologies.registry
+        self._launch_s = launch_s
+        self._avoid_s = avoid_s
+
+    def look(self, known: KnownTopology, now: float) -> None:
+        """Move its failing workers, as far as there is room elsewhere. Raises StoreError."""
+        entry = known.entry
+        overdue = known.statistics.overdue(entry.slots, now, self._launch_s)
+        troubled = _troubled_workers(known, now)
+        if not troubled and not overdue:
+            if now >= known.troubled_at + CALM_S:
+                known.moves.clear()
+                known.failed_slots.clear()
+            return
+        known.troubled_at = now
+        if entry.phase not in (Phase.RUNNING, Phase.MOVING) or self._topologies.is_pinned(entry):
+            return
+        late = dict.fromkeys(overdue, f"did not start within {self._launch_s:g} s")
+        failing = {slot: reason for slot, beat in troubled.items() if (reason := _failure(known, slot, beat, now))}
+        suspects = {slot.supervisor for slot in [*troubled, *overdue]}
+        if not self._move(known, late | failing, suspects, now):
+            self._move(known, late, (), now)  # another port of the same host may do
+
+    def _move(self, known: KnownTopology, reasons: Mapping[Slot, str], suspects: Container[str], now: float) -> bool:
+        """Move the workers in `reasons` to free slots that are not on `suspects`. Returns whether any has moved."""
+        topologies, entry = self._topologies, known.entry
+        exhausted = {entry.where.get(executor) for executor, moves in known.moves.items() if moves >= MOVES_MAX}
+        movable = [slot for slot in sorted(reasons) if slot not in exhausted and self._reports(slot, now)]
+        if not movable:
+            return False
+        usable = topologies.capacity.usable(entry)
+        untried = usable - entry.slots - known.failed_slots
+        free = {slot for slot in untried if slot.supervisor not in suspects and self._reports(slot, now)}
+        leaving = movable[: len(free)]
+        if not leaving:
+            return False
+        staying = (usable & entry.slots).difference(leaving)
+        schedule = topologies.capacity.place(entry, staying | free, rebalance=False)
+        if not schedule.slots:  # the other hosts lack the resources
+            return False
+        topologies.write(entry, topologies.scheduled(entry, schedule))
+        known.moves.update([executor for executor, slot in entry.where.items() if slot in leaving])
+        for slot in leaving:
+            topologies.news.failed_on(entry, slot, reasons[slot])
+            if slot.supervisor in suspects:
+                self._registry.avoid(entry.name, slot.supervisor, AvoidedHost(reasons[slot], now + self._avoid_s))
+            else:
+                known.failed_slots.add(slot)
+        return True
+
+    def _reports(self, slot: Slot, now: float) -> bool:
+        return self._registry.liveness.alive(slot.supervisor) and not self._registry.silent_s([slot.supervisor], now)
+
+
+def _troubled_workers(known: KnownTopology, now: float) -> dict[Slot, WorkerHeartbeat]:
+    """The workers that are down or cannot write their state. Also records since when."""
+    beats = {slot: beat for slot in known.entry.slots if (beat := known.statistics.beat(slot)) is not None}
+    known.fewest_failures = {
+        slot: min(beat.failures, known.fewest_failures.get(slot, beat.failures)) for slot, beat in beats.items()
+    }
+    known.unwritten_since = {slot: known.unwritten_since.get(slot, now) for slot in beats if beats[slot].write_error}
+    return {
+        slot: beat
+        for slot, beat in beats.items()
+        if beat.write_error or (beat.failures and beat.state is not WorkerState.RUNNING)
+    }
+
+
+def _failure(known: KnownTopology, slot: Slot, beat: WorkerHeartbeat, now: float) -> str:
+    """Why a troubled worker should leave its host, or ''."""
+    # Workers also fail to start because no Nimbus answers, so this leader must have seen one of the failures.
+    keeps_failing = beat.failures >= FAILURES_MIN and beat.failures > known.fewest_failures[slot]
+    if keeps_failing and beat.state is WorkerState.CRASHED:
+        errors = [one.error for one in known.statistics.errors() if (one.host, one.port) == (beat.host, slot.port)]
+        cause = (errors[-1] if errors else beat.note).partition("\n")[0]
+        return f"failed {beat.failures} times in a row: {cause[:REASON_CHARS_MAX]}"
+    if beat.write_error and now >= known.unwritten_since[slot] + UNWRITTEN_S and _only_host_fails(known, slot, beat):
+        return beat.write_error[:REASON_CHARS_MAX]
+    return ""
+
+
+def _only_host_fails(known: KnownTopology, slot: Slot, beat: WorkerHeartbeat) -> bool:
+    """Whether the host is to blame. In an outage of shared storage, a moved worker could not even restore."""
+    elsewhere = [other for other in known.entry.slots if other.supervisor != slot.supervisor]
+    others = [other for other in map(known.statistics.beat, elsewhere) if other is not None]
+    if DISK_FULL.search(beat.write_error) and not any(other.write_error for other in others):
+        return True
+    # An outage may have begun in the middle of the first incomplete checkpoint, and an idle worker writes no bytes.
+    parts = [other.part for other in others if other.part is not None and not other.write_error]
+    return any(part.number > known.checkpoints.number + 1 and part.bytes > 0 for part in parts)
+
+
+def avoided_hosts(registry: SupervisorRegistry, topology: str, now: float) -> Iterator[Finding]:
+    """A finding for each host that the topology with this name avoids."""
+    for supervisor, avoided in sorted(registry.avoided_by(topology).items()):
+        text = sentence(f"It avoids supervisor {supervisor}, where a worker {avoided.reason}")
+        cure = f"Repair the host. It is avoided for {avoided.until - now:.0f} s more, or until its supervisor restarts."
+        yield degraded("bad_host", text, cure)

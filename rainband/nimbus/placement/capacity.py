@@ -1,0 +1,117 @@
+"""Knows which slots and resources the other topologies leave for one, and places it there. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Set
+from dataclasses import dataclass, replace
+
+from rainband.config.resources import REQUIRED, Amounts, total, without
+from rainband.errors import Refused
+from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.hosts.registry import SupervisorRegistry
+from rainband.nimbus.placement import assignments, packing
+from rainband.nimbus.placement.scheduler import Schedule
+from rainband.nimbus.reporting import views
+from rainband.records.placement import Executor, Slot
+
+
+@dataclass(frozen=True)
+class Capacity:
+    """Reads the objects of the core directly. `drained` supervisors get no new workers."""
+
+    entries: Mapping[str, TopologyEntry]
+    damaged: Collection[str]
+    registry: SupervisorRegistry
+    drained: Collection[str]
+
+    def usable(self, entry: TopologyEntry, *, leaving: bool = False) -> set[Slot]:
+        """The slots that it may use: free ones with the right versions, its own, and those of the topology it replaces.
+
+        It keeps its slots on drained supervisors until it is `leaving`, which needs paused spouts.
+        """
+        taken = {slot for other in self._others(entry) for slot in other.slots}
+        # Topologies that cannot be read still run in their slots, which are known from the supervisors.
+        if self.damaged:
+            taken |= self.registry.held({key.partition("/")[2] for key in self.damaged})
+        closed = set(self.drained) - (set() if leaving else entry.supervisors)
+        running_on = [one for known in self.entries.values() if known.name == entry.name for one in known.supervisors]
+        found = self.registry.usable(entry, taken, closed, running_on)
+        found = {slot for slot in found if slot.supervisor not in self.drained or slot in entry.slots}
+        if avoided := self.registry.avoided_by(entry.name):
+            in_use = {slot for known in self.entries.values() if known.name == entry.name for slot in known.slots}
+            # A host that may have been repaired is better than none.
+            return {slot for slot in found if slot.supervisor not in avoided or slot in in_use} or found
+        return found
+
+    def schedule(self, entry: TopologyEntry, *, rebalance: bool) -> Schedule:
+        """A rebalance leaves drained supervisors, unless there is no room elsewhere."""
+        if rebalance and (found := self.elsewhere(entry)).slots:
+            return found
+        return self.place(entry, self.usable(entry), rebalance=rebalance)
+
+    def elsewhere(self, entry: TopologyEntry) -> Schedule:
+        """A rebalance without the drained supervisors."""
+        return self.place(entry, self.usable(entry, leaving=True), rebalance=True)
+
+    def in_place_of(self, old: TopologyEntry, new: TopologyEntry, renamed: Mapping[str, str]) -> Schedule:
+        """Leave the tasks of a successor where their state is. If the sizes change, even the load out as well."""
+        where = assignments.inherited_slots(old, new.plan, renamed)
+        sizes = {renamed.get(name, name): one.executors for name, one in old.plan.components.items()}
+        is_resized = any(sizes.get(name, one.executors) != one.executors for name, one in new.plan.components.items())
+        rebalance = is_resized or new.plan.workers != old.plan.workers
+        return self.place(new, self.usable(new), rebalance=rebalance, where=where)
+
+    def after(self, entry: TopologyEntry, schedule: Schedule) -> Capacity:
+        """What would be left after this move."""
+        moved = assignments.with_schedule(entry, schedule, self.registry, {}, 0)
+        return replace(self, entries={**self.entries, entry.topology_id: moved})
+
+    def check(self, entry: TopologyEntry, workers: int) -> None:
+        """Raises Refused unless there are slots for so many workers, and the resources for its plan."""
+        if not self.registry.awaits():
+            usable = self.usable(entry, leaving=True)
+            views.check_slots(entry, workers, len(usable))
+            self._check_resources(entry, usable)
+
+    def check_new(self, entry: TopologyEntry) -> None:
+        """Raises Refused if resources are missing. For slots, a new topology may wait."""
+        if not self.registry.awaits():
+            self._check_resources(entry, self.registry.usable(entry, set(), self.drained))
+
+    def _check_resources(self, entry: TopologyEntry, usable: Set[Slot]) -> None:
+        if entry.plan.resources and (shortage := self.place(entry, usable, rebalance=True).shortage):
+            fix = "Request fewer resources, or start a supervisor with --resource NAME=AMOUNT. See: rainband list -v"
+            raise Refused(f"{entry.name} does not fit: {shortage}", fix)
+
+    def place(
+        self, entry: TopologyEntry, usable: Set[Slot], *, rebalance: bool, where: Mapping[Executor, Slot] = {}
+    ) -> Schedule:
+        """Place it on the `usable` slots, within the resources of their hosts."""
+        where = where or entry.where
+        even = assignments.place_executors(entry, where, usable, rebalance=rebalance)
+        if not entry.plan.resources or not even.slots:
+            return even
+        needs = {executor: entry.plan.resources_of([executor]) for executor in even.slots}
+        asked, workers = total(needs.values()), views.workers_wanted_by(entry)
+        free = {name: self._free(entry, name, asked, rebalance) for name in {slot.supervisor for slot in usable}}
+        if packing.fits(needs, even.slots, free):
+            return even
+        if packed := packing.pack(needs, workers, where, usable, free):
+            found = Schedule(packed, workers - len(set(packed.values())))
+        else:
+            found = Schedule({}, workers - len(entry.slots & usable), packing.shortage(needs, workers, free))
+        is_as_good = packed and found.missing <= even.missing
+        return found if is_as_good or entry.plan.config.get(REQUIRED, True) else even
+
+    def _free(self, entry: TopologyEntry, supervisor: str, asked: Amounts, rebalance: bool) -> Amounts:
+        own, beat = entry.resources_on(supervisor), self.registry.newest(supervisor)
+        if beat is None:
+            return own
+        if beat.resources is None:
+            return asked
+        free = without(beat.resources, total([other.resources_on(supervisor) for other in self._others(entry)]))
+        # What runs keeps running, even if its supervisor has come back with less.
+        return free if rebalance else free | {name: max(free.get(name, 0.0), own[name]) for name in own}
+
+    def _others(self, entry: TopologyEntry) -> list[TopologyEntry]:
+        return [other for other in self.entries.values() if other.name != entry.name]

@@ -1,0 +1,185 @@
+"""Decides which supervisors are drained, and which topology must be rebalanced for that. Pure.
+
+    drain a                      stored: a gets no new workers
+    wc has a worker on a         wc is rebalanced, which takes its state along; with too few slots, on fewer workers
+    wc completes a checkpoint    a is empty, because nobody needs its copy of the state any more
+    there are more slots again   wc is rebalanced once more, because workers with state cannot just be added
+
+Only the drained supervisors are stored. The moves follow from them, so the next leader simply continues.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+
+import msgspec
+
+from rainband.cluster.store import Change, Put
+from rainband.errors import Refused, did_you_mean
+from rainband.nimbus.checkpointing.savepoints import is_paused_to_copy
+from rainband.nimbus.deploys.lifecycle import Phase
+from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.hosts.registry import SILENT_S
+from rainband.nimbus.placement.capacity import Capacity
+from rainband.nimbus.reporting.views import workers_wanted_by
+from rainband.nimbus.topologies import KnownTopologies
+from rainband.records.drains import Drain, DrainProgress
+from rainband.records.heartbeats import SupervisorHeartbeat
+from rainband.records.placement import TopologyStatus
+
+KEY = "drained"
+LOOK_S = 1.0
+RETRY_S = 300.0  # each try pauses the spouts
+
+Drained = dict[str, int | None]
+"""By supervisor: the incarnation with which its drain ends, or None if it lasts until it is undone."""
+
+
+def read_drained(values: Mapping[str, bytes]) -> Drained:
+    try:
+        return msgspec.msgpack.decode(values[KEY], type=Drained)
+    except (KeyError, msgspec.DecodeError):
+        return {}
+
+
+class Drains:
+    """Changes `drained`, which the capacity of `topologies` reads. `write` stores a change, or raises StoreError."""
+
+    def __init__(self, drained: Drained, topologies: KnownTopologies, write: Callable[[list[Change]], None]) -> None:
+        self._drained = drained
+        self._topologies = topologies
+        self._capacity = topologies.capacity
+        self._registry = topologies.registry
+        self._write = write
+        self._news = topologies.news
+        self._look_at = 0.0
+        self._tried: dict[str, tuple[TopologyEntry, float]] = {}  # each topology as it was before its move, and when
+
+    def handle(self, request: Drain, now: float, wall: float) -> DrainProgress:
+        """Raises Refused, and then nothing has changed."""
+        is_early = self._registry.awaits() or now < self._registry.liveness.began + SILENT_S
+        try:
+            name = self._find(request.supervisor)
+            if request.action == "begin":
+                self._begin(name, request.stopping)
+        except Refused:
+            if is_early:
+                return DrainProgress(request.supervisor, is_early=True)
+            raise
+        if request.action == "undo":
+            self._end(name)
+            return DrainProgress(name)
+        running = self._left_on(name)
+        restoring = tuple(sorted(self._topologies.restoring_from(name).keys() - {*running}))
+        left = tuple(sorted([*running, *restoring]))
+        if left and name not in self._drained:
+            raise Refused(f"the drain of {name} ended before it was empty", "It was undone, or has restarted")
+        return DrainProgress(name, left, {} if is_early else dict(self._stuck_on(name)), restoring=restoring)
+
+    def hear(self, beat: SupervisorHeartbeat) -> None:
+        if self._drained.get(beat.supervisor) not in (None, beat.incarnation):
+            self._end(beat.supervisor)
+
+    def next_move(self, now: float) -> TopologyEntry | None:
+        """The topology to rebalance now. One is placed after the other, so that no two count on the same slots."""
+        if now < self._look_at or self._registry.awaits():
+            return None
+        self._look_at = now + LOOK_S
+        entries = self._capacity.entries
+        self._tried = {
+            topology_id: (before, at)
+            for topology_id, (before, at) in self._tried.items()
+            if topology_id in entries and entries[topology_id].where == before.where and now < at + RETRY_S
+        }
+        if any(entries[one].phase is Phase.COPYING or is_paused_to_copy(entries[one]) for one in self._tried):
+            return None
+        pinned = filter(self._topologies.is_pinned, entries.values())
+        short = [one for one in pinned if len(one.slots) < workers_wanted_by(one)]
+        for entry in [*leaving(self._capacity), *short]:
+            if entry.phase is Phase.RUNNING and not self._obstacle(entry):
+                slots = set(self._capacity.elsewhere(entry).slots.values())
+                if len(slots) > (len(entry.slots) if entry.supervisors.isdisjoint(self._drained) else 0):
+                    return entry
+        return None
+
+    def move_begun(self, entry: TopologyEntry, now: float) -> None:
+        self._tried[entry.topology_id] = (entry, now)
+        self._news.must_move(entry, entry.supervisors & self._drained.keys())
+
+    def _find(self, given: str) -> str:
+        hosts = self._registry.hosts()
+        names = {*hosts, *self._drained}.union(*[entry.supervisors for entry in self._capacity.entries.values()])
+        alive = self._registry.liveness.alive
+        found = [given] if given in names else [name for name, host in hosts.items() if host == given and alive(name)]
+        if len(found) > 1:
+            raise Refused(f"several supervisors run on {given}", f"Specify one of {', '.join(sorted(found))}")
+        if not found:
+            fix = did_you_mean(given, sorted(names)) or "See: rainband list -v"
+            raise Refused(f"there is no supervisor {given[:80]!r}", fix)
+        return found[0]
+
+    def _begin(self, name: str, stopping: bool) -> None:
+        self._tried = {i: tried for i, tried in self._tried.items() if not self._has_failed(i)}
+        ends_with = None
+        if stopping:
+            if (beat := self._registry.newest(name)) is None:
+                raise Refused(f"supervisor {name} is not sending heartbeats", "See its log")
+            ends_with = self._drained.get(name, beat.incarnation)
+        elif stuck := [f"{topology} {why}" for topology, why in self._stuck_on(name)]:
+            fix = "Nothing was moved. Start a supervisor, or make room, and drain it again"
+            raise Refused(f"cannot drain {name}: {'; '.join(stuck)}", fix)
+        self._store({**self._drained, name: ends_with}, name)
+
+    def _end(self, name: str) -> None:
+        self._store({other: end for other, end in self._drained.items() if other != name}, name)
+
+    def _store(self, drained: Drained, name: str) -> None:
+        if drained != self._drained:
+            self._write([Put(KEY, msgspec.msgpack.encode(drained))])
+            self._drained.clear()
+            self._drained.update(drained)
+            self._registry.changed, self._look_at = True, 0.0
+            self._news.drained(name, name in drained)
+
+    def _left_on(self, name: str) -> tuple[str, ...]:
+        """What is assigned there, and what its supervisor has not yet been told to stop."""
+        entries, beat = self._capacity.entries, self._registry.newest(name)
+        ids = {topology_id for topology_id, entry in entries.items() if name in entry.supervisors}
+        if beat is not None and self._registry.liveness.alive(name):
+            ids |= beat.known.keys()
+        return tuple(sorted({entries[one].name if one in entries else one for one in ids}))
+
+    def _stuck_on(self, name: str) -> Iterator[tuple[str, str]]:
+        """Play through all moves, and yield the topologies that would stay on this supervisor, with the reason."""
+        capacity = replace(self._capacity, drained={*self._drained, name})
+        for entry in leaving(capacity):
+            schedule = capacity.elsewhere(entry)
+            no_room = f"has no room elsewhere: {schedule.shortage or 'no slot is free'}"
+            why = self._obstacle(entry) if schedule.slots else no_room
+            if not why:
+                capacity = capacity.after(entry, schedule)
+            elif name in entry.supervisors:
+                yield entry.name, why
+
+    def _obstacle(self, entry: TopologyEntry) -> str:
+        """Why it cannot move even if there is room, or ''."""
+        if down := self._topologies.hosts_awaited(entry):
+            return f"has state that only {', '.join(down)} can send, which is down"
+        if self._has_failed(entry.topology_id):
+            return f"was rebalanced, but has not moved (`rainband health {entry.name}` says why)"
+        return ""
+
+    def _has_failed(self, topology_id: str) -> bool:
+        entry, tried = self._capacity.entries.get(topology_id), self._tried.get(topology_id)
+        if entry is None or tried is None:
+            return False
+        return entry.phase is Phase.RUNNING and entry.where == tried[0].where
+
+
+def leaving(capacity: Capacity) -> list[TopologyEntry]:
+    """The topologies on drained supervisors. Those without another slot come first: the rest can move closer."""
+    if not (drained := set(capacity.drained)):
+        return []
+    found = [e for e in capacity.entries.values() if e.supervisors & drained and e.row.status != TopologyStatus.KILLED]
+    return sorted(found, key=lambda entry: (not entry.supervisors <= drained, len(entry.slots), entry.row.number))

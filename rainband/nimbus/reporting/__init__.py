@@ -1,0 +1,9 @@
+"""Tells people and monitoring systems what the cluster does. Nothing here makes a decision.
+
+`queries` handles the read-only requests, and `views` builds their answers. `statistics` adds up the reports of one
+topology's workers: `rates` come from `recent_reports`, while `retired_totals` and `tallies` keep totals from falling.
+`error_log`, `crash_loops` and `plan_traits` supply the health checks in `metrics/`.
+
+`history` records a day of statistics. `event_log` makes the lines of the daemon's log, `audit` records who gave which
+command, and `log_requests` collects the logs of workers.
+"""

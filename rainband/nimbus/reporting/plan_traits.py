@@ -1,0 +1,52 @@
+"""Reads from a plan what `metrics` must know to judge a topology, and to give advice that Nimbus accepts. Pure."""
+
+from __future__ import annotations
+
+from typing import Any, cast
+
+from rainband.config.options import DEFAULTS
+from rainband.groupings.specs import ALL, GLOBAL, SPREADING_KINDS
+from rainband.metrics.terms import ComponentTerms, Terms
+from rainband.nimbus.deploys.rescaling import keeps_keys_together, most_tasks
+from rainband.topology.plan import ComponentPlan, Plan
+
+BATCH_TIMEOUT = "topology.batch.timeout.ms"
+
+
+def terms_of(plan: Plan) -> Terms:
+    """The terms of all its components, with the defaults of the settings that it does not have."""
+    config: dict[str, Any] = {**DEFAULTS, **plan.config}
+    shuffled: dict[str, list[str]] = {}
+    for bolt in plan.components.values():
+        for source in bolt.inputs:
+            if source.kind in SPREADING_KINDS:
+                shuffled.setdefault(source.component, []).append(bolt.id)
+    components = {
+        name: ComponentTerms(
+            below=plan.downstream(name),
+            is_sink=component.sink_key is not None,
+            is_step=component.type_name.startswith("rainband.streams."),
+            waits=component.waits,
+            combines=any(source.combines for source in component.inputs),
+            divides=is_spread(component) and component.executors < tasks_allowed(plan, component),
+            most_tasks=tasks_allowed(plan, component),
+            batch_s=cast(float, (config | component.config)[BATCH_TIMEOUT]) / 1000,
+            shuffles_to=tuple(shuffled.get(name, ())),
+        )
+        for name, component in plan.components.items()
+    }
+    times_out = config["topology.enable.message.timeouts"] and not plan.has_state
+    timeout_s, interval_s = config["topology.message.timeout.secs"], config["topology.checkpoint.interval.secs"]
+    return Terms(components, timeout_s, times_out, plan.has_state, interval_s)
+
+
+def is_spread(component: ComponentPlan) -> bool:
+    """Whether its groupings would spread the tuples over more tasks."""
+    return any(source.kind not in (GLOBAL, ALL) for source in component.inputs)
+
+
+def tasks_allowed(plan: Plan, component: ComponentPlan) -> int:
+    """The most tasks that `rescaling.check` accepts for a bolt."""
+    if component.tasks == 1 and not keeps_keys_together(component):
+        return 1
+    return max(component.tasks, most_tasks(plan, component))

@@ -1,0 +1,180 @@
+"""Answers questions about topologies and the cluster, without changing anything."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import msgspec
+
+from rainband.cluster.store import Store
+from rainband.config.settings import Config
+from rainband.metrics.diagnosis import waits_for_hosts
+from rainband.metrics.health import with_health
+from rainband.metrics.trends import LATELY_S
+from rainband.nimbus.checkpointing.backups import Backups
+from rainband.nimbus.checkpointing.lineage import suspect_tables
+from rainband.nimbus.checkpointing.manifests import Manifests
+from rainband.nimbus.deploys.lifecycle import Phase
+from rainband.nimbus.hosts.bad_hosts import avoided_hosts
+from rainband.nimbus.hosts.broken_links import broken_links
+from rainband.nimbus.reporting import views
+from rainband.nimbus.reporting.plan_traits import terms_of
+from rainband.nimbus.topologies import KnownTopologies, KnownTopology
+from rainband.nimbus.workers.questions import WorkerQuestions
+from rainband.records.checkpoints import CheckpointStatistics, CheckpointSummary
+from rainband.records.questions import Answers, GetAnswers
+from rainband.records.requests import (
+    Checkpoints,
+    Done,
+    GetCheckpoints,
+    GetCluster,
+    GetErrors,
+    GetStatistics,
+    GetTopology,
+    ListTopologies,
+    Response,
+)
+from rainband.records.states import GetStates, PassStates
+from rainband.records.statistics import Errors, Statistics, Topologies, TopologySummary
+
+
+class Queries:
+    """Reads the objects of the core directly.
+
+    `nimbuses` returns the addresses of all Nimbuses, the leader's first. `settings` are those of this Nimbus.
+    """
+
+    def __init__(
+        self,
+        topologies: KnownTopologies,
+        worker_questions: WorkerQuestions,
+        store: Store,
+        nimbuses: Callable[[], tuple[str, ...]],
+        settings: dict[str, Any],
+        backups: Backups,
+        manifests: Manifests,
+    ) -> None:
+        self._topologies = topologies
+        self._registry = topologies.registry
+        self._worker_questions = worker_questions
+        self._store = store
+        self._nimbuses = nimbuses
+        self._settings = settings
+        self._backups = backups
+        self._manifests = manifests
+
+    def handlers(self) -> dict[type, Callable[..., Response]]:
+        """The method for each kind of request."""
+        return {
+            ListTopologies: self._list,
+            GetTopology: self._topology,
+            GetStatistics: self._statistics,
+            GetErrors: self._errors,
+            GetAnswers: self._ask_workers,
+            GetStates: self._ask_for_states,
+            PassStates: self._hear_states,
+            GetCheckpoints: self._get_checkpoints,
+            GetCluster: self._cluster,
+        }
+
+    def _list(self, request: ListTopologies, now: float, wall: float) -> Response:
+        oldest_first = sorted(self._topologies.by_id.values(), key=lambda known: known.entry.row.number)
+        summaries = tuple([self._summary(known, now, wall) for known in oldest_first])
+        return Topologies(summaries, self._topologies.unreadable())
+
+    def _topology(self, request: GetTopology, now: float, wall: float) -> Response:
+        known = self._topologies.find(request.name)
+        summary = self._summary(known, now, wall)
+        return msgspec.structs.replace(summary, plan=known.entry.plan.encode(), assignment=known.entry.assignment)
+
+    def _summary(self, known: KnownTopology, now: float, wall: float) -> TopologySummary:
+        entry, statistics = known.entry, known.statistics
+        due = known.due if entry.phase not in (Phase.COPYING, Phase.MOVING) else None
+        return views.summary(
+            entry,
+            missing=known.missing,
+            running=statistics.running(entry),
+            drained=statistics.finished(entry),
+            due_s=max(0.0, due - now) if due is not None else None,
+            wall=wall,
+        )
+
+    def _statistics(self, request: GetStatistics, now: float, wall: float) -> Response:
+        known = self._topologies.find(request.name)
+        entry, reports = known.entry, known.statistics
+        statistics = reports.statistics(
+            entry,
+            missing=known.missing,
+            wanted=views.workers_wanted_by(entry),
+            uptime_s=views.uptime_s(entry, wall),
+        )
+        if labels := entry.plan.labels:
+            statistics = msgspec.structs.replace(statistics, labels=labels)
+        if entry.row.failure:
+            statistics = msgspec.structs.replace(statistics, failure=entry.row.failure, drained=False)
+        if self._registry.awaits_any(entry.supervisors):
+            statistics = msgspec.structs.replace(statistics, partial=True)
+        if silent := self._registry.silent_s(entry.supervisors, now) or reports.silent_s(now):
+            statistics = msgspec.structs.replace(statistics, silent=silent)
+        if away := self._topologies.hosts_awaited(entry):
+            statistics = msgspec.structs.replace(statistics, diagnosis=waits_for_hosts(away))
+        overdue_s = 0.0
+        if entry.plan.has_state:
+            interval_s: float = Config(entry.plan.config)["topology.checkpoint.interval.secs"]
+            checkpoints = known.checkpoints.statistics(interval_s, statistics.uptime_s, wall)
+            statistics = msgspec.structs.replace(statistics, checkpoints=checkpoints)
+            statistics = msgspec.structs.replace(statistics, savepoint_age_s=self._backups.age_s(entry, wall))
+            overdue_s = 0.0 if entry.row.on_hold else checkpoint_overdue_s(statistics, checkpoints)
+        error, terms = self._write_error(known), terms_of(entry.plan)
+        unsaved = [*self._backups.findings(entry, now, wall), *self._manifests.findings(entry), *suspect_tables(entry)]
+        unsaved += [*broken_links(known, now), *avoided_hosts(self._registry, entry.name, now)]
+        return with_health(statistics, reports.lately(now), entry.plan.has_state, overdue_s, error, terms, unsaved)
+
+    def _write_error(self, known: KnownTopology) -> str:
+        """Who keeps failing to store its checkpoints and why, or ''."""
+        return known.statistics.write_error(known.entry) or known.checkpoints.write_error
+
+    def _errors(self, request: GetErrors, now: float, wall: float) -> Response:
+        known = self._topologies.find(request.name)
+        views.check_component(known.entry, request.component)
+        return Errors(known.statistics.errors(request.component))
+
+    def _ask_workers(self, request: GetAnswers, now: float, wall: float) -> Response:
+        entry = self._topologies.find(request.name).entry
+        asked = self._worker_questions.ask(entry.topology_id, request.question, entry.supervisors, now, request.repeat)
+        return Answers(asked)
+
+    def _ask_for_states(self, request: GetStates, now: float, wall: float) -> Response:
+        """Done means that workers are asked, so the caller must hold the request until its query is finished."""
+        return self._worker_questions.states.ask(self._topologies.find(request.name).entry, request, now) or Done()
+
+    def _hear_states(self, request: PassStates, now: float, wall: float) -> Response:
+        self._worker_questions.states.hear(request.found)
+        return Done()
+
+    def _get_checkpoints(self, request: GetCheckpoints, now: float, wall: float) -> Response:
+        known = self._topologies.find(request.name)
+        error = self._write_error(known)
+        failing = [CheckpointSummary(known.checkpoints.number + 1, wall, dropped=error)] if error else []
+        return Checkpoints((*known.checkpoints.recent, *failing))
+
+    def _cluster(self, request: GetCluster, now: float, wall: float) -> Response:
+        return views.cluster(
+            self._topologies.entries.values(),
+            self._registry,
+            now,
+            drained=self._topologies.capacity.drained,
+            nimbuses=self._nimbuses(),
+            cluster_id=self._store.cluster_id,
+            state=type(self._store).__name__.removesuffix("Store").lower(),
+            settings=self._settings,
+        )
+
+
+def checkpoint_overdue_s(statistics: Statistics, checkpoints: CheckpointStatistics) -> float:
+    """For how long the workers have run without a checkpoint, or 0 while that is normal."""
+    age_s = min([worker.uptime_s for worker in statistics.workers], default=0.0)
+    if checkpoints.last is not None:
+        age_s = min(age_s, checkpoints.age_s)
+    return age_s if age_s > LATELY_S + 2 * checkpoints.interval_s else 0.0

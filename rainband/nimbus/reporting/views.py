@@ -1,0 +1,144 @@
+"""Makes the answers to questions about topologies and the cluster, without changing anything."""
+
+from __future__ import annotations
+
+import platform
+from collections.abc import Collection, Mapping
+
+from msgspec.structs import replace
+
+from rainband.build import VERSION
+from rainband.config.resources import (
+    total,
+)
+from rainband.errors import (
+    Refused,
+    TopologyExists,
+    TopologyNotFound,
+    TopologyUnreadable,
+    did_you_mean,
+    without_passwords,
+)
+from rainband.nimbus.deploys.lifecycle import Phase
+from rainband.nimbus.entries import TopologyEntry, unreadable
+from rainband.nimbus.hosts.registry import SupervisorRegistry
+from rainband.nimbus.placement.scheduler import workers_wanted
+from rainband.records.requests import Done
+from rainband.records.statistics import ClusterSummary, TopologySummary
+
+
+def find(entries: Mapping[str, TopologyEntry], damaged: Mapping[str, str], name: str) -> TopologyEntry:
+    """The topology with this name or id. (No name is also the id of another topology.)
+
+    Raises TopologyNotFound, or TopologyUnreadable if it was set aside. `damaged` has the reasons, by key.
+    """
+    for entry in entries.values():
+        if name in (entry.name, entry.topology_id):
+            return entry
+    if aside := unreadable(damaged, name):
+        fix = "Its workers keep running. Restore the state of Nimbus, or kill it"
+        reason = damaged[f"topology/{aside}"]
+        raise TopologyUnreadable(f"the stored state of {aside} cannot be read: {reason}", fix)
+    names = sorted(entry.name for entry in entries.values())
+    running = f"Running: {', '.join(names[:10])}" if names else "No topology is running"
+    raise TopologyNotFound(f"no topology is named {name[:80]!r}", did_you_mean(name, names) or running)
+
+
+def name_in_use(name: str, entry: TopologyEntry) -> TopologyExists:
+    """The error for a second topology with this name."""
+    fix = "Submit with --replace to continue from its positions, kill it first, or choose another name"
+    return TopologyExists(f"the name {name} is in use", f"{fix}. It is {entry.shown_status}")
+
+
+def check_slots(entry: TopologyEntry, wanted: int, usable: int) -> None:
+    """Raises Refused if fewer slots are `usable` than workers wanted."""
+    if usable < wanted:
+        raise Refused(
+            f"{entry.name} cannot have {wanted} workers: {count_slots(usable)} free or its own",
+            "Use fewer workers, or start another supervisor",
+        )
+
+
+def check_component(entry: TopologyEntry, component: str | None) -> None:
+    """Raises Refused if the topology has no such component."""
+    if component is not None and component not in entry.plan.components:
+        known = sorted(name for name in entry.plan.components if not name.startswith("__"))
+        fix = did_you_mean(component, known) or f"It has {', '.join(known)}"
+        raise Refused(f"{entry.name} has no component {component[:80]!r}", fix)
+
+
+def workers_wanted_by(entry: TopologyEntry) -> int:
+    """How many workers the topology needs."""
+    return workers_wanted(len(entry.plan.executors()), entry.plan.workers)
+
+
+def submit_answer(entry: TopologyEntry, missing: int) -> Done:
+    """The answer to its Submit."""
+    if entry.assignment is not None:
+        return Done(entry.topology_id)
+    return Done(
+        entry.topology_id, f"needs {count_slots(workers_wanted_by(entry))}, {workers_wanted_by(entry) - missing} free"
+    )
+
+
+def count_slots(number: int) -> str:
+    """`1 slot`, `2 slots`."""
+    return f"{number} slot" + ("" if number == 1 else "s")
+
+
+def uptime_s(entry: TopologyEntry, wall: float) -> float:
+    return max(0.0, wall - entry.row.submitted_at)
+
+
+def summary(
+    entry: TopologyEntry, *, missing: int, running: int, drained: bool, due_s: float | None, wall: float
+) -> TopologySummary:
+    """One row of the list. `due_s` is the rest of the wait of a kill or rebalance."""
+    return TopologySummary(
+        name=entry.name,
+        topology_id=entry.topology_id,
+        status=entry.shown_status,
+        workers=workers_wanted_by(entry),
+        executors=len(entry.plan.executors()),
+        tasks=sum(component.tasks for component in entry.plan.components.values()),
+        uptime_s=uptime_s(entry, wall),
+        slots_missing=missing,
+        due_s=due_s,
+        workers_running=running,
+        drained=drained,
+        resources=entry.plan.resources_of(entry.plan.executors()),
+        is_copying=entry.phase is Phase.COPYING,
+    )
+
+
+def cluster(
+    entries: Collection[TopologyEntry],
+    registry: SupervisorRegistry,
+    now: float,
+    *,
+    drained: Collection[str],
+    nimbuses: tuple[str, ...],
+    cluster_id: str,
+    state: str,
+    settings: dict[str, object],
+) -> ClusterSummary:
+    """The `nimbuses` (the leader first), the supervisors, and which of their slots are in use."""
+    used: dict[str, dict[int, str]] = {}
+    for entry in entries:
+        for slot in entry.slots:
+            used.setdefault(slot.supervisor, {})[slot.port] = entry.name
+    supervisors = []
+    for one in registry.summaries(used, now):
+        reserved = total([entry.resources_on(one.supervisor) for entry in entries])
+        supervisors.append(replace(one, reserved=reserved, draining=one.supervisor in drained))
+    return ClusterSummary(
+        leader=nimbuses[0],
+        nimbuses=nimbuses,
+        supervisors=tuple(supervisors),
+        cluster_id=cluster_id,
+        leading_s=now - registry.liveness.began,
+        state=state,
+        version=VERSION,
+        python=platform.python_version(),
+        settings={key: without_passwords(one) if isinstance(one, str) else one for key, one in settings.items()},
+    )

@@ -1,0 +1,391 @@
+"""Manifests at `topology.state.url` and what a restore makes of them, with the core of Nimbus and a real folder."""
+
+import hashlib
+import shutil
+import zipfile
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from kit.clusters import WALL, beat, heartbeat
+from rainband import State, StatefulBolt, TopologyBuilder
+from rainband.checkpoints.pieces import LAST, framed
+from rainband.client.backups import TOPOLOGIES, Restorer, read_backup, with_lineage, write_backup
+from rainband.client.blobs import upload
+from rainband.client.savepoints import RECORD
+from rainband.client.stored_states import STATE_URL, topology_at
+from rainband.cluster.blobs import MemoryBlobs
+from rainband.cluster.memory_store import MemoryStore
+from rainband.cluster.savepoint_folder import SavepointFolder
+from rainband.errors import Refused
+from rainband.messaging.rpc import error_of
+from rainband.nimbus.checkpointing.manifest_writer import ManifestWriter
+from rainband.nimbus.checkpointing.manifests import WRITE_S
+from rainband.nimbus.core import NimbusCore
+from rainband.records.backups import GetBackup
+from rainband.records.checkpoints import FORMAT, Checkpoint, CheckpointPart, PassPart
+from rainband.records.requests import Activate, Failure, GetStatistics, GetTopology, Submit
+from rainband.sinks import FileSink
+from rainband.sources import IterableSpout
+from rainband.topology.plan import Plan
+
+pytest.importorskip("fsspec")
+CODE = hashlib.sha256(b"code").hexdigest()
+
+
+class Count(StatefulBolt):
+    times = State(0)
+
+    def execute(self, tup):
+        self.times += 1
+
+
+class Cluster:
+    """One Nimbus, and a stand-in for its one worker. Its clock is `days` after that of the first cluster."""
+
+    def __init__(self, folder, days=0):
+        self.folder, self.url, self.warnings = folder, str(folder / "state"), []
+        self.store, self.blobs, self.now = MemoryStore(), MemoryBlobs(), days * 86400.0
+        self.lead()
+
+    def lead(self):
+        self.core = NimbusCore(self.store, self.blobs, {}, self.now, writes_manifests=True)
+        self.call(heartbeat())
+
+    def call(self, request):
+        self.now += 0.01
+        answer = self.core.handle(request, self.now, WALL + self.now)
+        if isinstance(answer, Failure):
+            raise error_of(answer)
+        return answer
+
+    def submit(self):
+        config = {"topology.state.url": self.url, "topology.savepoint.url": str(self.folder / "savepoints")}
+        builder = TopologyBuilder("wc", config=config)
+        builder.set_spout("words", IterableSpout(["rain"], outputs=["word"]))
+        builder.set_bolt("count", Count()).fields_grouping("words", ["word"])
+        builder.set_bolt("store", FileSink(self.folder / "out")).shuffle_grouping("words")
+        upload(self, CODE, b"code", None)
+        self.call(Submit("wc", msgspec.structs.replace(builder.create_topology().plan, bundle=CODE).encode()))
+        return self
+
+    @property
+    def assignment(self):
+        return self.call(GetTopology("wc")).assignment
+
+    @property
+    def run(self):
+        return Path(Plan.decode(self.call(GetTopology("wc")).plan).config[STATE_URL], self.assignment.topology_id)
+
+    def report(self, **fields):
+        """Returns the answer to a heartbeat of a supervisor that has the assignment."""
+        assignment = self.assignment
+        known = {assignment.topology_id: (assignment.epoch, assignment.version)}
+        return self.call(heartbeat("a", beat(assignment.topology_id, **fields), known=known))
+
+    def confirmed(self):
+        return self.report().checkpoints.get(self.assignment.topology_id)
+
+    def checkpoint(self, number, stores_manifest=True):
+        self.run.mkdir(parents=True, exist_ok=True)
+        (file := self.run / f"a-6700-0-{number}").write_bytes(framed(b"state %d" % number) + LAST)
+        tasks = tuple(self.assignment.placements_by_task())
+        self.report(part=CheckpointPart(number, self.assignment.generation, tasks, (str(file),), format=FORMAT))
+        if stores_manifest:
+            self.finish(self.core.manifests.due(self.now))
+        return self
+
+    def pass_part(self, number):
+        part = CheckpointPart(number, 0, (), (), format=FORMAT, shared_pace_s=0.1)
+        self.call(PassPart("a", 1, self.assignment.topology_id, self.assignment.slots()[0].port, part))
+
+    def pushed(self):
+        """The checkpoints that were confirmed without a heartbeat."""
+        return [push.checkpoint.number for _, push in self.core.confirmations]
+
+    def finish(self, writes):
+        writer = ManifestWriter(self.blobs, lambda: None)
+        for write in writes:
+            writer._run(write)
+        for result in writer.take_finished():
+            self.core.hear_manifest(result, self.now)
+
+    def store_mark(self):
+        (self.run / f"{self.assignment.gap_mark}.task1").touch()
+
+    def findings(self, kind="no_manifest"):
+        return [one.text for one in self.call(GetStatistics("wc")).health.findings if one.kind == kind]
+
+    def store_savepoint(self, number, **changes):
+        found = self.call(GetBackup("wc"))
+        savepoint = Checkpoint(number, 0, (), found.at, found.plan)
+        found = msgspec.structs.replace(found, savepoint=savepoint, lacks_state=False, **changes)
+        with zipfile.ZipFile(file := self.folder / "spare", "w") as archive:
+            archive.writestr(CODE, b"code")
+            archive.writestr(RECORD, msgspec.msgpack.encode(savepoint))
+            archive.writestr(TOPOLOGIES, msgspec.msgpack.encode([found]))
+        folder = SavepointFolder(str(self.folder / "savepoints"), "wc", found.lineage.id if found.lineage else "")
+        folder.put(file, found.at)
+
+    def restore(self, backup=None, lineage="", url=None, move_to=None, revives=True, **options):
+        """Returns where the state is from, its number, and whether the topology has gone back."""
+        url, moves = str(url or self.url), {STATE_URL: str(move_to)} if move_to else {}
+        topology = with_lineage(read_backup(backup)[0][0], lineage) if backup else topology_at(url, "wc", lineage)
+        restorer = Restorer(self, backup, self.warnings.append, state_url=url, moves=moves, revives=revives)
+        found = restorer.restore(topology, **options)
+        start = self.assignment.checkpoint
+        return found.source, start.number, start.goes_back
+
+
+@pytest.fixture
+def old(tmp_path):
+    return Cluster(tmp_path).submit()
+
+
+@pytest.fixture
+def new(tmp_path):
+    return Cluster(tmp_path, days=2)
+
+
+@pytest.fixture
+def backup(old, tmp_path):
+    write_backup(tmp_path / "backup", ["wc"], old, False, pytest.fail)
+    return tmp_path / "backup"
+
+
+@pytest.fixture
+def copy(old, tmp_path):
+    """Of the state folder, at checkpoint 1."""
+    return shutil.copytree(old.checkpoint(1).url, tmp_path / "copy")
+
+
+def files_in(folder):
+    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+def test_nothing_follows_from_a_checkpoint_before_its_manifest_is_durable(old):
+    old.checkpoint(1, stores_manifest=False)
+    writes = old.core.manifests.due(old.now)
+    old.checkpoint(2, stores_manifest=False)
+    assert (old.confirmed(), old.call(GetStatistics("wc")).checkpoints.last.number) == (None, 1)
+    topology_id = old.assignment.topology_id
+    restart = heartbeat("a", beat(topology_id, ended_generation=0), known={topology_id: (0, 0)})
+    assert old.call(restart).assignments == ()
+    old.finish(writes)
+    answer = old.call(restart)
+    assert (answer.assignments[0].checkpoint.number, answer.checkpoints) == (1, {topology_id: 1})
+
+
+def test_a_fast_checkpoint_is_confirmed_when_its_manifest_is_durable(old):
+    old.checkpoint(1).pass_part(2)
+    writes = old.core.manifests.due(old.now)
+    assert (old.pushed(), old.confirmed()) == ([], None)
+    old.finish(writes)
+    assert old.pushed() == [2]
+
+
+def test_in_a_gap_only_heartbeats_confirm_because_they_bring_its_mark(old):
+    old.checkpoint(1).pass_part(2)
+    late = old.core.manifests.due(old.now)
+    old.now += WRITE_S
+    old.core.manifests.due(old.now)
+    old.pass_part(3)
+    assert (old.pushed(), old.confirmed(), old.report().paces) == ([], 3, {})
+    old.finish(late)
+    assert old.pushed() == []
+    old.finish(old.core.manifests.due(old.now))
+    assert old.pushed() == [3]
+
+
+def test_a_checkpoint_adds_one_write_and_each_epoch_has_its_own_manifest(old, new):
+    old.checkpoint(1)
+    before = files_in(old.run)
+    old.checkpoint(2, stores_manifest=False)
+    stale = old.core.manifests.due(old.now)
+    assert [write.plan for write in stale] == [None]
+    old.lead()
+    assert old.confirmed() is None
+    old.finish(old.core.manifests.due(old.now))
+    old.checkpoint(3)
+    old.finish(stale)
+    added = sorted(path.name.partition("-")[0] for path in files_in(old.run).keys() - before.keys())
+    assert added == ["a", "a", "manifest"]
+    assert {path.stat().st_mode & 0o777 for path in before if not path.name.startswith("a-")} == {0o600}
+    assert (new.restore(), new.warnings) == (("checkpoint", 3, False), [])
+
+
+def test_checkpoints_go_on_without_manifests_and_a_late_one_is_not_taken_for_the_newest(old, new):
+    old.checkpoint(1, stores_manifest=False)
+    late = old.core.manifests.due(old.now)
+    old.now += WRITE_S
+    assert old.core.manifests.due(old.now) == []
+    old.store_mark()
+    assert (old.confirmed(), old.checkpoint(2).confirmed()) == (1, 2)
+    assert "has not responded" in old.findings()[0]
+    old.finish(late)
+    assert new.restore() == ("checkpoint", 1, True)
+    assert "is outdated" in "".join(new.warnings)
+
+    assert (old.findings(), old.confirmed()) == ([], None)
+    old.finish(old.core.manifests.due(old.now))
+    assert Cluster(old.folder, days=3).restore() == ("checkpoint", 2, False)
+
+
+def test_a_folder_that_nimbus_does_not_share_with_the_workers_gets_no_manifest(old):
+    run = old.checkpoint(1, stores_manifest=False).run
+    run.rename(old.folder / "elsewhere")
+    old.finish(old.core.manifests.due(old.now))
+    old.core.manifests.due(old.now)
+    assert "cannot see the workers' files" in old.findings()[0]
+    assert (old.confirmed(), run.exists()) == (1, False)
+
+
+@pytest.mark.parametrize(
+    ("damaged", "expected"),
+    [
+        ("nothing", ("checkpoint", 2, False)),
+        ("a-6700-0-2", ("checkpoint", 1, True)),
+        ("a-*", ("savepoint", 0, True)),
+        ("manifest-*", ("savepoint", 0, True)),
+        ("plan-*", ("savepoint", 0, True)),
+        ("code-*", ("savepoint", 0, True)),
+    ],
+)
+def test_a_restore_takes_the_newest_state_that_verifies(old, new, backup, damaged, expected):
+    old.store_savepoint(0)
+    old.checkpoint(1).checkpoint(2)
+    for path in old.run.glob(damaged):
+        path.write_bytes(path.read_bytes()[:-2])
+    assert new.restore(backup) == expected
+    assert bool(new.warnings) == (damaged != "nothing")
+
+
+def test_a_savepoint_that_is_newer_than_every_manifest_is_preferred(old, new, backup):
+    old.checkpoint(1).store_savepoint(9)
+    assert new.restore(backup) == ("savepoint", 9, True)
+
+
+def test_a_namesake_is_named_but_restored_only_on_request(old, new, backup):
+    old.checkpoint(5)
+    namesake = Cluster(old.folder, days=1).submit().checkpoint(1)
+    namesake.store_savepoint(1)
+    lineage = namesake.call(GetBackup("wc")).lineage.id
+    with pytest.raises(Refused, match=lineage):
+        new.restore()
+    assert new.restore(backup) == ("checkpoint", 5, True)  # the namesake may have written to the same tables
+    assert f"--lineage {lineage}" in "".join(new.warnings)
+    assert Cluster(old.folder, days=3).restore(backup, lineage)[1] == 1
+
+
+def test_a_restored_copy_touches_nothing_until_it_is_activated(old, new):
+    old.checkpoint(1).store_savepoint(0, at=WALL)
+    before = files_in(old.folder)
+    new.restore(active=False)
+    assert (new.core.scheduled_plans(), new.core.manifests.due(new.now), new.assignment.gap_mark) == ([], [], "")
+    assert files_in(old.folder) == before
+    new.call(Activate("wc"))
+    assert new.core.scheduled_plans()[0][1] == old.core.scheduled_plans()[0][1]
+
+
+@pytest.mark.parametrize("goes_on", [False, True])
+def test_a_copy_has_gone_back_if_the_original_went_on_before_its_activation(old, new, goes_on):
+    old.checkpoint(1)
+    new.restore(active=False)
+    if goes_on:
+        old.checkpoint(2)
+    new.call(Activate("wc"))
+    assert len(new.checkpoint(2).findings("suspect_table")) == goes_on
+    new.call(Activate("wc", accept_tables=True))
+    new.lead()
+    new.finish(new.core.manifests.due(new.now))
+    assert (new.confirmed(), new.findings("suspect_table")) == (2, [])
+
+
+def test_the_folder_of_a_restored_run_stays_outdated_when_its_successor_is_gone(old, new):
+    old.checkpoint(1)
+    new.restore()
+    new.checkpoint(2)
+    assert Cluster(old.folder, days=3).restore() == ("checkpoint", 2, False)
+    new.run.rename(old.folder / "deleted")
+    assert Cluster(old.folder, days=4).restore() == ("checkpoint", 1, True)
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_own"),
+    [({}, True), ({"topology_id": "wc-2-9", "version": 2}, True), ({"topology_id": "wc-1-9"}, False)],
+)
+def test_a_savepoint_without_a_lineage_must_continue_the_backup(old, new, backup, changes, is_own):
+    old.store_savepoint(7, lineage=None, **changes)
+    topology = msgspec.structs.replace(read_backup(backup)[0][0], lineage=None)
+    restorer = Restorer(new, backup, new.warnings.append)
+    if is_own:
+        assert restorer.restore(topology).savepoint.number == 7
+    else:
+        with pytest.raises(Refused):
+            restorer.restore(topology)
+        assert "restore that file itself" in new.warnings[-1]
+
+
+@pytest.mark.parametrize("moves", [False, True])
+@pytest.mark.parametrize("has_backup", [False, True])
+def test_a_second_restore_from_a_copy_finds_what_the_first_has_written(old, new, copy, backup, moves, has_backup):
+    shutil.rmtree(old.url)
+    backup = backup if has_backup else None
+    assert new.restore(backup, url=copy, move_to=copy if moves else None) == ("checkpoint", 1, True)
+    written_to = copy if moves else Path(old.url)
+    assert "may be outdated" in "".join(new.warnings)
+    assert f"writes its checkpoints to {written_to}" in "".join(new.warnings)
+    assert len(new.findings("suspect_table")) == 1
+    assert new.checkpoint(2).run.parent == written_to
+    third = Cluster(old.folder, days=3)
+    assert third.restore(backup, url=copy, revives=False) == ("checkpoint", 2, False)
+    assert "outdated" not in "".join(third.warnings)
+
+
+def test_the_original_is_preferred_to_an_older_copy(old, new, copy):
+    old.checkpoint(2)
+    assert new.restore(url=copy, move_to=copy) == ("checkpoint", 2, False)
+
+
+def test_a_gap_at_the_original_outdates_the_copy(old, new, copy):
+    old.checkpoint(2, stores_manifest=False).core.manifests.due(old.now)
+    old.core.manifests.due(old.now + WRITE_S)
+    old.store_mark()
+    assert new.restore(url=copy) == ("checkpoint", 1, True)
+
+
+@pytest.mark.parametrize(("damaged", "goes_back"), [("a-*", False), ("manifest-*", True)])
+def test_a_copy_stands_in_for_damaged_files_but_cannot_prove_that_it_is_the_last(old, new, copy, damaged, goes_back):
+    next(old.run.glob(damaged)).write_bytes(b"?")
+    assert new.restore(url=copy) == ("checkpoint", 1, goes_back)
+
+
+def test_another_spelling_of_the_url_is_no_copy(old, new):
+    old.checkpoint(1)
+    assert (new.restore(url=f"file://{old.url}/"), new.warnings) == (("checkpoint", 1, False), [])
+
+
+def test_a_move_outdates_the_former_url_and_can_be_repeated(old, new, tmp_path):
+    old.checkpoint(1)
+    assert new.restore(move_to=tmp_path / "moved") == ("checkpoint", 1, False)
+    new.checkpoint(2)
+    assert Cluster(tmp_path, days=3).restore() == ("checkpoint", 1, True)
+    assert Cluster(tmp_path, days=4).restore(move_to=tmp_path / "moved", revives=False) == ("checkpoint", 2, False)
+
+
+@pytest.mark.parametrize("goes_on", [False, True])
+def test_a_moved_copy_on_hold_asks_the_former_url_whether_the_original_went_on(old, new, copy, goes_on):
+    new.restore(url=copy, move_to=copy, active=False)
+    if goes_on:
+        old.checkpoint(2)
+    new.call(Activate("wc"))
+    assert len(new.checkpoint(2).findings("suspect_table")) == goes_on
+
+
+def test_a_topology_that_was_killed_after_a_restore_does_not_return_unasked(old, new):
+    old.checkpoint(1)
+    new.restore(revives=False)
+    shutil.rmtree(new.checkpoint(2).run)
+    with pytest.raises(Refused, match="a later run of it was killed"):
+        Cluster(old.folder, days=3).restore(revives=False)
