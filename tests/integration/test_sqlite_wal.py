@@ -12,6 +12,20 @@ import pytest
 from kit.sinks import writing
 from rainband import UsageError
 from rainband.sinks import SqlSink
+from rainband.sinks.sql import sqlite_wal
+
+
+@pytest.fixture
+def idle(monkeypatch):
+    """Gives a function that fires the timers of all sinks. They never fire by themselves."""
+    timers = []
+
+    def fire():
+        for _ in range(len(timers)):
+            timers.pop(0)()
+
+    monkeypatch.setattr(sqlite_wal.threading, "Timer", lambda _, run: SimpleNamespace(start=lambda: timers.append(run)))
+    return fire
 
 
 @pytest.fixture
@@ -67,11 +81,11 @@ def test_a_long_read_holds_up_neither_a_write_nor_the_end(path):
     assert (ids(path), mode(path)) == ([1, 2], "wal")
 
 
-@pytest.mark.parametrize("own", ["delete", "wal"])
-def test_a_file_of_the_user_keeps_its_mode(path, own):
+@pytest.mark.parametrize(("own", "wal"), [("delete", True), ("wal", True), ("wal", False)])
+def test_a_file_of_the_user_keeps_its_mode(path, own, wal):
     ask(path, f"PRAGMA journal_mode = {own}")
     ask(path, "CREATE TABLE other (id)")
-    with task(path) as write:
+    with task(path, wal=wal) as write:
         write(1)
         assert mode(path) == own
     assert (mode(path), ask(path, "PRAGMA application_id")) == (own, [0])
@@ -143,9 +157,78 @@ def test_a_backup_can_be_taken_and_restored_through_sqlite(path):
     with task(path) as one, task(path) as other, closing(sqlite3.connect(path.with_name("backup.db"))) as backup:
         one(1)
         with closing(sqlite3.connect(path)) as live:
-            live.backup(backup)
+            live.execute("VACUUM INTO ?", [str(path.with_name("backup.db"))])
             one(2)
             backup.backup(live)
         other(3)
         one(4)
     assert ids(path) == [1, 3, 4]
+
+
+def test_an_idle_sink_empties_the_log_once_the_reader_has_finished(path, idle):
+    with task(path) as write:
+        write(1)
+        with long_read(path):
+            write(2)
+            idle()
+        idle()
+        assert Path(f"{path}-wal").stat().st_size == 0
+        assert ids(shutil.copy(path, path.with_name("copy.db"))) == [1, 2]
+
+
+@pytest.mark.parametrize("is_still_read", [False, True])
+@pytest.mark.parametrize("then", ["end", "idle", "batch", "batch of another task"])
+def test_a_renamed_file_keeps_the_rows_of_its_log(path, idle, is_still_read, then):
+    with task(template := path.with_name("template.db")) as write:
+        write(0)
+    with ExitStack() as readers, task(path) as one, task(path) as other:
+        other(1)
+        readers.enter_context(long_read(path))
+        one(*range(2, 30))
+        if not is_still_read:
+            readers.close()
+        archive = path.rename(path.with_name("archive.db"))
+        if then == "idle":
+            idle()
+            assert not path.exists()
+        elif then != "end":
+            template.rename(path)
+            (one if then == "batch" else other)(30)
+            assert ids(path) == [0, 30]
+    assert Path(f"{archive}-wal").exists() == is_still_read
+    assert ids(archive) == list(range(1, 30))
+
+
+@pytest.mark.parametrize("is_renamed", [False, True])
+@pytest.mark.parametrize("copied_after", [1, 2, 3])
+def test_the_log_is_never_emptied_into_an_overwritten_file(path, idle, copied_after, is_renamed):
+    with task(path) as write:
+        with ExitStack() as readers:
+            for number in (1, 2, 3, 4):
+                write(number)
+                ask(path, f"VACUUM INTO '{path}.{number}'")
+                if number == 2:
+                    readers.enter_context(long_read(path))
+        backup = Path(f"{path}.{copied_after}").read_bytes()
+        path.write_bytes(backup)
+        file = path.rename(path.with_name("archive.db")) if is_renamed else path
+        idle()
+    assert file.read_bytes() == backup
+    assert ids(file) == list(range(1, copied_after + 1))
+
+
+@pytest.mark.parametrize("is_still_read", [False, True])
+def test_turning_wal_off_converts_the_file_as_soon_as_possible(path, is_still_read):
+    with ExitStack() as readers:
+        with task(path) as write:
+            write(1)
+            readers.enter_context(long_read(path))
+        if not is_still_read:
+            readers.close()
+        with task(path, wal=False) as one, task(path, wal=False) as other:
+            assert mode(path) == ("wal" if is_still_read else "delete")
+            one(2)
+            other(3)
+            readers.close()
+            one(4)
+            assert (mode(path), ids(path)) == ("delete", [1, 2, 3, 4])
