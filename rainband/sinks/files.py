@@ -41,6 +41,7 @@ class FileSink(Sink):
 
     blocking = True
     _exactly_once_reason = "it publishes whole files, so it would write a file for every few rows"
+    _commits_atomically = True
 
     # Private, so that they cannot collide with attributes of subclasses. Stored pickles may lack them.
     __format: Format = Json()

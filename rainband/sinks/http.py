@@ -37,6 +37,7 @@ class HttpSink(MessageSink):
     """
 
     delivery_guarantee = "each row is sent at least once, and a repeated request has the same Idempotency-Key"
+    _commits_atomically = True  # a merged batch fits into one request
     __refusals: Sequence[int] = ABOUT_ROWS
 
     def __init__(
@@ -73,6 +74,9 @@ class HttpSink(MessageSink):
 
     def connect(self, server: Server) -> Sender:
         return Poster(self, server, self.headers | token_headers(self.context, self.token_secret, self.token_header))
+
+    def _merged_rows_max(self) -> int:
+        return self.batch_rows
 
     def is_refusal(self, status: int) -> bool:
         return status in self.__refusals

@@ -81,6 +81,7 @@ class RedisSink(TableSink):
     delete_if: Mapping[str, object]
     allows_at_least_once = True
     _commits_cheaply = True
+    _commits_atomically = True  # in parts, but a retry skips those that are committed
 
     def __init__(
         self,

@@ -22,6 +22,12 @@ class SlowStore(Store):
 
     allows_at_least_once = True
 
+    def __init__(self, is_atomic):
+        self.is_atomic = is_atomic
+
+    def has_atomic_commits(self):
+        return self.is_atomic
+
     def prepare(self, context):
         self.random = Random(context.task_id)
 
@@ -54,7 +60,7 @@ def run_with_kills(seed, early):
         return merged
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(EarlyLoad if early else StatefulLoad, "sink", lambda load: SlowStore())
+        patch.setattr(EarlyLoad if early else StatefulLoad, "sink", lambda load: SlowStore(is_atomic=seed % 2 == 0))
         patch.setattr(sinks, "merge_into_last", merge_and_kill)
         cluster = DenseCluster(seed, early=early)
         cluster.oracle.begun = {}

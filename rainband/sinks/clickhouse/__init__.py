@@ -52,6 +52,7 @@ class ClickHouseSink(TableSink):
     _write_gap_s = 0.25  # each insert makes a part, which the server has to merge
     delivery_guarantee = "each row is written exactly once, unless the sink reports that its table cannot do that"
     _stored: tuple[str, ...] = ()  # the tokens of those inserts of an unfinished batch that have succeeded
+    _commits_atomically = True
 
     def __init__(
         self,

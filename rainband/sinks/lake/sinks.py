@@ -51,6 +51,7 @@ class LakeSink(TableSink):
     _exactly_once_reason = "a lake table shows rows only at its commits, and would get a file for every few rows"
     _library: tuple[str, str]  # and its extra
     _writer: LakeWriter | None = None
+    _commits_atomically = True
 
     def __init__(
         self,

@@ -67,6 +67,7 @@ class MongoSink(TableSink):
     longs: tuple[str, ...] = ()  # stored pickles may lack it
     allows_at_least_once = True
     _commits_cheaply = True
+    _commits_atomically = True  # in parts, but a retry skips those that are committed
 
     def __init__(
         self,

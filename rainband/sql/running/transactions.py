@@ -250,6 +250,7 @@ class TransactionSink(Sink):
     """Writes all tables. `sinks` describe them, each by the component that emits its rows."""
 
     blocking = True
+    _commits_atomically = True
 
     def __init__(self, sinks: Mapping[str, SqlSink]) -> None:
         self.sinks = sinks

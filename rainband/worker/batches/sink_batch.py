@@ -7,16 +7,34 @@ rows, and a restart finds either the older batch, which nobody has attempted, or
 
 The merged batch waits for its checkpoint even at least once. Otherwise a crash could restore batch 6 after a sink has
 stored a part of batch 7 with its number, and the sink would skip the rest of 6.
+
+A sink that writes row by row repeats a whole batch after each failure, so a large one might never succeed. It merges
+nothing while its write fails, and a batch grows only until two writes have returned, however long the queue before it.
+The queue still shrinks, because two batches leave it for each one that joins.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 from rainband.checkpoints.files import SINK, encode_record
 from rainband.topology.tuples import Tuple
 from rainband.worker.batches.gathering import Gathering, weight_of
+
+GROWTH_WRITES: Final = 2
+
+
+class MergePolicy(NamedTuple):
+    """What a sink has declared about its commits."""
+
+    is_atomic: bool
+    rows_max: int | None
+
+    def allows(self, last: SinkBatch, new_rows: int, is_failing: bool) -> bool:
+        if self.rows_max is not None and last.count + new_rows > self.rows_max:
+            return False
+        return self.is_atomic or (not is_failing and last.writes_waited < GROWTH_WRITES)
 
 
 class SinkBatch:
@@ -33,6 +51,7 @@ class SinkBatch:
         self.is_saved = True  # False while no snapshot has it, which is usual for an at-least-once sink
         self.read_times: dict[float, int] = {}  # see Gathering. Empty after a restore
         self.extensible: Gathering | None = None  # never after a restore, because it may have been written before
+        self.writes_waited = 0  # how many writes have returned while it was the last batch
 
     @property
     def count(self) -> int:

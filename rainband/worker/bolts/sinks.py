@@ -30,7 +30,7 @@ from rainband.topology.tuples import Tuple
 from rainband.topology.whole_rows import taking_whole_rows
 from rainband.worker.batches.early_writes import EarlyWrites
 from rainband.worker.batches.gathering import Gathering, weight_of
-from rainband.worker.batches.sink_batch import SinkBatch, merge_into_last
+from rainband.worker.batches.sink_batch import MergePolicy, SinkBatch, merge_into_last
 from rainband.worker.bolts.processor import Processor
 from rainband.worker.bolts.status import TaskStatus
 from rainband.worker.bolts.transaction import Transaction
@@ -70,6 +70,7 @@ class SinkProcessor(Processor):
         self.emitter = transaction.emitter
         self.write: Callable[[list[Tuple], str], Any] = taking_whole_rows(sink.write)
         self.gathered = Gathering(setup.replacing_key)
+        self.merge_policy = MergePolicy(bool(sink.has_atomic_commits()), sink._merged_rows_max())
         self.writer = setup.writer
         self.early = setup.early
         self.runner = setup.runner
@@ -187,12 +188,16 @@ class SinkProcessor(Processor):
 
     def save_gathered(self, snapshot: Snapshot, is_early: bool) -> None:
         """Make a batch of the gathered tuples, and of the batch before them if that is still waiting for its turn."""
-        made_at = snapshot.now
-        if (merged := merge_into_last(self.batches, self.gathered, UNWRITTEN_MAX // 2)) is not None:
-            self.gathered, made_at = merged, self.batches.pop().made_at
+        made_at, writes_waited = snapshot.now, 0
+        merged: Gathering | None = None
+        if self.batches and self.merge_policy.allows(self.batches[-1], self.gathered.count, self.failures > 0):
+            merged = merge_into_last(self.batches, self.gathered, UNWRITTEN_MAX // 2)
+        if merged is not None:
+            older = self.batches.pop()
+            self.gathered, made_at, writes_waited = merged, older.made_at, older.writes_waited
         gathered = self.gathered
         batch = self.end_batch(self.complete if is_early and merged is None else snapshot.number, snapshot.now)
-        batch.made_at = made_at
+        batch.made_at, batch.writes_waited = made_at, writes_waited
         batch.encode(self.task.task, gathered.to_save())
         if len(self.batches) > 1:  # only the last batch can grow, so the others need not keep their packed rows
             self.batches[-2].extensible, batch.extensible = None, gathered
@@ -284,6 +289,7 @@ class SinkProcessor(Processor):
             self.failures = 0
             self.retries.queue.succeeded(WRITE)
             self.written += batch.count
+            self.batches[-1].writes_waited += 1
             self.note_delays(batch, call)
             self.last_written = self.batches.popleft().name
             kept = min(LAST_ROWS, LAST_WEIGHT * batch.count // max(1, batch.weight))
@@ -359,6 +365,7 @@ class SinkProcessor(Processor):
         kept = [tup for tup in batch.tups if id(tup) not in refused]
         if error.rest_is_written:  # so a restart finds the whole batch or none, and never sends a part in another way
             self.written += len(kept)
+            self.batches[-1].writes_waited += 1
             kept = []
         batch.tups, batch.record = kept, b""
         if batch.number != MOVED and batch.is_saved:

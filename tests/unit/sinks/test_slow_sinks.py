@@ -6,6 +6,7 @@ import pytest
 
 from kit.sinks import tuples
 from rainband import FailTuple, LocalCluster, ReliableSpout, Sink, TopologyBuilder
+from rainband.sinks import HttpSink, SqlSink
 from rainband.worker.batches.gathering import PACK_AT_ONCE, Gathering
 from rainband.worker.bolts import sinks
 
@@ -43,6 +44,25 @@ class Slow(Sink):
         WRITES.append((asyncio.get_running_loop().time(), [tup.values for tup in tups]))
 
 
+class Recovering(Sink):
+    """It is down for the first 25 rows. Then a write takes `write_s`, and `row_s` for each row."""
+
+    allows_at_least_once = True
+
+    def __init__(self, write_s=0.0, row_s=0.0, like=None):
+        self.write_s, self.row_s, self.up_at = write_s, row_s, None
+        if like is not None:
+            self.has_atomic_commits, self._merged_rows_max = like.has_atomic_commits, like._merged_rows_max
+
+    async def write(self, tups, batch):
+        now = asyncio.get_running_loop().time
+        self.up_at = self.up_at or tups[0]["at"] + 5
+        if now() < self.up_at:
+            raise ConnectionError("down")
+        await asyncio.sleep(self.write_s + self.row_s * len(tups))
+        WRITES.append((now(), [tup.values for tup in tups]))
+
+
 def run(sink, delivery, seconds=45):
     """Returns the numbers of the written rows, and how many rows were dead-lettered."""
     WRITES.clear()
@@ -68,6 +88,45 @@ def test_a_merged_batch_is_bounded(monkeypatch):
     monkeypatch.setattr(sinks, "UNWRITTEN_MAX", 36)
     run(Slow(), "exactly-once", seconds=10)
     assert 10 <= len(WRITES[1][1]) <= 18
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("delivery", ["exactly-once", "at-least-once"])
+def test_a_sink_that_writes_row_by_row_gets_small_batches_during_and_after_an_outage(delivery):
+    assert run(Recovering(row_s=0.08), delivery, seconds=35) == (list(range(ROWS)), 0)
+    assert max(len(rows) for _, rows in WRITES) <= 12
+
+
+@pytest.mark.slow
+def test_a_slow_sink_catches_up_after_an_outage_while_its_input_goes_on(monkeypatch):
+    monkeypatch.setitem(globals(), "ROWS", 1000)
+    written, _ = run(Recovering(write_s=2), "exactly-once", seconds=80)
+    assert written == list(range(len(written)))
+    written_at, rows = WRITES[-1]
+    assert written_at - rows[0][1] < 3 * 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("like", "sizes"),
+    [
+        (SqlSink("t", url="sqlite://"), range(40, 100)),
+        (HttpSink("http://localhost", batch_rows=20), range(15, 21)),
+        (HttpSink("http://localhost", batch_rows=1), range(1, 7)),
+    ],
+)
+def test_an_outage_is_merged_into_as_many_rows_as_the_sink_commits_at_once(like, sizes):
+    written, _ = run(Recovering(like=like), "exactly-once", seconds=18)
+    assert written == list(range(len(written)))
+    assert max(len(rows) for _, rows in WRITES) in sizes
+
+
+def test_a_subclass_with_its_own_write_is_not_taken_for_atomic():
+    class RowByRow(SqlSink):
+        def write(self, tups, batch):
+            pass
+
+    assert not RowByRow("t", url="sqlite://").has_atomic_commits()
 
 
 def test_merged_rows_replace_each_other_and_are_all_saved():
