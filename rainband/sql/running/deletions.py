@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import json
-from base64 import b64decode, b64encode, urlsafe_b64encode
+from base64 import b64encode, urlsafe_b64encode
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from datetime import timedelta
-from decimal import Decimal
 from functools import partial
 from hashlib import md5
 from typing import Any
@@ -17,12 +15,11 @@ from msgspec import UNSET
 
 from rainband.formats import Decoder, Fields, Json
 from rainband.formats.fields import plain_name
-from rainband.formats.plain import EPOCH
 from rainband.sources import Block
 from rainband.sql.connectors import gives_changes, is_debezium, model_of
 from rainband.sql.plan import MAY_HIDE_KEY, TRUNCATE, Table, unchanged_bits
+from rainband.sql.running.debezium_values import decode_value
 from rainband.sql.running.key_order import KeyOwners
-from rainband.sql.running.tables import EXACT
 from rainband.sql.syntax import columns_in, parse, spelling
 
 UNAVAILABLE = "__debezium_unavailable_value"
@@ -33,14 +30,6 @@ MARKS |= {str(UUID(bytes=md5(_BYTES, usedforsecurity=False).digest(), version=3)
 MARKS |= {json.dumps({UNAVAILABLE: UNAVAILABLE}, separators=(",", ":"))}
 LEFT_OUT = "its source has not sent the unchanged value of {}; in PostgreSQL, set REPLICA IDENTITY FULL"
 DROPPED_MAX = 100_000
-NUMBERED: dict[str, Callable[[int], object]] = {  # by the last part of the name that a schema gives the type
-    "Date": lambda days: (EPOCH + timedelta(days)).date(),
-    "Timestamp": lambda number: EPOCH + timedelta(milliseconds=number),
-    "MicroTimestamp": lambda number: EPOCH + timedelta(microseconds=number),
-    "NanoTimestamp": lambda number: EPOCH + timedelta(microseconds=number // 1000),
-    "Time": lambda number: (EPOCH + timedelta(milliseconds=number)).time(),
-    "MicroTime": lambda number: (EPOCH + timedelta(microseconds=number)).time(),
-}
 
 
 class Changes:
@@ -56,6 +45,8 @@ class Changes:
         self.decoder = Decoder(Fields(of=model_of(table.stored, ("JSON", "VARCHAR", "INTERVAL"))), Json())
         self.bits = unchanged_bits(table.shown, table.key)
         self.columns = {dict(table.renamed).get(name, name): name for name in table.stored}  # by field
+        types = {**table.stored, **{field: table.stored[name] for field, name in self.columns.items()}}
+        self.types = {plain_name(field): kind for field, kind in types.items()} | types
         self.inputs = {
             name: {own for used in columns_in(*parse(f"SELECT {formula}")) if (own := spelling(used, table.columns))}
             for name, formula in table.computed.items()
@@ -181,6 +172,9 @@ class Changes:
         for name in [name for name, value in values.items() if _is_mark(value)]:
             values[name] = None if _is_mark(before.get(name)) else before.get(name)
             unset |= {plain_name(name)} if values[name] is None else set()
+        for value in values.values():
+            if isinstance(value, ValueError):
+                return value
         (row,) = self.decoder.mappings([values])
         if not isinstance(row, tuple):
             return row
@@ -209,17 +203,15 @@ class Changes:
         return (*map(self._key_of(values, more).get, self.fields), -1)
 
     def _converted(self, values: dict[str, Any], schema: Mapping[str, Any]) -> dict[str, Any]:
-        """Debezium writes times as numbers and decimals as bytes. Without a schema, only days are beyond doubt."""
-        days = [spelling(name, values) for name, kind in self.table.stored.items() if kind == "DATE"]
-        kinds: dict[str, Any] = {name: {"name": "Date"} for name in days if name}
-        for name, kind in (kinds | {each.get("field"): each for each in schema.get("fields", ())}).items():
-            value, logical = values.get(name), str(kind.get("name")).rpartition(".")[2]
-            if type(value) is int and logical in NUMBERED:
-                values[name] = NUMBERED[logical](value)
-            elif isinstance(value, str) and logical == "Decimal":
-                values[name] = _decimal(value, kind.get("parameters", {}).get("scale", 0))
-            elif isinstance(value, dict) and logical == "VariableScaleDecimal":
-                values[name] = _decimal(value.get("value", ""), value.get("scale", 0))
+        """An invalid value is replaced by its error, because a deletion or an old row needs only its key."""
+        schemas = {each.get("field"): each for each in schema.get("fields", ())}
+        for name, value in values.items():
+            column_type = self.types.get(name) or self.types.get(plain_name(name))
+            if column_type and not _is_mark(value):
+                try:
+                    values[name] = decode_value(value, schemas.get(name), column_type)
+                except (ValueError, ArithmeticError) as error:
+                    values[name] = ValueError(f"field '{name}': {error}")
         return values
 
 
@@ -239,7 +231,3 @@ def _unwrapped(message: dict[str, Any]) -> tuple[Any, Mapping[str, Any]]:
     if "payload" in message and message.keys() <= {"payload", "schema"}:
         return message["payload"], message["schema"] if isinstance(message.get("schema"), dict) else {}
     return message, {}
-
-
-def _decimal(encoded: str, scale: Any) -> Decimal:
-    return Decimal(int.from_bytes(b64decode(encoded), signed=True)).scaleb(-int(scale), EXACT)

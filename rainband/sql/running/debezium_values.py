@@ -1,0 +1,69 @@
+"""Decodes the values in Debezium's JSON events, where times are numbers and decimals are bytes."""
+
+from __future__ import annotations
+
+import json
+import re
+from base64 import b64decode
+from collections.abc import Mapping
+from datetime import timedelta
+from decimal import Decimal
+from typing import Any
+
+import msgspec
+import pyarrow as pa
+
+from rainband.formats.plain import EPOCH
+from rainband.sql.running.tables import EXACT
+
+# Nanoseconds per unit, by the last part of the name that a schema gives the type.
+MOMENTS = {"Date": 86_400 * 10**9, "Timestamp": 10**6, "MicroTimestamp": 1000, "NanoTimestamp": 1}
+TIMES = {"Time": 10**6, "MicroTime": 1000, "NanoTime": 1}
+SPANS = {**TIMES, "MicroDuration": 1000, "NanoDuration": 1}
+WITHOUT_SCHEMA = {"DATE": "Date", "INTERVAL": "MicroDuration"}  # the units of other types depend on their precision
+NUMERIC = re.compile(r"[A-Z]*INT(EGER)?|DOUBLE|FLOAT|DECIMAL\(.*\)")
+ISO_INTERVAL = re.compile(r"P(-?\d+)Y(-?\d+)M(-?\d+)DT(-?\d+)H(-?\d+)M(-?[\d.]+)S")
+
+
+def decode_value(value: Any, schema: Mapping[str, Any] | None, column_type: str) -> Any:
+    """The value for a column of this SQL type. Raises ValueError or ArithmeticError."""
+    logical = str(schema.get("name")).rpartition(".")[2] if schema else WITHOUT_SCHEMA.get(column_type, "")
+    if isinstance(value, list) and column_type.endswith("]"):
+        return [decode_value(item, schema and schema.get("items"), column_type.rpartition("[")[0]) for item in value]
+    if type(value) in (int, float):
+        return _of_number(value, logical, column_type)
+    if isinstance(value, dict) and logical == "VariableScaleDecimal":
+        return _decimal(value.get("value", ""), value.get("scale", 0))
+    if not isinstance(value, str):
+        return value
+    if schema and logical == "Decimal":
+        return _decimal(value, schema.get("parameters", {}).get("scale", 0))
+    if logical == "Bits" and NUMERIC.fullmatch(column_type):
+        return int.from_bytes(b64decode(value), "little")
+    if logical == "Json" and column_type == "JSON" and not value.startswith(("{", "[")):
+        return msgspec.Raw(msgspec.json.encode(json.loads(value)))  # or 3 would be taken for the string "3"
+    if column_type == "INTERVAL" and (parts := ISO_INTERVAL.fullmatch(value)):
+        years, months, days, hours, minutes = map(int, parts.groups()[:5])
+        seconds = 3600 * hours + 60 * minutes + Decimal(parts[6])
+        return pa.MonthDayNano([12 * years + months, days, int(seconds * 10**9)])
+    return value.removesuffix("Z") if column_type == "DATE" else value
+
+
+def _of_number(number: float, logical: str, column_type: str) -> Any:
+    unit_ns = MOMENTS.get(logical) or SPANS.get(logical)
+    if unit_ns is None or NUMERIC.fullmatch(column_type):
+        return number
+    span = timedelta(microseconds=number * unit_ns // 1000)
+    if logical in MOMENTS:
+        return (EPOCH + span).date() if logical == "Date" else EPOCH + span
+    if column_type == "INTERVAL":
+        return span
+    if logical not in TIMES:
+        return number
+    if span.days:  # MySQL's TIME goes from -838 to 838 hours
+        raise ValueError(f"{span} is not a time of day. Declare the column as INTERVAL")
+    return (EPOCH + span).time()
+
+
+def _decimal(encoded: str, scale: Any) -> Decimal:
+    return Decimal(int.from_bytes(b64decode(encoded), signed=True)).scaleb(-int(scale), EXACT)
