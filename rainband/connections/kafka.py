@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 PAUSE_S = 0.2
+TOPIC = re.compile(r"[\w.-]{1,249}", re.ASCII)
 
 
 def committed_offsets(consumer: Any, partitions: list[Any], timeout: float) -> list[Any]:

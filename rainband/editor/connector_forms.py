@@ -17,7 +17,7 @@ from rainband.connectors.description import Connector, Option
 from rainband.connectors.registry import connector_named, usable_connectors
 from rainband.editor.fields import Field, FieldKind, Form
 from rainband.editor.wording import GROUPS, OF_CONNECTORS, OF_FORMATS, OFFERED, SHARED, plain_label
-from rainband.sql.connectors import DELIVERIES, FORMATS, FROM_COLUMNS, OWN_OPTIONS, arguments_of
+from rainband.sql.connectors import DELIVERIES, FORMAT_OPTIONS, FORMATS, FROM_COLUMNS, OWN_OPTIONS, arguments_of
 
 OPTION = "option."  # begins the names of the fields that stand for options
 USUAL = ("url", "secret")  # of a connector that describes no options
@@ -117,9 +117,10 @@ def _options(name: str, kind: type, side: str) -> list[Field]:
         fields["format"] = Field("format", "", "choice", choices=choices, placeholder="automatic")
         for format_name, format_class in FORMATS.items():
             for field in _parameters(format_class):
-                known = fields.setdefault(field.name, replace(field, when={f"{OPTION}format": ()}))
+                option = FORMAT_OPTIONS.get(field.name, field.name)
+                known = fields.setdefault(option, replace(field, when={f"{OPTION}format": ()}))
                 when = {key: (*formats, format_name) for key, formats in known.when.items()}
-                fields[field.name] = replace(known, when=when)
+                fields[option] = replace(known, when=when)
     roles = {"", "sink"} if side == "sink" else {"", *[role for role in ("spout", "table") if getattr(connector, role)]}
     for option, (field_kind, role) in OF_SQL.items():
         if role in roles:

@@ -13,11 +13,11 @@ from typing import Any
 
 import msgspec
 
-from rainband import EventTime, UsageError
+from rainband import EventTime, TopologyContext, UsageError
 from rainband.formats.converting import converters_of
 from rainband.formats.csv_rows import CsvDecoder
 from rainband.formats.fields import Decoded, Fields, Row, attempt, plain_name
-from rainband.formats.kinds import Csv, Format, Json, Lines, Raw
+from rainband.formats.kinds import Csv, Format, Json, Lines, Raw, uses_registry
 from rainband.formats.spelling import Spelling
 from rainband.models import family_of, field_names
 
@@ -26,9 +26,19 @@ class Decoder:
     """Decodes records into rows.
 
     Each method returns one result per record: its row, the error for which it is dead-lettered, or None.
+    `context` is required for a format with a `secret`.
     """
 
-    def __init__(self, fields: Fields, format: Format | None = None, event_time: EventTime | None = None) -> None:
+    context: TopologyContext | None = None
+
+    def __init__(
+        self,
+        fields: Fields,
+        format: Format | None = None,
+        event_time: EventTime | None = None,
+        context: TopologyContext | None = None,
+    ) -> None:
+        self.context = context
         self.fields = fields
         self.format = format
         self.event_time = event_time
@@ -65,7 +75,7 @@ class Decoder:
         format = self.format
         if format is None:
             return self.objects(records)
-        if isinstance(format, Json) and not format.registry:
+        if isinstance(format, Json) and not uses_registry(format):
             return self._json(records)
         if isinstance(format, Csv):
             csv = replace(format, delimiter=format.delimiter or ",", header=False)
@@ -106,7 +116,7 @@ class Decoder:
         from rainband.formats.schemas import message_parser
 
         assert self.format is not None
-        return message_parser(self.format, self._parse_json)
+        return message_parser(self.format, self._parse_json, self.context)
 
     def _json(self, records: Sequence[Any]) -> list[Decoded]:
         rows: list[Decoded] = []

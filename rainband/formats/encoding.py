@@ -6,17 +6,19 @@ A row that cannot be encoded raises ValueError or TypeError.
 from __future__ import annotations
 
 import io
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from importlib.util import find_spec
 from itertools import chain
 from typing import IO, Any, NamedTuple
 
-from rainband import Tuple, UsageError
+from rainband import TopologyContext, Tuple, UsageError
 from rainband.extras import missing_extra
 from rainband.formats.csv_writing import CsvWriter
 from rainband.formats.json_writing import json_lines, json_value, text_of
-from rainband.formats.kinds import Avro, Csv, Format, Json, Lines, Parquet, Protobuf, Raw
+from rainband.formats.kinds import Avro, Csv, Format, Json, Lines, Parquet, Protobuf, Raw, uses_registry
 from rainband.formats.plain import Columns, columns_of, plain, rows_of, runs_of
+from rainband.formats.registry import Registry
 from rainband.formats.schemas import avro_file, merge_avro, message_encoder
 
 MESSAGE_FORMATS = (Json, Csv, Lines, Raw, Avro, Protobuf)
@@ -36,26 +38,48 @@ def checked_format(who: str, format: Format | None, kinds: tuple[type[Format], .
 class MessageEncoder:
     """Encodes each tuple as one message. `topic` determines the subject in a schema registry.
 
-    `Lines` and `Raw` write a single field: the tuple's only field, or the only one that is not listed in `beside`.
+    `beside` lists fields that are also sent in another way, for example as the key. They are left out if the schema
+    lacks them. `Lines` and `Raw` write a single field: the tuple's only field, or the only one that is not in `beside`.
+    `context` is required for a format with a `secret`.
     """
 
-    def __init__(self, format: Format | None = None, topic: str = "", beside: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        format: Format | None = None,
+        topic: str = "",
+        beside: Sequence[str] = (),
+        context: TopologyContext | None = None,
+    ) -> None:
         self.format = checked_format("a message", format, MESSAGE_FORMATS)
         self.beside = beside
-        if isinstance(format, Avro | Protobuf) or (isinstance(format, Json) and format.registry):
-            self._by_schema = message_encoder(format, topic)
+        if isinstance(format, Avro | Protobuf) or (isinstance(format, Json) and uses_registry(format)):
+            registry = Registry(format, context) if uses_registry(format) else None
+            self._new_encoder = partial(message_encoder, format, optional=beside, registry=registry)
+            self._by_schema = self._new_encoder(topic)
+            self._by_topic = {topic: self._by_schema}
 
-    def encode(self, tups: Sequence[Tuple], omitted: Iterable[str] = ()) -> list[Any]:
-        """Return the bytes of each message, leaving out the `omitted` fields. `Lines` and `Raw` keep None as None."""
+    def encode(self, tups: Sequence[Tuple], omitted: Iterable[str] = (), topic: str = "") -> list[Any]:
+        """Return the bytes of each message, leaving out the `omitted` fields. `Lines` and `Raw` keep None as None.
+
+        `topic` overrides the encoder's own.
+        """
         names = list(omitted)
-        return list(chain.from_iterable([self._messages(without(columns_of(run), names)) for run in runs_of(tups)]))
+        runs = [self._messages(without(columns_of(run), names), topic) for run in runs_of(tups)]
+        return list(chain.from_iterable(runs))
 
-    def _messages(self, columns: Columns) -> Iterable[bytes | None]:
+    def _encoder_for(self, topic: str) -> Callable[[dict[str, Any]], bytes]:
+        if not topic:
+            return self._by_schema
+        if topic not in self._by_topic:
+            self._by_topic[topic] = self._new_encoder(topic)
+        return self._by_topic[topic]
+
+    def _messages(self, columns: Columns, topic: str) -> Iterable[bytes | None]:
         format = self.format
         if isinstance(format, Avro | Protobuf):
-            return map(self._by_schema, rows_of(columns))
-        if isinstance(format, Json) and format.registry:
-            return [self._by_schema(json_value(row, format.times)) for row in rows_of(columns)]
+            return map(self._encoder_for(topic), rows_of(columns))
+        if isinstance(format, Json) and uses_registry(format):
+            return [self._encoder_for(topic)(json_value(row, format.times)) for row in rows_of(columns)]
         if isinstance(format, Json):
             return json_lines(columns, format.times).splitlines()
         if isinstance(format, Csv):

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import io
 import struct
+from contextlib import suppress
 from datetime import datetime, time, timedelta
-from importlib import import_module
+from decimal import Decimal
+from math import isinf
 from typing import Any
 from uuid import UUID
 
@@ -22,25 +23,21 @@ def single_of(number: float) -> float:
     return float(short)
 
 
+def nearest_single(number: float | Decimal, name: str) -> float:
+    """Rounded to 32 bits, for the field `name` of a schema that asks for this precision. Raises ValueError."""
+    with suppress(OverflowError):
+        (short,) = struct.unpack("<f", struct.pack("<f", float(number)))
+        if not isinf(short) or short == number:
+            return float(short)
+    raise ValueError(f"field '{name}': {number!r:.80} is out of range for the schema's 32-bit float")
+
+
 def deeply_plain(value: Any) -> Any:
     """`value` and all that is in it as built-in values."""
     value = plain(value)
     if isinstance(value, dict):
         return {key: deeply_plain(item) for key, item in value.items()}
     return [deeply_plain(item) for item in value] if isinstance(value, list) else value
-
-
-def exact_avro(record: dict[str, Any], schema: Any) -> bytes:
-    """The encoded record of plain values. Raises ValueError unless it reads back as it is."""
-    fastavro, stream = import_module("fastavro"), io.BytesIO()
-    try:
-        fastavro.validate(record, schema)
-        fastavro.schemaless_writer(stream, schema, record)
-    except Exception as error:
-        raise ValueError(f"it does not fit the schema: {' '.join(str(error).split())}") from None
-    stream.seek(0)
-    check_kept(record, fastavro.schemaless_reader(stream, schema))
-    return stream.getvalue()
 
 
 def check_kept(given: Any, kept: Any, name: str = "") -> None:

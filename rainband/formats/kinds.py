@@ -7,6 +7,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, ClassVar
 
 from rainband import UsageError
+from rainband.connections.addresses import tls_files
 
 
 class Format:
@@ -26,15 +27,18 @@ class Json(Format):
     """One JSON object per row. A file contains either one object per line or an array of objects.
 
     `times` is "iso" for RFC 3339, or "ms" for milliseconds since 1970. `registry` is the URL of a schema registry, and
-    `schema` is the JSON Schema that a sink registers there.
+    `schema` is the JSON Schema that a sink registers there. `secret` and `tls` work as for `Avro`.
     """
 
     suffix = ".jsonl"
     times: str | None = None
     registry: str = field(default="", repr=False)
     schema: str | Mapping[str, Any] | None = None
+    secret: str = field(default="", repr=False)
+    tls: Mapping[str, str] | None = field(default=None, repr=False, hash=False)
 
     def __post_init__(self) -> None:
+        _check_tls(self)
         self._check_choice("times", "iso", "ms")
 
 
@@ -94,18 +98,45 @@ class Parquet(Format):
 
 @dataclass(frozen=True)
 class Avro(Format):
-    """Avro records. Files embed their schema. For messages, pass `schema` or the URL of a schema `registry`."""
+    """Avro records. Files embed their schema. For messages, pass `schema` or the URL of a schema `registry`.
+
+    `secret` names a secret that contains the registry's USER:PASSWORD, or its whole URL. `tls` specifies the
+    certificate files for an `https://` registry: "ca", "cert" and "key".
+    """
 
     suffix = ".avro"
     schema: str | Mapping[str, Any] | None = None
     _: KW_ONLY
     registry: str = field(default="", repr=False)
+    secret: str = field(default="", repr=False)
+    tls: Mapping[str, str] | None = field(default=None, repr=False, hash=False)
+
+    def __post_init__(self) -> None:
+        _check_tls(self)
 
 
 @dataclass(frozen=True)
 class Protobuf(Format):
-    """Protocol Buffers messages of the generated class `message`. `registry` is the URL of a schema registry."""
+    """Protocol Buffers messages of the generated class `message`. `registry` is the URL of a schema registry.
+
+    `secret` and `tls` work as for `Avro`.
+    """
 
     message: Any = None
     _: KW_ONLY
     registry: str = field(default="", repr=False)
+    secret: str = field(default="", repr=False)
+    tls: Mapping[str, str] | None = field(default=None, repr=False, hash=False)
+
+    def __post_init__(self) -> None:
+        _check_tls(self)
+
+
+def uses_registry(format: Format | None) -> bool:
+    return isinstance(format, Json | Avro | Protobuf) and bool(format.registry or format.secret)
+
+
+def _check_tls(format: Json | Avro | Protobuf) -> None:
+    who = type(format).__name__
+    if tls_files(who, format.tls) and not (format.secret or format.registry.startswith("https://")):
+        raise UsageError(f"{who} has tls=, but no encrypted schema registry", 'Write registry="https://HOST:PORT"')

@@ -13,6 +13,7 @@ from rainband import UsageError
 from rainband.connections.addresses import HTTP, Address, Server, checked_count, token_headers
 from rainband.durations import Seconds, in_seconds
 from rainband.formats import Csv, Format, Json, Lines
+from rainband.formats.kinds import uses_registry
 from rainband.retry_after import retry_after_s
 from rainband.sinks.messages import Message, MessageSink, Outcome, Sender, media_type
 
@@ -65,7 +66,7 @@ class HttpSink(MessageSink):
         self.token_header = token_header
         self.headers = {"content-type": media_type(self.format)}
         self.headers |= {name.lower(): str(value) for name, value in (headers or {}).items()}
-        can_join = isinstance(self.format, Json | Csv | Lines) and not getattr(self.format, "registry", "")
+        can_join = isinstance(self.format, Json | Csv | Lines) and not uses_registry(self.format)
         self.batch_rows = checked_count("HttpSink", "batch_rows", batch_rows) if can_join else 1
         self.method = method
         self.timeout_s = timeout_s

@@ -55,7 +55,7 @@ class KinesisSink(Sink):
 
     def prepare(self, context: TopologyContext) -> None:
         self.stream.prepare(context)
-        self.encoder = MessageEncoder(self.format, self.stream.name.rpartition("/")[2], self.key)
+        self.encoder = MessageEncoder(self.format, self.stream.name.rpartition("/")[2], self.key, context)
         self.record_bytes_max = 0
         self.unsent: deque[Queue] = deque()
         self.failed_batch = ""  # to which `unsent` belongs

@@ -12,6 +12,7 @@ from rainband import Batch, FailTuple, Sink, TopologyContext, Tuple
 from rainband.connections.addresses import Address, Server
 from rainband.formats import Csv, Format, Json, Lines, MessageEncoder, text_of
 from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
+from rainband.formats.kinds import uses_registry
 from rainband.sinks.refusals import encode_batch
 
 PLACE = re.compile(r"\{([^{}]+)\}")
@@ -88,7 +89,8 @@ class MessageSink(Sink):
     def prepare(self, context: TopologyContext) -> None:
         self.address.check(context)
         self.context = context
-        self.encoder = MessageEncoder(self.format, self.route or context.component, self.required_input_fields)
+        topic = self.route or context.component
+        self.encoder = MessageEncoder(self.format, topic, self.required_input_fields, context)
 
     def write(self, tups: Sequence[Tuple], batch: Batch) -> None:
         messages = encode_batch(tups, self._messages)
@@ -131,5 +133,5 @@ class MessageSink(Sink):
 
 
 def media_type(format: Format) -> str:
-    plain = None if getattr(format, "registry", "") else MEDIA_TYPES.get(type(format))
+    plain = None if uses_registry(format) else MEDIA_TYPES.get(type(format))
     return plain or "application/octet-stream"

@@ -118,7 +118,7 @@ class RedisSink(TableSink):
     def prepare(self, context: TopologyContext) -> None:
         self.address.check(context)
         self.context = context
-        self.encoder = MessageEncoder(self.format, self.name, (*self.key, *self.delete_if))
+        self.encoder = MessageEncoder(self.format, self.name, (*self.key, *self.delete_if), context)
         if self.key:
             self._start_table(context)
 

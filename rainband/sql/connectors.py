@@ -20,6 +20,7 @@ from rainband.tables import ServerTable
 FORMATS: dict[str, Any] = {
     name.lower(): getattr(formats, name) for name in ("Json", "Csv", "Lines", "Raw", "Parquet", "Avro")
 }
+FORMAT_OPTIONS = {"secret": "registry_secret", "tls": "registry_tls"}  # the plain names belong to the connector
 OWN_OPTIONS = {"batch_s": 1.0, "batch_rows": 200_000, "idle_s": 30.0, "parallelism": 1}
 READING_OPTIONS = ("delete_if", "ttl_s")  # which some sinks have too, with their own meaning
 OTHER_OPTIONS = ("op_field", "state_name", "cache_s", "cache_rows", "delivery")
@@ -30,8 +31,10 @@ FROM_COLUMNS = ("of", "outputs", "event_time")
 
 def option_names(table: Table) -> list[str]:
     connector = connector_named(table.connector)
-    classes = [connector.load("spout"), connector.load("sink"), _format_class(table)]
+    classes = [connector.load("spout"), connector.load("sink")]
     names = {name for kind in classes if kind for name in arguments_of(kind)}
+    if format_class := _format_class(table):
+        names.update(_format_arguments(format_class))
     if kind := connector.load("table"):
         names |= {connector.named, *list(arguments_of(kind))[1:]} - {"", "columns"}
     return sorted(names.union(OWN_OPTIONS, READING_OPTIONS, OTHER_OPTIONS).difference(FROM_COLUMNS))
@@ -164,6 +167,11 @@ def _format_class(table: Table) -> Any:
     return FORMATS.get(name or "".join(suggested[:1]))
 
 
+def _format_arguments(format_class: Any) -> dict[str, str]:
+    """The arguments of a format, by their names as options."""
+    return {FORMAT_OPTIONS.get(name, name): name for name in arguments_of(format_class)}
+
+
 def _made(kind: Any, table: Table, options: dict[str, Any]) -> Any:
     format_class = _format_class(table)
     for name, parameter in arguments_of(kind).items():
@@ -171,7 +179,9 @@ def _made(kind: Any, table: Table, options: dict[str, Any]) -> Any:
             raise UsageError(f"the option {name} is missing", f"Add {name} = '...' to its WITH")
     try:
         if "format" in arguments_of(kind) and format_class:
-            if (own := _accepted(format_class, options)) or "format" in options:
+            arguments = _format_arguments(format_class)
+            own = {arguments[name]: value for name, value in options.items() if name in arguments}
+            if own or "format" in options:
                 options["format"] = format_class(**own)
         return kind(**_accepted(kind, options))
     except (TypeError, AttributeError) as error:

@@ -11,9 +11,10 @@ import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from hypothesis import given, settings
 
+from kit.registry import Registry
 from kit.sinks import BATCHES, SLOW_FAULTS_S, Colour, prepared, reads_back, tuples, write_values, writing
 from rainband import Batch, FailTuple, ReliableSpout, TopologyBuilder, Tuple, complete_topology
-from rainband.formats import Raw
+from rainband.formats import Avro, Raw
 from rainband.sinks import KafkaSink
 from rainband.sinks.kafka.transactions import TopicWriter
 from rainband.testing import check_sink
@@ -186,3 +187,41 @@ def test_at_least_once_only_what_the_client_or_the_broker_refuses_is_a_dead_lett
     assert raised.value.rest_is_written
     assert sorted(tup["n"] for tup in raised.value.tups) == [2, 5]
     assert list(dict.fromkeys(n for n, _ in topic.rows())) == [0, 1, 3, 4, 6, 7, 8]
+
+
+def test_a_deletion_does_not_reach_encode(broker):
+    topic = Topic(broker)
+    with writing(topic.sink(Shouting, key="id", delete_if={"op": "delete"})) as write:
+        assert write("id value op", [[1, "a", "insert"], [1, None, "delete"]]) == {}
+    assert [message.value() for message in topic.read()] == [b"A", None]
+
+
+@pytest.mark.parametrize("is_early", [False, True])
+def test_each_row_goes_to_its_topic_under_the_rules_of_that_topic(broker, is_early):
+    marks, large = Topic(broker, {"cleanup.policy": "compact"}), Topic(broker, {"max.message.bytes": "3000000"})
+    small = Topic(broker, {"max.message.bytes": "5000", "cleanup.policy": "compact"})
+    rows = [(large.name, None, "x" * 2_000_000), (small.name, "k", ""), (small.name, "k", "x" * 9000)]
+    rows += [(name, None, "") for name in (small.name, "a b", "", None, "..", "x" * 250, "__consumer_offsets")]
+    tups, refused = tuples("n to key text", [(n, *row) for n, row in enumerate(rows)]), []
+    batch = early(marks, 0, 1) if is_early else Batch(f"{marks.name}-1")
+    sink = prepared(marks.sink(topic_field="to", key="key", omit=["to", "key"]))
+    for _ in range(5):  # three kinds of refusal, the write, and its repetition
+        try:
+            sink.write([tup for tup in tups if tup["n"] not in refused], batch)
+        except FailTuple as error:
+            refused += [tup["n"] for tup in error.tups]
+    sink.cleanup()
+    assert sorted(refused) == list(range(2, len(rows)))
+    found = [[n for n, _ in topic.rows()] for topic in (marks, large, small)]
+    assert ([list(set(each)) for each in found] if is_early else found) == [[], [0], [1]]
+
+
+def test_each_topic_has_its_own_subject_in_the_registry(broker):
+    first, second = Topic(broker), Topic(broker)
+    schema = {"type": "record", "name": "Row", "fields": [{"name": "n", "type": "int"}]}
+    with Registry() as registry:
+        sink = first.sink(topic_field="to", key="k", headers=["h"], format=Avro(schema, registry=registry.url))
+        with writing(sink) as write:
+            assert write("n to k h", [[7, topic.name, "k", "h"] for topic in (second, first, second)]) == {}
+        assert [each["subject"] for each in registry.schemas] == [f"{second.name}-value", f"{first.name}-value"]
+    assert [message.value() for message in second.read()] == [b"\0\0\0\0\1\x0e"] * 2

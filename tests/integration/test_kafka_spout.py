@@ -3,6 +3,7 @@
 import json
 import shutil
 from contextlib import closing
+from typing import ClassVar
 from uuid import uuid4
 
 import pytest
@@ -15,11 +16,12 @@ from kit import waiting
 from kit.connectors import read_bounded, until
 from kit.reading import keeping, kept
 from kit.registry import Registry
-from rainband import LocalCluster
+from rainband import Bolt, LocalCluster, State, StatefulBolt
 from rainband.connections.kafka import committed_offsets
 from rainband.formats import Avro, Json, Protobuf
 from rainband.formats.schemas import message_encoder
-from rainband.sources import KafkaSpout
+from rainband.sinks import KafkaSink
+from rainband.sources import IterableSpout, KafkaSpout
 from rainband.sources.kafka.watching import EARLIEST, Subscription, Watcher
 from rainband.streams import StreamBuilder
 from rainband.testing import check_source
@@ -260,8 +262,40 @@ def test_a_registry_that_is_down_makes_no_dead_letters(broker, cluster):
         assert (numbers_after(running, 2), running.statistics().dead_letters) == ([7, 7], 0)
 
 
-@pytest.mark.parametrize("record", [{"price": 19.99}, {"price": 1.5, "other": 1}])
-def test_avro_neither_rounds_nor_drops(record):
-    encode = message_encoder(Avro(SCHEMA | {"fields": [{"name": "price", "type": "float"}]}), "")
-    with pytest.raises(ValueError, match="schema"):
-        encode(record)
+def test_the_registry_gets_its_secret(broker):
+    topic, format = Topic(broker), Avro(SCHEMA, secret="registry")
+    with Registry(login="ann:pw") as registry:
+        secrets = {"registry": registry.url.replace("//", "//ann:pw@")}
+        source = IterableSpout([("tea", 7)], outputs=["name", "number"])
+        with LocalCluster(secrets=secrets) as cluster:
+            writing = cluster.submit(keeping(source, bolt=KafkaSink(topic.name, servers=broker.servers, format=format)))
+            writing.wait_drained(60)
+            writing.kill()
+            assert numbers_after(cluster.submit(keeping(topic.spout(["number"], format=format))), 1) == [7]
+
+
+class Note(Bolt):
+    seen: ClassVar = []
+
+    def execute(self, tup):
+        self.seen.append((tup["n"], tup.task))
+
+
+class StatefulNote(StatefulBolt):
+    unused = State(0)
+
+    def execute(self, tup):
+        Note.seen.append((tup["n"], tup.task))
+
+
+@pytest.mark.parametrize("bolt", [Note, StatefulNote])
+def test_positions_move_when_spreading_changes(broker, cluster, bolt):
+    topics = [Topic(broker) for _ in range(3)]
+    for turn, spreads in enumerate([False, True, False]):
+        Note.seen.clear()
+        spout = KafkaSpout([each.name for each in topics], servers=broker.servers, outputs=["n"], spread_topics=spreads)
+        running = cluster.submit(keeping(spout, tasks=3, bolt=bolt()), replace=True)
+        for topic in topics:
+            topic.send([turn])
+        running.wait_until(lambda now, turn=turn: [n for n, _ in Note.seen].count(turn) == 3 and not now.pending, 60)
+        assert (len(Note.seen), len(set(Note.seen))) == (3, 3 if spreads else 1)

@@ -1,14 +1,21 @@
 """Stands in for a schema registry: the part of its REST API that confluent-kafka's client uses."""
 
 import json
+import ssl
 import threading
+from base64 import b64encode
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 
 class Registry(HTTPServer):
-    def __init__(self):
+    def __init__(self, certificate=None, login=""):
         super().__init__(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server_port}"
+        if certificate:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(*certificate)
+            self.socket = context.wrap_socket(self.socket, server_side=True)
+        self.authorization = f"Basic {b64encode(login.encode()).decode()}" if login else None
+        self.url = f"{'https' if certificate else 'http'}://127.0.0.1:{self.server_port}"
         self.schemas, self.is_down = [], False
         threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
 
@@ -35,7 +42,10 @@ class Registry(HTTPServer):
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         body = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "{}")
-        status, answer = self.server.answer(self.path, body)
+        if self.server.authorization in (None, self.headers.get("Authorization")):
+            status, answer = self.server.answer(self.path, body)
+        else:
+            status, answer = 401, {"error_code": 401, "message": "Unauthorized"}
         self.send_response(status)
         self.end_headers()
         self.wfile.write(json.dumps(answer).encode())

@@ -9,25 +9,22 @@ in a transaction. Until the last one, the metadata of that offset says how many 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from sys import maxsize
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, ConfigResource
 
 from rainband import Batch, FailTuple, Tuple, UsageError
 from rainband.connections.kafka import committed_offsets
+from rainband.sinks.kafka.topics import DEFAULT_BYTES, TopicRules, describe_topics
 from rainband.sinks.refusals import find_refused, reason_of_value
 
 TIMEOUT_S = 30.0
 TRANSACTION_MS = 60_000  # librdkafka's transaction.timeout.ms
-CONNECT_S = 10.0
 ABORT_S = 5.0
-TOPIC_LOOKS = 10  # a broker that creates topics on demand needs a moment
-DEFAULT_BYTES = 1_000_000  # librdkafka's batch.size and message.max.bytes
 ROW_ERRORS = {
     KafkaError.MSG_SIZE_TOO_LARGE: "larger than the setting message.max.bytes, or than the topic's max.message.bytes",
     KafkaError.RECORD_LIST_TOO_LARGE: "larger than the topic's segment.bytes",
@@ -36,7 +33,7 @@ ROW_ERRORS = {
 ANY_PARTITION = -1
 
 Encode = Callable[[Sequence[Tuple]], list[list[Any]]]
-"""Gives the values and the keys of the messages, and perhaps their timestamps and headers."""
+"""Gives the topics, values and keys of the messages, and perhaps their timestamps and headers."""
 
 
 class TopicProducer:
@@ -46,7 +43,7 @@ class TopicProducer:
         self.topic = topic
         self.client = client
         self.batch_bytes = int(client.get("batch.size", DEFAULT_BYTES))
-        self.needs_keys = False
+        self.topics: dict[str, TopicRules] = {}
         # librdkafka's default partitioner spreads empty keys at random. Their CRC is 0, so that is their partition.
         is_spread = client.get("partitioner", "consistent_random") == "consistent_random"
         self.empty_key_partition = 0 if is_spread else ANY_PARTITION
@@ -54,51 +51,48 @@ class TopicProducer:
         self.producer: Any = None
         self.group: Any = None
 
-    def fit_to_topic(self) -> None:
-        """Set `producer_settings` so that the client itself refuses most of what the topic would."""
-        topic = self._topic_settings()
-        self.needs_keys = "compact" in topic.get("cleanup.policy", "")
-        limit = int(topic.get("max.message.bytes", DEFAULT_BYTES))  # the broker applies both to whole batches
-        limit = min(limit, int(topic.get("segment.bytes", limit)))
-        own = {"batch.size": min(self.batch_bytes, limit)}
+    def fit_to_topics(self, names: Iterable[str]) -> bool:
+        """Look up the topics that are new. Returns whether `producer_settings` have changed to suit them."""
+        new = set(names).difference(self.topics)
+        if not new:
+            return False
+        self.topics |= describe_topics(self.client, sorted(new))
+        before = self.producer_settings
+        # The client itself should refuse most of what the topics would, but nothing that one of them takes.
+        limits = [topic.bytes_max for topic in self.topics.values()]
+        own = {"batch.size": min(self.batch_bytes, *limits)}
         is_compressed = self.client.get("compression.type", self.client.get("compression.codec", "none")) != "none"
-        largest = min(max(limit, DEFAULT_BYTES if is_compressed else 1000), 10**9)
+        largest = min(max(*limits, DEFAULT_BYTES if is_compressed else 1000), 10**9)
         self.producer_settings = {"message.max.bytes": largest, **self.client, **own}
+        return self.producer_settings != before
 
-    def _topic_settings(self) -> dict[str, str]:
-        """Empty without the right to read them. Says why if the topic cannot be reached, as a timeout would not."""
-        errors: list[Any] = []
-        admin = AdminClient({"allow.auto.create.topics": True, **self.client, "error_cb": errors.append})
-        admin.poll(0)  # which asks the user's oauth_cb for a token
-        for _ in range(TOPIC_LOOKS):
-            try:
-                problem = admin.list_topics(self.topic, timeout=CONNECT_S).topics[self.topic].error
-            except KafkaException as error:
-                admin.poll(0)
-                why = (errors or error.args)[0].str()
-                raise ConnectionError(f"cannot reach Kafka at {self.client['bootstrap.servers']}: {why}") from None
-            if problem is None:
-                break
-            admin.poll(0.3)
-        else:
-            raise UsageError(
-                f"the topic '{self.topic}': {problem.str()}", "Create it, or check its name and permissions"
-            )
-        (answer,) = admin.describe_configs([ConfigResource("topic", self.topic)], request_timeout=CONNECT_S).values()
-        return {} if answer.exception() else {name: entry.value for name, entry in answer.result().items()}
+    def refresh_topics(self) -> None:
+        """Forget what is known, because a topic may have been changed or deleted."""
+        self.topics = {}
+        self.fit_to_topics([self.topic])
+        if refusal := self.topics[self.topic].refusal:
+            raise UsageError(refusal, "Check its name")
 
-    def check_keys(self, tups: Sequence[Tuple], keys: list[Any]) -> None:
-        if self.needs_keys and None in keys:
-            keyless = [tup for tup, key in zip(tups, keys, strict=True) if key is None]
-            raise FailTuple("a compacted topic does not accept messages without a key", tups=keyless)
+    def check_messages(self, tups: Sequence[Tuple], messages: list[list[Any]]) -> None:
+        """Raises FailTuple for the messages that their topics are known to refuse."""
+        names, _, keys, *_ = messages
+        if not any(topic.refusal or (topic.needs_keys and None in keys) for topic in self.topics.values()):
+            return
+        refused = {}
+        for tup, name, key in zip(tups, names, keys, strict=True):
+            topic = self.topics[name]
+            if topic.refusal or (topic.needs_keys and key is None):
+                refused[tup] = topic.refusal or "a compacted topic does not accept messages without a key"
+        if refused:
+            raise FailTuple("rejected by Kafka", tups=refused)
 
     def produce(self, tups: Sequence[Tuple], messages: list[list[Any]]) -> dict[Tuple, str]:
         """Queue the messages of these tuples. Returns those that the client refuses."""
-        values, keys, *more = messages
-        produce, topic = self.producer.produce, self.topic
+        topics, values, keys, *more = messages
+        produce = self.producer.produce
         refused: dict[Tuple, str] = {}
         for at, value in enumerate(values):
-            key = keys[at]
+            topic, key = topics[at], keys[at]
             partition = ANY_PARTITION if key or key is None else self.empty_key_partition
             while True:
                 try:
@@ -129,6 +123,7 @@ class TopicWriter(TopicProducer):
         self.notify = notify
         self.has_reported_group = False
         self.prefix = prefix
+        self.transactional_id = ""
         self.writer: str | None = None
         self.number = 0  # of the last batch that was begun
         self.rows_written: int | None = None  # of that batch, unless it is complete
@@ -142,12 +137,18 @@ class TopicWriter(TopicProducer):
         """
         try:
             if batch.writer != self.writer:
+                self.refresh_topics()
                 self._connect(batch.writer)
                 self._check_group(batch)
             while batch.number > self.number or (batch.number == self.number and self.rows_written is not None):
                 start = (self.rows_written or 0) if batch.number == self.number else 0
                 part = tups[start : start + self.part_rows]
-                self._commit(part, batch.number, start + len(part) if start + len(part) < len(tups) else None, encode)
+                messages, end = encode(part), start + len(part)
+                if self.fit_to_topics(messages[0]):
+                    self._connect(batch.writer)  # a new producer fences others, so ask again what is written
+                    continue
+                self.check_messages(part, messages)
+                self._commit(part, messages, batch.number, end if end < len(tups) else None, encode)
         except FailTuple:
             raise
         except BaseException:
@@ -169,8 +170,7 @@ class TopicWriter(TopicProducer):
     def _connect(self, writer: str) -> None:
         """End the transaction that another process may have left open, and find out which batches are written."""
         self._disconnect()
-        self.fit_to_topic()
-        self.producer_settings["transactional.id"] = self.prefix + writer
+        self.transactional_id = self.prefix + writer
         self._start_over()
         self.group = Consumer({**self.client, "group.id": writer, "enable.auto.commit": False})
         (found,) = committed_offsets(self.group, [TopicPartition(self.topic, 0)], TIMEOUT_S)
@@ -193,12 +193,14 @@ class TopicWriter(TopicProducer):
     def _start_over(self) -> None:
         """Abort any open transaction with a new producer. After a refusal, the old one has a gap in its sequence."""
         self.writer = None
-        self.producer = Producer(self.producer_settings)
+        self.producer = Producer({**self.producer_settings, "transactional.id": self.transactional_id})
         self.producer.init_transactions(TIMEOUT_S)
 
-    def _commit(self, tups: Sequence[Tuple], number: int, rows_written: int | None, encode: Encode) -> None:
+    def _commit(
+        self, tups: Sequence[Tuple], messages: list[list[Any]], number: int, rows_written: int | None, encode: Encode
+    ) -> None:
         try:
-            waited_s = self._send(tups, encode)
+            waited_s = self._send(tups, messages)
             self._send_number(number, rows_written)
             self.producer.commit_transaction(TIMEOUT_S)
         except (KafkaException, TimeoutError) as error:
@@ -217,7 +219,7 @@ class TopicWriter(TopicProducer):
     def _attempt(self, encode: Encode, tups: Sequence[Tuple]) -> None:
         """Find out whether the broker takes these messages, and take them back."""
         try:
-            self._send(tups, encode)
+            self._send(tups, encode(tups))
             self._raise_failure()
         except KafkaException:
             self._start_over()
@@ -238,13 +240,11 @@ class TopicWriter(TopicProducer):
                 raise
             self.producer.send_offsets_to_transaction(*arguments)  # it was spoilt during the call: now it says why
 
-    def _send(self, tups: Sequence[Tuple], encode: Encode) -> int:
+    def _send(self, tups: Sequence[Tuple], messages: list[list[Any]]) -> int:
         """Begin a transaction with these messages, and return how many seconds they took to be confirmed.
 
         Raises FailTuple for those that the client itself refuses.
         """
-        messages = encode(tups)
-        self.check_keys(tups, messages[1])
         self.producer.begin_transaction()
         refused = self.produce(tups, messages)
         waited_s = self._flush()

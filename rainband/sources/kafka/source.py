@@ -13,20 +13,12 @@ from rainband.extras import missing_extra
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.kafka.messages import Messages
+from rainband.sources.kafka.settings import DEFAULTS, FIXED, WITHOUT_TRACE, overruled_settings
 from rainband.sources.kafka.waiting import Waiter
 from rainband.sources.kafka.watching import TIMEOUT_S, Extent, Subscription, Watcher, topic_and_number
 
 TAKEN_MIN, TAKEN_MAX = 1024, 16_384
 FEW = 256
-DEFAULTS = {
-    "enable.auto.commit": False,
-    "allow.auto.create.topics": False,
-    "reconnect.backoff.max.ms": 1000,
-    "fetch.queue.backoff.ms": 20,  # by default, a full queue stops fetching for longer than it takes to empty it
-    "log_level": 0,  # the watcher reports errors
-}
-FIXED = {"auto.offset.reset": "error", "enable.partition.eof": True}  # or gaps and ends would pass unnoticed
-WITHOUT_TRACE = {"enable.auto.commit": False, "allow.auto.create.topics": False}
 # librdkafka tells only in the text of its error that a partition has lost messages, and where the rest ends.
 TRUNCATION = "log truncation detected"
 COMMON_END = re.compile(TRUNCATION + r" at .* broker end offset is (\d+)")
@@ -83,7 +75,10 @@ class KafkaSource(Source):
         self.context = self.messages.context = context
         self.kafka: Any = confluent_kafka
         task = context.task
-        self.settings = DEFAULTS | self.settings | context.settings_in(self.secret) | FIXED
+        secret_settings = context.settings_in(self.secret)
+        for warning in overruled_settings(secret_settings, self.wanted.start, self.group):
+            task.report_notice(f"in the secret '{self.secret}', {warning}")
+        self.settings = DEFAULTS | self.settings | secret_settings | FIXED
         self.settings |= WITHOUT_TRACE if self.ends else {}
         self.settings["group.id"] = self.group or self.settings.get("group.id", f"{task.topology}-{task.component}")
         self._new_consumer()

@@ -9,19 +9,22 @@ from datetime import UTC, datetime
 from typing import Any, Self
 
 from rainband import EventTime, TopologyContext, UsageError
+from rainband.connections.kafka import TOPIC
 from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format, Json, Lines, Raw
 from rainband.formats.decoding import Decoder
+from rainband.formats.kinds import uses_registry
 from rainband.formats.schemas import check_for_messages
 from rainband.sources.contract import Source, SourceContext
 from rainband.sources.deletions import Deletions
 from rainband.sources.kafka.messages import METADATA, Messages
+from rainband.sources.kafka.settings import overruled_settings
 from rainband.sources.kafka.source import KafkaSource
+from rainband.sources.kafka.spreading import SpreadSource
 from rainband.sources.kafka.watching import COMMITTED, EARLIEST, LATEST, Subscription
 from rainband.sources.messages import with_metadata
 from rainband.sources.spout import Model, SourceSpout
 
-TOPIC = re.compile(r"[\w.-]{1,249}", re.ASCII)
 HISTORY = " history"  # ends the name of the note with the rest of a position, which earlier releases did not store
 
 
@@ -42,6 +45,8 @@ class KafkaSpout(SourceSpout[Model]):
     "committed" for the offsets of `group`. With `group`, offsets are committed once their rows are safe. `settings` are
     passed to librdkafka. `secret` names a secret that contains additional settings, one `name=value` per line.
 
+    With `spread_topics`, the first partitions of different topics go to different tasks, instead of all to the first.
+
     >>> builder = TopologyBuilder("sales")
     >>> builder.set_spout("orders", KafkaSpout("orders", servers="localhost:9092", outputs=["item", "cents"]))
     >>> _ = builder.set_bolt("sales", Sum("cents")).fields_grouping("orders", ["item"])
@@ -58,6 +63,7 @@ class KafkaSpout(SourceSpout[Model]):
     __tombstones = False
     __marks_tombstones = False
     __group = ""
+    __source_class = KafkaSource
 
     def __init__(
         self,
@@ -74,7 +80,12 @@ class KafkaSpout(SourceSpout[Model]):
         group: str = "",
         settings: Mapping[str, object] | None = None,
         secret: str = "",
+        spread_topics: bool = False,
     ) -> None:
+        if type(spread_topics) is not bool:
+            raise UsageError(f"KafkaSpout: spread_topics is {spread_topics!r:.80}", "Write True or False")
+        if spread_topics:  # an older worker fails to load the class, whereas it would ignore a flag and skip partitions
+            self.__source_class = SpreadSource
         self.topic = topic
         self.servers = servers
         self.settings = dict(settings or {})
@@ -86,7 +97,7 @@ class KafkaSpout(SourceSpout[Model]):
         super().__init__(outputs=outputs, of=of, format=format, event_time=event_time)
         if format is not None:
             check_for_messages(format)
-        if getattr(format, "registry", ""):
+        if uses_registry(format):
             self.blocking = True
         if metadata:
             self.outputs = with_metadata("KafkaSpout", self.outputs, metadata, METADATA)
@@ -110,7 +121,11 @@ class KafkaSpout(SourceSpout[Model]):
         messages.marks_tombstones = self.__marks_tombstones
         subscription = Subscription(*_topics(self.topic), self.start, in_seconds(self.follow_s))
         settings = {"bootstrap.servers": self.servers, **self.settings}
-        return KafkaSource(subscription, messages, settings, self.secret, self.__group)
+        return self.__source_class(subscription, messages, settings, self.secret, self.__group)
+
+    @property
+    def _overruled_settings(self) -> list[str]:
+        return overruled_settings(self.settings, self.start, self.__group)
 
     def as_table(self, is_only_reader: bool) -> tuple[Self, Deletions]:
         spout, fields = copy(self), tuple([name for name in self.default_fields() if name not in self.__metadata])
@@ -123,7 +138,7 @@ class KafkaSpout(SourceSpout[Model]):
     def source_context(self, task: TopologyContext, without: Collection[str] = ()) -> SourceContext:
         context = super().source_context(task, [*without, *self.__metadata])
         given = context.decoder
-        self.__decoder = context.decoder = Decoder(given.fields, given.format or Json(), given.event_time)
+        self.__decoder = context.decoder = Decoder(given.fields, given.format or Json(), given.event_time, task)
         return context
 
     def rows_of_letter(self, values: Sequence[object], state: Any) -> list[tuple[Any, ...]]:

@@ -21,6 +21,7 @@ from rainband.formats.csv_header import find_header
 from rainband.formats.csv_rows import CsvDecoder, names_in
 from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Decoded, Fields
+from rainband.formats.kinds import uses_registry
 from rainband.formats.splitting import CsvSplitter, json_splitter
 
 BYTE_ORDER_MARKS = {
@@ -48,7 +49,7 @@ def records_of(body: bytes, format: Format | None, fields: Fields, content_type:
 
     Raises ValueError for a body that is not in its charset.
     """
-    if not isinstance(format, Json | Csv | Lines) or getattr(format, "registry", None):
+    if not isinstance(format, Json | Csv | Lines) or uses_registry(format):
         return [body]
     body = _in_utf_8(body, content_type).removeprefix(codecs.BOM_UTF8)
     if isinstance(format, Lines):

@@ -13,6 +13,7 @@ from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import checked_count, tls_files
 from rainband.formats import Csv, Format, Json
 from rainband.formats.fields import Decoded
+from rainband.formats.kinds import uses_registry
 from rainband.sources.contract import Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader
 from rainband.sources.spout import Model
@@ -55,7 +56,7 @@ class WebhookSpout(MessageSpout[Model]):
             host, checked_count(who, "port", port, 65_535), path.strip("/"), secret, files,
             checked_count(who, "max_bytes", max_bytes), checked_count(who, "in_flight", in_flight),
         )  # fmt: skip
-        source.blocking = bool(getattr(format, "registry", ""))
+        source.blocking = uses_registry(format)
         super().__init__(source, outputs, of, format or Json(), metadata, event_time)
 
 

@@ -14,6 +14,7 @@ import pyarrow.csv
 import pyarrow.json
 
 from rainband.formats import Csv, Fields, JoinedLines, Json, Lines
+from rainband.formats.kinds import uses_registry
 from rainband.sources import Block
 from rainband.sql.connectors import gives_changes, is_debezium, json_form
 from rainband.sql.database import Function, connect, not_null, typed
@@ -143,7 +144,7 @@ class TableDecoder:
                 return None
             if isinstance(layout, Csv) and layout.decimal == "." and not layout.time_format:
                 table = self._csv(_joined(blocks), columns, layout)
-            elif isinstance(layout, Json) and not layout.registry:
+            elif isinstance(layout, Json) and not uses_registry(layout):
                 table = self._json(_joined(blocks))
             elif isinstance(layout, Lines) and self.schema.types == [pa.string()]:
                 table = pa.table([pa.concat_arrays([_lines(block) for block in blocks])], self.schema.names)

@@ -219,7 +219,8 @@ class TableSource(Source):
             typed = [name for name in decoder.fields.names if changes.columns.get(name) in changes.key_columns]
             loose = {name: kinds[name] if name in typed else "JSON" for name in decoder.fields.names}
             model = model_of(loose, ("JSON", "VARCHAR") if isinstance(decoder.format, Json) else ("JSON",))
-            self.decoder.decode_key = partial(self._decoded_by, Decoder(Fields(of=model), decoder.format))
+            key_decoder = Decoder(Fields(of=model), decoder.format, context=context.task)
+            self.decoder.decode_key = partial(self._decoded_by, key_decoder)
 
     def _decoded_by(self, decoder: Decoder, raw: Any, state: Any) -> Any:
         """Only the source knows what its records are like, and it takes its decoder from the context."""
@@ -344,6 +345,10 @@ class TableSpout(SourceSpout):
     @property
     def _forgets_committed(self) -> bool:
         return getattr(self.table.spout, "_forgets_committed", False)
+
+    @property
+    def _overruled_settings(self) -> Sequence[str]:
+        return getattr(self.table.spout, "_overruled_settings", ())
 
     def make_source(self) -> TableSource:
         return TableSource(self.table, self.functions)

@@ -59,7 +59,7 @@ def test_typed_values(tmp_path, format):
 def test_avro_is_merged_and_refuses_what_does_not_fit(tmp_path):
     fields = [{"name": "id", "type": "long"}, {"name": "value", "type": "float"}]
     avro = Avro({"type": "record", "name": "Row", "fields": fields})
-    write_values(FileSink(tmp_path, format=avro, roll_s=9), [[0.5, "a"], [2**24 + 1, 2.0]])
+    write_values(FileSink(tmp_path, format=avro, roll_s=9), [[0.5, "a"], [1e39, 2**24 + 1]])
     assert len(list(tmp_path.glob("*.avro"))) == 1
-    assert read(tmp_path) == [(0, 0.5), (3, 2.0)]
+    assert read(tmp_path) == [(0, 0.5), (3, 2**24)]
     assert MessageEncoder(avro).encode(tuples("id value", [[1, 2.0]])) == [b"\x02\0\0\0\x40"]

@@ -1,0 +1,106 @@
+"""`AvroSchema` checks that records fit a schema, because fastavro would silently round values and drop fields."""
+
+from __future__ import annotations
+
+import io
+import json
+from collections.abc import Collection, Sequence
+from decimal import Decimal
+from functools import cache
+from importlib import import_module
+from typing import Any
+
+from rainband import UsageError
+from rainband.extras import missing_extra
+from rainband.formats.exactness import check_kept, deeply_plain, nearest_single
+
+# The branches of a union that hold a type of number better than `float` does.
+WIDER = {float: {"double"}, int: {"double", "int", "long"}, Decimal: {"decimal"}}
+
+
+@cache
+def fastavro() -> Any:
+    try:
+        return import_module("fastavro")
+    except ImportError:
+        raise missing_extra("Avro", "fastavro", "avro") from None
+
+
+class AvroSchema:
+    """`references` are the schemas that `text` refers to, each after those that it needs. Raises UsageError."""
+
+    def __init__(self, text: str | None, references: Sequence[str] = ()) -> None:
+        parse = fastavro().parse_schema
+        if text is None:
+            raise UsageError("Avro() has no schema", "Write Avro(schema), or for messages Avro(registry=URL)")
+        self.named: dict[str, Any] = {}
+        try:
+            for reference in references:
+                parse(json.loads(reference), self.named)
+            self.parsed = parse(json.loads(text), self.named)
+        except Exception as error:
+            fix = "Pass it as a dict or as JSON text"
+            raise UsageError(f"the schema of Avro() is not valid: {error}", fix) from None
+        self.has_floats = any('"float"' in each for each in (text, *references))
+        self.holder = self._holder_of(json.loads(text))
+        self.holders: dict[str, Any] = {}
+
+    def encode(self, record: dict[str, Any], optional: Collection[str] = ()) -> tuple[Any, bytes]:
+        """The record as it is written, and its bytes. Raises ValueError unless it reads back the same.
+
+        The schema may lack the `optional` fields.
+        """
+        avro, stream, record = fastavro(), io.BytesIO(), deeply_plain(record)
+        if self.has_floats:
+            record = self._rounded(record, self.parsed, "")
+        try:
+            avro.validate({"value": record}, self.holder)
+            avro.schemaless_writer(stream, self.holder, {"value": record})
+        except Exception as error:
+            raise ValueError(f"it does not fit the schema: {' '.join(str(error).split())}") from None
+        stream.seek(0)
+        kept = avro.schemaless_reader(stream, self.holder)["value"]
+        if optional:
+            record = {name: value for name, value in record.items() if name in kept or name not in optional}
+        check_kept(record, kept)
+        return record, stream.getvalue()
+
+    def _holder_of(self, schema: Any) -> Any:
+        """A record of one field, which has the same bytes as its value. fastavro resolves names only in records."""
+        holder = {"type": "record", "name": "_message", "fields": [{"name": "value", "type": schema}]}
+        return fastavro().parse_schema(holder, dict(self.named))
+
+    def _rounded(self, value: Any, schema: Any, name: str) -> Any:
+        """`value`, with the numbers in its `float` fields rounded to 32 bits."""
+        if type(value) not in (float, int, Decimal, list, dict):
+            return value
+        union = schema if isinstance(schema, list) else [schema]
+        branches = [self.named.get(each, {"type": each}) if isinstance(each, str) else each for each in union]
+        if isinstance(value, list):
+            arrays = [each for each in branches if each["type"] == "array"]
+            return [self._rounded(item, arrays[0]["items"], name) for item in value] if arrays else value
+        if isinstance(value, dict):
+            return self._rounded_dict(value, [each for each in branches if each["type"] in ("record", "map")], name)
+        kinds = {each.get(entry) for each in branches for entry in ("type", "logicalType")}
+        return nearest_single(value, name) if "float" in kinds and kinds.isdisjoint(WIDER[type(value)]) else value
+
+    def _rounded_dict(self, value: dict[str, Any], branches: list[Any], name: str) -> Any:
+        if len(branches) > 1:  # fastavro takes a map, or else the valid record that shares the most fields
+            branches = [each for each in branches if self._fits(value, each)]
+            branches.sort(key=lambda each: (each["type"] != "map", len(value.keys() - _field_types(each))))
+        if not branches:
+            return value
+        if branches[0]["type"] == "map":
+            return {key: self._rounded(item, branches[0]["values"], name) for key, item in value.items()}
+        types = _field_types(branches[0])
+        return {key: self._rounded(item, types.get(key, "null"), key) for key, item in value.items()}
+
+    def _fits(self, value: dict[str, Any], branch: Any) -> bool:
+        reference = branch.get("name", branch)
+        if (key := str(reference)) not in self.holders:
+            self.holders[key] = self._holder_of(reference)
+        return bool(fastavro().validate({"value": value}, self.holders[key], raise_errors=False))
+
+
+def _field_types(record: Any) -> dict[str, Any]:
+    return {field["name"]: field["type"] for field in record.get("fields", ())}

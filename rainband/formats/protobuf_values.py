@@ -1,0 +1,126 @@
+"""Converts between Protobuf messages and plain values.
+
+Unlike protobuf's own conversion to JSON, it keeps bytes, times and 64-bit numbers as they are.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from functools import cache
+from importlib import import_module
+from typing import Any
+
+from rainband.formats.exactness import check_kept, deeply_plain, nearest_single
+
+STRUCT, LIST, VALUE = "google.protobuf.Struct", "google.protobuf.ListValue", "google.protobuf.Value"
+WRAPPERS = "google/protobuf/wrappers.proto"
+
+
+def of_protobuf(value: Any) -> Any:
+    """A message, or the value of one of its fields, as plain values."""
+    if isinstance(value, str | bytes | int | float):
+        return value
+    if not hasattr(value, "ListFields"):
+        if isinstance(value, Mapping):
+            return {key: of_protobuf(item) for key, item in value.items()}
+        return [of_protobuf(item) for item in value]
+    if hasattr(value, "ToDatetime"):
+        return value.ToDatetime(UTC)
+    if hasattr(value, "ToTimedelta"):
+        return value.ToTimedelta()
+    type_name = value.DESCRIPTOR.full_name
+    if type_name in (STRUCT, LIST):
+        return of_protobuf(value.fields if type_name == STRUCT else value.values)
+    if type_name == VALUE:
+        kind = value.WhichOneof("kind")
+        return None if kind in (None, "null_value") else of_protobuf(getattr(value, kind))
+    return {
+        field.name: None
+        if field.has_presence and not value.HasField(field.name)
+        else of_protobuf(getattr(value, field.name))
+        for field in value.DESCRIPTOR.fields
+    }
+
+
+def to_protobuf(kind: Any, record: dict[str, Any], optional: Collection[str] = ()) -> Any:
+    """A message of the class `kind`, which may lack the `optional` fields. Raises ValueError or TypeError."""
+    if optional and kind.DESCRIPTOR.full_name != STRUCT:
+        known = kind.DESCRIPTOR.fields_by_name
+        record = {name: value for name, value in record.items() if name in known or name not in optional}
+    return _message(kind, deeply_plain(record), "")
+
+
+def _message(kind: Any, value: Any, name: str) -> Any:
+    message, descriptor = kind(), kind.DESCRIPTOR
+    type_name = descriptor.full_name
+    if type_name == STRUCT and isinstance(value, dict):
+        message.update(value)
+    elif type_name == LIST and isinstance(value, list):
+        message.extend(value)
+    elif type_name == VALUE and not _names_fields(value, descriptor):
+        holder = _class_of(descriptor.fields_by_name["list_value"].message_type)
+        return _message(holder, [value], name).values[0]
+    elif isinstance(value, dict):
+        return _of_fields(kind, value)
+    elif descriptor.file.name == WRAPPERS and value is not None:
+        return _of_fields(kind, {"value": value})
+    elif isinstance(value, datetime) and hasattr(message, "FromDatetime"):
+        message.FromDatetime(value)
+    elif isinstance(value, timedelta) and hasattr(message, "FromTimedelta"):
+        message.FromTimedelta(value)
+    else:
+        raise TypeError(f"field '{name}': {value!r:.80} is not a {type_name}")
+    check_kept(value, of_protobuf(message), name)
+    return message
+
+
+def _names_fields(value: Any, descriptor: Any) -> bool:
+    """Whether it spells out the message, as {"string_value": "tea"} does."""
+    return isinstance(value, dict) and bool(value) and all(key in descriptor.fields_by_name for key in value)
+
+
+def _of_fields(kind: Any, record: dict[str, Any]) -> Any:
+    fields, arguments = kind.DESCRIPTOR.fields_by_name, {}
+    for name, value in record.items():
+        if name not in fields:
+            raise ValueError(f"field '{name}' is not in the schema")
+        if value is not None:
+            arguments[name] = _argument(fields[name], value)
+    message = kind(**arguments)
+    for name, value in arguments.items():
+        if (oneof := fields[name].containing_oneof) and record[name] and not message.HasField(name):
+            raise ValueError(f"field '{name}' would be lost, because another field of the oneof '{oneof.name}' is set")
+        if not _holds_messages(fields[name]):  # which have been checked already
+            check_kept(value, of_protobuf(getattr(message, name)), name)
+    return message
+
+
+def _holds_messages(field: Any) -> bool:
+    kind = field.message_type
+    if kind is not None and kind.GetOptions().map_entry:
+        kind = kind.fields_by_name["value"].message_type
+    return kind is not None
+
+
+def _argument(field: Any, value: Any) -> Any:
+    entry = field.message_type
+    if entry is not None and isinstance(value, dict) and entry.GetOptions().map_entry:
+        return {key: _item(entry.fields_by_name["value"], item, field.name) for key, item in value.items()}
+    if isinstance(value, list) and not field.has_presence:
+        return [_item(field, item, field.name) for item in value]
+    return _item(field, value, field.name)
+
+
+def _item(field: Any, value: Any, name: str) -> Any:
+    if field.message_type is not None:
+        return _message(_class_of(field.message_type), value, name)
+    if field.type == field.TYPE_FLOAT and type(value) in (float, int, Decimal):
+        return nearest_single(value, name)
+    return value
+
+
+@cache
+def _class_of(descriptor: Any) -> Any:
+    return import_module("google.protobuf.message_factory").GetMessageClass(descriptor)

@@ -1,0 +1,59 @@
+"""Asks the brokers whether topics exist, and which messages they accept."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from confluent_kafka import KafkaError, KafkaException
+from confluent_kafka.admin import AdminClient, ConfigResource
+
+from rainband import UsageError
+
+CONNECT_S = 10.0
+TOPIC_LOOKS = 10  # a broker that creates topics on demand needs a moment
+DEFAULT_BYTES = 1_000_000  # librdkafka's batch.size and message.max.bytes
+
+
+class TopicRules(NamedTuple):
+    """`refusal` says why the broker rejects the topic's name."""
+
+    bytes_max: int = DEFAULT_BYTES
+    needs_keys: bool = False
+    refusal: str = ""
+
+
+def describe_topics(client: Mapping[str, Any], names: Sequence[str]) -> dict[str, TopicRules]:
+    """Raises the reason if a topic cannot be reached, which a producer's timeout would not give."""
+    errors: list[Any] = []
+    admin = AdminClient({"allow.auto.create.topics": True, **client, "error_cb": errors.append})
+    admin.poll(0)  # which asks the user's oauth_cb for a token
+    found: dict[str, TopicRules] = {}
+    for _ in range(TOPIC_LOOKS):
+        for name in [name for name in names if name not in found]:
+            try:
+                problem = admin.list_topics(name, timeout=CONNECT_S).topics[name].error
+            except KafkaException as error:
+                admin.poll(0)
+                why = (errors or error.args)[0].str()
+                raise ConnectionError(f"cannot reach Kafka at {client['bootstrap.servers']}: {why}") from None
+            if problem is None:
+                found[name] = _rules_of(admin, name)
+            elif problem.code() == KafkaError.TOPIC_EXCEPTION:
+                found[name] = TopicRules(refusal=f"the topic '{name}': {problem.str()}")
+            else:
+                missing = f"the topic '{name}': {problem.str()}"
+        if len(found) == len(names):
+            return found
+        admin.poll(0.3)
+    raise UsageError(missing, "Create it, or check its name and permissions")
+
+
+def _rules_of(admin: Any, topic: str) -> TopicRules:
+    (answer,) = admin.describe_configs([ConfigResource("topic", topic)], request_timeout=CONNECT_S).values()
+    if answer.exception():  # reading them takes a permission of its own
+        return TopicRules()
+    settings = {name: entry.value for name, entry in answer.result().items()}
+    limit = int(settings.get("max.message.bytes", DEFAULT_BYTES))  # the broker applies both to whole batches
+    limit = min(limit, int(settings.get("segment.bytes", limit)))
+    return TopicRules(limit, "compact" in settings.get("cleanup.policy", ""))

@@ -1,0 +1,79 @@
+"""References, passwords and certificates of a schema registry."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+from servers.daemon import certificate
+
+from kit.queries import topology_of
+from kit.registry import Registry
+from kit.sinks import tuples
+from rainband import UsageError
+from rainband.formats import Avro, Decoder, Fields, Json, MessageEncoder
+
+pytestmark = pytest.mark.slow
+
+
+def record(name, **fields):
+    return {"type": "record", "name": name, "fields": [{"name": key, "type": kind} for key, kind in fields.items()]}
+
+
+def register(registry, subject, schema, *needs):
+    references = [{"name": name, "subject": name, "version": 1} for name in needs]
+    registry.answer(f"/subjects/{subject}/versions", {"schema": json.dumps(schema), "references": references})
+
+
+def test_references_may_be_nested_shared_and_in_a_union():
+    with Registry() as registry:
+        register(registry, "shop.Money", record("shop.Money", amount="float"))
+        register(registry, "shop.Item", record("shop.Item", price="Money"), "shop.Money")
+        register(registry, "shop.Cart", record("shop.Cart", item="Item", tip="Money"), "shop.Item", "shop.Money")
+        register(registry, "events-value", ["shop.Item", "shop.Cart"], "shop.Item", "shop.Cart")
+        format = Avro(registry=registry.url)
+        encode = MessageEncoder(format, "events", ["key"]).encode
+        messages = encode(tuples("key item tip", [[1, {"price": {"amount": 2}}, {"amount": 0.1}]]))
+        assert Decoder(Fields(["tip"]), format).decode(messages) == [({"amount": pytest.approx(0.1)},)]
+        with pytest.raises(ValueError, match="'unit' is not in the schema"):
+            encode(tuples("price", [[{"amount": 1, "unit": "EUR"}]]))
+
+
+@pytest.mark.parametrize("is_open", [True, False])
+def test_only_a_closed_json_schema_leaves_the_key_out(is_open):
+    with Registry() as registry:
+        register(registry, "t-value", {"title": "Row", "properties": {"n": {}}, "additionalProperties": is_open})
+        (message,) = MessageEncoder(Json(registry=registry.url), "t", ["key"]).encode(tuples("key n", [[1, 2]]))
+    assert ("key" in json.loads(message[5:])) is is_open
+
+
+@pytest.mark.parametrize("form", ["ann:{}", "basic.auth.user.info = ann:{}\n", "https://ann:{}@127.0.0.1:{}"])
+def test_rows_wait_until_the_secret_is_right(tmp_path, form):
+    files, secrets, rows = certificate(tmp_path), {}, tuples("n", [[7]])
+    context = SimpleNamespace(secret=secrets.get)
+    with Registry(files, login="ann:right") as registry:
+        url = "" if "://" in form else registry.url
+        format = Avro(record("Row", n="int"), registry=url, secret="login", tls={"ca": files[0]})
+        encoder = MessageEncoder(format, "rows", context=context)
+        for wrong in "hunter2", "https://ann:hunter2/@127.0.0.1", form.format("hunter2", registry.server_port):
+            secrets["login"] = wrong
+            with pytest.raises(ConnectionError, match="schema registry") as raised:
+                encoder.encode(rows)
+            assert "hunter2" not in str(raised.value)
+        secrets["login"] = form.format("right", registry.server_port)
+        messages = encoder.encode(rows)
+        assert Decoder(Fields(["n"]), format, context=context).decode(messages) == [(7,)]
+        for tls, problem in (None, "CERTIFICATE_VERIFY_FAILED"), ({"ca": "lost.pem"}, "lost.pem"):
+            with pytest.raises(ConnectionError, match=problem):
+                Decoder(Fields(["n"]), Avro(registry=url, secret="login", tls=tls), context=context).decode(messages)
+
+
+def test_tls_needs_https():
+    with pytest.raises(UsageError, match="https://"):
+        Avro(registry="http://127.0.0.1:9", tls={"ca": "ca.pem"})
+
+
+@pytest.mark.parametrize(("option", "uses_registry"), [("secret", False), ("registry_secret", True)])
+def test_in_sql_the_secret_of_a_connector_is_not_that_of_the_registry(option, uses_registry):
+    topology = topology_of(f"CREATE TABLE t (n INT) WITH (connector = 'kafka', servers = '', {option} = 's'); FROM t")
+    (table,) = [part.table for part in topology.parts() if hasattr(part, "make_source")]
+    assert (bool(table.spout.blocking), table.spout.secret) == (uses_registry, "" if uses_registry else "s")
