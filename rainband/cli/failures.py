@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -89,17 +89,34 @@ class FirstErrors:
         self.seen = (0, 0, 0)
         self.by_component: dict[str, ErrorRecord] = {}
         self.notices: set[ErrorRecord] = set()
+        self.latest: Sequence[ErrorRecord] = ()
+        self.advised: set[str] = set()
+
+    def advise(self, statistics: Statistics) -> None:
+        """Report, once each, the options that settle why many rows wait or were dead-lettered."""
+        from rainband.metrics.retry_advice import for_dead_letters
+
+        for name, component in statistics.components.items():
+            for advice in (component.advice, for_dead_letters(component)):
+                if advice and (line := f"{name}: {advice}") not in self.advised:
+                    self.advised.add(line)
+                    self.report(line)
 
     def tasks_that_noticed(self, notice: ErrorRecord) -> set[int]:
         return {one.task for one in self.notices if (one.component, one.error) == (notice.component, notice.error)}
 
     def update(self, running: Running, statistics: Statistics) -> None:
         """Report new errors. Call it whenever there are new statistics."""
+        self.report_errors(running, statistics)
+        self.advise(statistics)
+
+    def report_errors(self, running: Running, statistics: Statistics) -> None:
         seen = statistics.errors, statistics.restarts, int(statistics.uptime_s)  # no counter shows a new notice
         if seen == self.seen:
             return
         self.seen = seen
-        for error in running.errors():
+        self.latest = running.errors()
+        for error in self.latest:
             if error.count == 0 and error not in self.notices:
                 # Each task of a component may report the same notice.
                 is_repeat = bool(self.tasks_that_noticed(error) - {error.task})

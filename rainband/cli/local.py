@@ -23,7 +23,7 @@ from rainband.cli.from_storm import StormTarget, storm_options
 from rainband.cli.output import format_table, print_json, print_note, print_text
 from rainband.cli.progress import has_end, status_line, wait_for_news, with_bar
 from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
-from rainband.cli.stopped_line import StoppedLine
+from rainband.cli.stopped_line import StoppedLine, retry_times_s
 from rainband.cli.submit import (
     load_target,
     parse_renames,
@@ -157,7 +157,9 @@ def local_command(
                 note(start)
             with progress_report(topology, as_json, debugger) as (report, every_s):
                 wait = wait_for_news(cluster, topology)
-                broken, was_drained = watch(running, first_errors, processes, clock, until, report, every_s, wait)
+                broken, was_drained = watch(
+                    running, first_errors, processes, clock, until, report, every_s, wait, retry_times_s(topology)
+                )
         except KeyboardInterrupt:
             interrupted, running = True, interrupted_topology(cluster, topology.name)
         if debugger.has_quit:
@@ -261,19 +263,20 @@ def watch(
     report: Callable[[Statistics], None],
     every_s: float,
     wait: Callable[[float], bool],
+    retries_s: dict[str, float] | None = None,
 ) -> tuple[str, bool]:
     """Report errors and progress until the topology is drained, a worker cannot start, or it is `until`.
 
     Returns the reason if broken code stops the line before that, and whether it was drained. A later look may not say
     so, while a sink is told of the next checkpoint.
     """
-    stopped = StoppedLine()
+    stopped = StoppedLine(retries_s)
     reported = clock.now()
     statistics = running.statistics()
     while not statistics.drained:
         first_errors.update(running, statistics)
         now = clock.now()
-        stopped.update(statistics, [*first_errors.notices, *first_errors.by_component.values()], now)
+        stopped.update(statistics, [*first_errors.notices, *first_errors.latest], now)
         if stopped.reason or statistics.failure or now >= until or never_ran(statistics, processes):
             return stopped.reason, False
         if now >= reported + every_s:

@@ -5,62 +5,91 @@ On a cluster, the rows wait for corrected code. Here none can come, so only a se
 
 from __future__ import annotations
 
-import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from rainband.records.heartbeats import ErrorRecord
-    from rainband.records.statistics import Statistics
+from rainband.durations import in_seconds
+from rainband.error_kinds import BUG, FAILING_EVERY_ROW, SERVICE
 
-STILL_S = 5.0  # five retries fit into it
-SERVICE_ERROR = re.compile(
-    r"\b\w*(Connect|Timeout|Unavailable|Operational|Interface|Kafka|HTTP|URLError|OSError|BrokenPipe|gaierror)\w*(:|$)"
-)
-BUG_ERROR = re.compile(
-    r"((Type|Value|Key|Index|Attribute|Name|UnboundLocal|ZeroDivision|Assertion|NotImplemented|Usage|Import"
-    r"|ModuleNotFound)Error|(Emit|Value|State)Refused|UnknownField|ArgumentForgotten)\b"
-)
-DECODES_NOTHING = "is holding its position"
-FAILS_EVERY_ROW = "is failing every row"
+if TYPE_CHECKING:
+    from rainband import Topology
+    from rainband.records.heartbeats import ErrorRecord
+    from rainband.records.statistics import ComponentStatistics, Statistics
+
+STILL_S = 5.0  # five retries with the default delays fit into it
+SLOW_CALL_S = 1.0
+RETRIES_MAX = 10_000
 
 
 class StoppedLine:
     """`reason` is set once a component has been broken for STILL_S, and no row was read or acked in that time.
 
-    `due_at` is when that will be so, if nothing changes.
+    A component in `retry_times_s` gets that much longer. `due_at` is when its time is up, if nothing changes.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, retry_times_s: Mapping[str, float] | None = None) -> None:
+        self.retry_times_s = retry_times_s or {}
         self.reason = ""
         self.due_at = inf
         self._seen: object = None
         self._since = 0.0
 
     def update(self, statistics: Statistics, errors: Sequence[ErrorRecord], now: float) -> None:
-        broken = broken_code(statistics, errors)
-        seen = bool(broken), statistics.emitted - statistics.replayed, statistics.acked
+        broken = [(one, why) for one, why in broken_code(statistics, errors) if not has_promising_call(one)]
+        if not broken:
+            self.reason, self.due_at, self._seen = "", inf, None
+            return
+        component, reason = broken[0]
+        seen = statistics.emitted - statistics.replayed, statistics.acked, successes_of(component)
         if seen != self._seen:
             self._seen, self._since = seen, now
-        self.reason = broken if now - self._since >= STILL_S else ""
-        self.due_at = self._since + STILL_S if broken else inf
+        self.due_at = self._since + STILL_S + self.retry_times_s.get(component.component, 0.0)
+        self.reason = reason if now >= self.due_at else ""
 
 
-def broken_code(statistics: Statistics, errors: Sequence[ErrorRecord]) -> str:
-    """Which component fails every row, and why. '' if none does, or if a service may be the reason."""
+def broken_code(statistics: Statistics, errors: Sequence[ErrorRecord]) -> Iterator[tuple[ComponentStatistics, str]]:
+    """The components that fail every row, and why, unless a service may be the reason."""
+    from rainband.metrics.retry_advice import OUTAGE_ADVICE
+
+    newest = {record.component: record for record in sorted(errors, key=lambda one: one.at) if record.count}
+    notices = {record.component: record for record in errors if record.code == FAILING_EVERY_ROW}
     for name, component in sorted(statistics.components.items()):
-        outage = component.outage
-        if DECODES_NOTHING in outage or (outage and component.kind == "bolt" and not SERVICE_ERROR.search(outage)):
-            return f"'{name}': {outage}"
-    # A short input never makes an outage, but would still use up its retries, row after row.
-    for record in errors if statistics.retrying > 1 else ():
-        bolt = statistics.components.get(record.component)
-        has_never_worked = bolt is not None and bolt.kind == "bolt" and not bolt.acked
-        if has_never_worked and record.count and BUG_ERROR.match(record.error):
-            return f"'{record.component}': every call fails: {record.error}"
-    # Without state, only the spouts know of it, and say so once.
-    for notice in errors if statistics.retrying else ():
-        if FAILS_EVERY_ROW in notice.error and not SERVICE_ERROR.search(notice.error):
-            return notice.error.partition(". Check the services")[0]
-    return ""
+        code = newest[name].code if name in newest else ""
+        has_never_worked = component.kind == "bolt" and not successes_of(component)
+        if component.outage:
+            if component.outage_kind == BUG:
+                yield component, f"'{name}': {component.outage}"
+        elif has_never_worked and code == BUG and statistics.retrying > 1 and not component.refused:
+            # A short input never makes an outage, but would still use up its retries, row after row.
+            yield component, f"'{name}': every call fails: {newest[name].error}"
+        elif name in notices and code != SERVICE and statistics.retrying:
+            # Without state, only the spouts know of it, and say so once.
+            yield component, notices[name].error.removesuffix(f". {OUTAGE_ADVICE}")
+
+
+def successes_of(component: ComponentStatistics) -> int:
+    return component.acked + component.held_results
+
+
+def has_promising_call(component: ComponentStatistics) -> bool:
+    """Whether a call has run for much longer than any has needed to fail. Bad rows often fail faster than good ones."""
+    return component.kind == "bolt" and component.call_age_s > max(SLOW_CALL_S, 2 * (component.longest_call_s or 0.0))
+
+
+def retry_times_s(topology: Topology) -> dict[str, float]:
+    """How long the retries of a row take in each bolt, if the user has set their delays."""
+    from rainband.topology.components import Bolt, ReliableSpout, overrides
+    from rainband.topology.retry_policy import DELAYS, RetryPolicy
+
+    times_s: dict[str, float] = {}
+    for name, component in topology.components.items():
+        if topology.plan.has_state:
+            if isinstance(component, Bolt) and (policy := RetryPolicy.of(component)).has_own_delays:
+                times_s[name] = sum(map(policy.delay_s, range(1, min(policy.max_retries, RETRIES_MAX) + 1)))
+        elif isinstance(component, ReliableSpout) and any(overrides(component, delay) for delay in DELAYS):
+            first_s = 1.1 * in_seconds(component.retry_delay_s)  # with its jitter
+            delays_s = [first_s * 2 ** min(retry, 30) for retry in range(min(component.max_retries, RETRIES_MAX))]
+            total_s = sum(min(delay_s, in_seconds(component.retry_delay_max_s)) for delay_s in delays_s)
+            times_s |= {bolt: max(total_s, times_s.get(bolt, 0.0)) for bolt in topology.plan.downstream(name)}
+    return times_s

@@ -12,6 +12,7 @@ from math import inf
 from typing import Any
 
 from rainband import ListState, MapState, Operator, State, StatefulBolt, Tuple, UsageError
+from rainband.error_kinds import outage_kind_of
 
 
 class LatestOperator(Operator):
@@ -26,6 +27,7 @@ class LatestOperator(Operator):
         self.loaded: dict[int, Any] = {}
         self.offered: Tuple | None = None  # the last tuple that was given to `load`
         self.refusal = ""  # why that has failed
+        self.outage_kind = ""
 
     def problems(self) -> Iterable[str]:
         if not self.bolt_defines("execute"):
@@ -64,6 +66,7 @@ class LatestOperator(Operator):
             self.loaded[version] = self.bolt.load(kept)
         except Exception as error:
             self.scope.context.report_error(error)
+            self.outage_kind = outage_kind_of(error)
             return f"{type(error).__name__}: {error}"
         return ""
 
@@ -71,7 +74,7 @@ class LatestOperator(Operator):
         context, has_value = self.scope.context, self.bolt._version in self.loaded
         text = f"load failed with {refusal}" if refusal else None
         context.report_degraded(f"it keeps the old version, because {text}" if text and has_value else None)
-        context.report_outage(None if has_value else text)
+        context.report_outage(None if has_value else text, kind=self.outage_kind)
 
     @cached_property
     def reads_files(self) -> bool:

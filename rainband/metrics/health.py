@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from rainband.metrics import proofs
+from rainband.metrics import proofs, retry_advice
 from rainband.metrics.diagnosis import FAILS, FAILS_MIN, FULL, HELD_BACK, how_to_add_slots, percent, sentence
 from rainband.metrics.proofs import degraded, failing
 from rainband.metrics.proofs import rows as rows
@@ -202,7 +202,7 @@ def failures_of(now: Statistics, component: ComponentStatistics) -> Finding | No
     """Tuples that fail, or wait for another try."""
     name, failed_per_s, is_spout = component.component, component.failed_per_s, component.kind == "spout"
     kind = "trees_fail" if is_spout else "tuples_fail"
-    cure = f"See: rainband errors {now.name}" + ("" if is_spout else f" {name}")
+    cure = f"{component.advice} See: rainband errors {now.name}".strip() + ("" if is_spout else f" {name}")
     rows_per_s = component.emitted_per_s if is_spout else component.executed_per_s
     if failed_per_s >= max(FAILS_MIN, SOME_FAIL * rows_per_s):
         part = failed_per_s / max(failed_per_s, rows_per_s)
@@ -220,7 +220,8 @@ def given_up(topology: str, component: ComponentStatistics, trend: Trend) -> Ite
     most = max(MANY_ROWS, FAILS * (trend.emitted if component.kind == "spout" else trend.executed))
     if trend.dead_letters:
         text = f"`{name}` has dead-lettered {rows(trend.dead_letters)} in the last minute."
-        yield (failing if trend.dead_letters >= most else degraded)("dead_letters", text, see, name)
+        cure = f"{retry_advice.for_dead_letters(component)} {see}".strip()
+        yield (failing if trend.dead_letters >= most else degraded)("dead_letters", text, cure, name)
     if trend.gaps and component.kind == "spout":
         text = f"`{name}` detected missing rows in its source in the last minute."
         yield degraded("lost_rows", text, f"See: rainband errors {topology} {name}", name)

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from rainband.errors import without_passwords
+from rainband.legacy_texts import outage_kind_in
 from rainband.metrics.histogram import added, quantile, value_of
 from rainband.records.heartbeats import EdgeCount, EventClock, StateSize, TaskCount
 from rainband.records.statistics import ComponentStatistics, Distribution, EdgeStatistics, Latency, TaskStatistics
@@ -108,6 +109,9 @@ def component_statistics(
         latency=latency_of(latency),
         lag=int(sum(gauges[LAG].values())) if kind == "spout" and LAG in gauges else None,
         outage=without_passwords(next((total.outage for total in totals if total.outage), ""))[:OUTAGE_MAX],
+        outage_kind=next((one.outage_kind or outage_kind_in(one.outage, kind) for one in totals if one.outage), ""),
+        held_results=sum(total.held_results for total in totals),
+        dead_letter_errors=tuple(sorted({error for total in totals for error in total.dead_letter_errors})),
         degraded=without_passwords(next((total.degraded for total in totals if total.degraded), ""))[:OUTAGE_MAX],
         held_up=without_passwords(next((total.held_up for total in totals if total.held_up), "")),
         advice=" ".join(dict.fromkeys([total.advice for total in totals if total.advice])),

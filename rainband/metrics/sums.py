@@ -17,6 +17,7 @@ MOMENTARY = (
     "task", "component", "pending", "retrying", "queued", "finished", "concurrency", "hot_keys", "gauges",
     "event_clock", "state", "raising", "late_by_s", "outage", "call_s", "row_age_s", "call_age_s", "longest_call_s",
     "degraded", "throttled", "refused", "staged", "held_up", "advice",
+    "outage_kind", "held_results", "dead_letter_errors",
 )  # fmt: skip
 SUMS: dict[type, tuple[str, ...]] = {
     TaskCount: tuple([name for name in TaskCount.__struct_fields__ if name not in MOMENTARY]),

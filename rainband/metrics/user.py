@@ -61,6 +61,7 @@ class UserMetrics:
 
     def __init__(self) -> None:
         self.outage = ""
+        self.outage_kind = ""
         self.degraded = ""  # why it works worse than it should
         self.progress = 0  # calls of `report_progress`
         self.more_executed = 0  # rows, beyond one for each tuple

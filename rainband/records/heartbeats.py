@@ -31,6 +31,7 @@ class ErrorRecord(Record, frozen=True):
     count: int = 1
     cause: str = ""
     first_at: float = 0.0
+    code: str = ""  # for programs: "service" or "bug" for an exception, or the name of a notice
 
 
 class HeldErrors(Record, frozen=True):
@@ -157,6 +158,9 @@ class TaskCount(Record, frozen=True):
     staged: str = ""  # of a sink that is ending or failing: the place for which it has staged rows, and why
     held_up: str = ""  # why results or input are waiting for a few rows
     advice: str = ""  # the options that would end its waiting
+    outage_kind: str = ""  # "service" if waiting may end the `outage`, or "bug"
+    held_results: int = 0  # tuples whose calls have succeeded, but whose results wait for an earlier tuple
+    dead_letter_errors: tuple[str, ...] = ()  # the exception classes that rows have used up their retries on
 
 
 class LinkCount(Record, frozen=True):

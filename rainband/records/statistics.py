@@ -187,6 +187,9 @@ class ComponentStatistics(Record, frozen=True):
     delay_totals: dict[int, int] = {}  # the histogram of all its delays since the submit
     held_up: str = ""  # why results or input are waiting for a few rows
     advice: str = ""  # the options that would end its waiting
+    outage_kind: str = ""  # "service" if waiting may end the `outage`, or "bug"
+    held_results: int = 0  # tuples whose calls have succeeded, but whose results wait for an earlier tuple
+    dead_letter_errors: tuple[str, ...] = ()  # the exception classes that rows have used up their retries on
 
 
 class Cause(StrEnum):

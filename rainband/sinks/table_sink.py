@@ -11,6 +11,7 @@ from operator import itemgetter
 from typing import Any, ClassVar, NamedTuple
 
 from rainband import RainbandError, Sink, TopologyContext, Tuple, UsageError
+from rainband.error_kinds import TABLE_HAD_ROWS
 
 EARLIER_ROWS = (
     "'{}' had rows before this topology began, perhaps from an earlier run. They stay, unless a new row has the same "
@@ -139,7 +140,7 @@ class TableSink(Sink):
             # A sink need not read, so its start must not depend on that right, or on the server being up.
             with suppress(Exception):
                 if self._table_has_rows():
-                    context.report_notice(EARLIER_ROWS.format(self._table_name))
+                    context.report_notice(EARLIER_ROWS.format(self._table_name), code=TABLE_HAD_ROWS)
 
     def _report_lost_rows(self, context: TopologyContext, problem: str = "", fix: str = REFILL) -> None:
         """The sink keeps writing afterwards, because the rows that are gone cannot come back by waiting."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
+from rainband.error_kinds import Errors
 from rainband.streams.steps import Address
 
 
@@ -41,12 +42,16 @@ class Outlet:
 
 @dataclass
 class Node:
-    """A step, and all that takes its results. Without a function it passes elements on."""
+    """A step, and all that takes its results. Without a function it passes elements on.
+
+    `error_lists` are its `gives_up_on` and `waits_out`, unless those of its bolt apply.
+    """
 
     method: str
     label: str
     function: Any = None
     after: list[Node | Outlet] = field(default_factory=list)
+    error_lists: tuple[Errors, Errors] | None = None
 
 
 @dataclass

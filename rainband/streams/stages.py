@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from rainband import StatefulBolt
 from rainband.streams.functions import name_of
 from rainband.streams.steps import Head, Read, Step, Write, unused
+from rainband.topology.retry_policy import ERROR_LISTS
 
 NAME_LENGTH_MAX = 60
 OWN_BOLT = ("to", "results")
@@ -43,7 +44,9 @@ class Stage:
 
     def can_run(self, step: Step) -> bool:
         """Whether the step fits this kind of bolt."""
-        if step.calls_service or step.retry_options or step.reserved or not step.ordered:
+        # Users add the error lists while rows are waiting, so these must not change the bolts or their names.
+        has_own_retries = bool(step.retry_options.keys() - ERROR_LISTS)
+        if step.calls_service or has_own_retries or step.reserved or not step.ordered:
             return False
         if isinstance(self.first, Head) and (step.is_async or step.blocking):
             return False

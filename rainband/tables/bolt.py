@@ -17,6 +17,7 @@ from rainband.tables.cache import CACHE_ROWS, CACHE_S, Cache, check_limits
 from rainband.tables.contract import ServerTable, TableUnavailable
 from rainband.tables.functions import FunctionTable
 from rainband.topology.limits import CallLimits, Cost, Rate
+from rainband.topology.retry_policy import RetryPolicy
 
 
 class Asking(TypedDict, total=False):
@@ -135,7 +136,8 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
 
     outputs: Any = ("key", "left", "right")
     blocking = True
-    waits_out = (TableUnavailable,)
+    waits_out: tuple[type[Exception], ...] = (TableUnavailable,)
+    _always_waits_out = (TableUnavailable,)  # also if the user lists other errors
     _keeps_rows = False
     table: Any = None
     on: Any = None
@@ -177,7 +179,8 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
     def _open(self, context: TopologyContext) -> None:
         self._context = context
         # A table that is a class attribute would otherwise share its connection among the tasks of a worker.
-        self._table = copy(self.table) if isinstance(self.table, ServerTable) else FunctionTable(self.table)
+        table = self.table
+        self._table = copy(table) if isinstance(table, ServerTable) else FunctionTable(table, RetryPolicy.of(self))
         self._table.prepare(context)
         if self._answers is not None:
             self._answers.open(context)

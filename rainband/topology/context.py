@@ -7,6 +7,7 @@ from pathlib import Path
 
 from rainband.config.settings import Config
 from rainband.durations import Seconds, in_seconds
+from rainband.error_kinds import SERVICE, outage_kind_of
 from rainband.errors import Notice, UsageError, describe_error, did_you_mean
 from rainband.metrics.user import Counter, Gauge, Observations, UserMetrics
 from rainband.topology.adding import Adder
@@ -111,15 +112,23 @@ class TopologyContext:
         if self._report_error is not None:
             self._report_error(error)
 
-    def report_notice(self, text: str) -> None:
-        """Show a message alongside the errors, without counting it as one. Every call is shown, so avoid repeats."""
-        self.report_error(Notice(text))
+    def report_notice(self, text: str, *, code: str = Notice.code) -> None:
+        """Show a message alongside the errors, without counting it as one. Every call is shown, so avoid repeats.
 
-    def report_outage(self, reason: str | BaseException | None) -> None:
+        Programs can recognize its record by `code`.
+        """
+        notice = Notice(text)
+        notice.code = code
+        self.report_error(notice)
+
+    def report_outage(self, reason: str | BaseException | None, *, kind: str = "") -> None:
         """Report that this task cannot work, for example because its server is down. Pass None once it recovers.
 
-        Until then, the topology counts as failing, and the web UI and `rainband health` show the reason.
+        Until then, the topology counts as failing, and the web UI and `rainband health` show the reason. `kind` is
+        "service" if waiting may help, or "bug", which ends a local run. By default the exception decides, and a text
+        means "service".
         """
+        self.metrics.outage_kind = kind or (outage_kind_of(reason) if isinstance(reason, BaseException) else SERVICE)
         self.metrics.outage = describe_error(reason) if isinstance(reason, BaseException) else str(reason or "")
 
     def report_degraded(self, reason: str | None) -> None:

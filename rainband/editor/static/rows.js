@@ -52,7 +52,7 @@ export class Rows {
     const { deploy, draw, draft, running, step } = this.page;
     const key = JSON.stringify(sink);
     if (!this.held.has(key)) this.held.set(key, new Held(deploy.path, sink, draw));
-    const hadRows = deploy.errors.some(({ component, error }) => component === sink.component && error.includes("had rows before this topology began"));
+    const hadRows = deploy.errors.some(({ component, code }) => component === sink.component && code === "table_had_rows");
     const held = this.held.get(key);
     const mayRepeat = running.found?.has_started_over && held.found?.is_read_back && !running.step(step.name)?.key.length && step.values["option.owns_table"] !== "true";
     return [(hadRows || mayRepeat) && h("p", { key: "earlier", class: "finding degraded" }, hadRows ? EARLIER_ROWS : REPEATED_ROWS), held.view(deploy.now, running.found?.steps, running.found?.differences.length ? 0 : windowOf(step, draft), rolesOf(step, draft))];

@@ -16,6 +16,7 @@ from math import inf
 
 import msgspec
 
+from rainband.legacy_texts import with_code
 from rainband.metrics.diagnosis import diagnose
 from rainband.metrics.standstill import standstill
 from rainband.metrics.sums import lasting, plus, without_histograms
@@ -164,7 +165,7 @@ class TopologyStatistics:
             return
         self._has_checkpoints = self._has_checkpoints or beat.part is not None
         if beat.errors:
-            self._errors.add(beat.errors)
+            self._errors.add(tuple(map(with_code, beat.errors)))
             beat = msgspec.structs.replace(beat, errors=())
         last = self._heard.get(slot)
         if last is not None and is_repeated(beat, last.beat):

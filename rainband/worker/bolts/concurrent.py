@@ -140,8 +140,10 @@ class ConcurrentProcessor(Processor):
             elif self.count_failure(entry, entry.rejection, 0):
                 self.stats.executed += 1
         queue = self.input
-        start = queue.position
+        start, is_full = queue.position, self.retries.is_full_of_results  # no call returns during this loop
         while queue.has_taken() and self.task.gate.blocked == 0 and (size := self.next_size()):
+            if is_full and self.retries.lacks_room():
+                break
             if queue.position > start and len(queue.batch) - queue.position < min(size, queue.full_size):
                 break  # a batch that is not full may have to wait
             tups = self.retries.next_tuples(size)
@@ -213,9 +215,9 @@ class ConcurrentProcessor(Processor):
         if order is not None and tups and call.error is None:
             if order.is_per_key:
                 order.check_keys(tups, [(op.out.source.stream, op.row) for op in call.ops])
-            order.finish(tups, partial(self.send_emits, call), self.task.run_queue.now)
-            if order.held == len(tups):
-                self.retries.fit_held_max(tups[0])
+            held = order.finish(tups, partial(self.send_emits, call), self.task.run_queue.now)
+            if held is not None:
+                self.retries.weigh(held, [op.row for op in call.ops])
         else:
             self.send_emits(call)
         if tups:

@@ -21,6 +21,7 @@ from mypy_extensions import i64
 
 from rainband.checkpoints.files import SINK, encode_record
 from rainband.checkpoints.snapshot import Restoring, Snapshot
+from rainband.error_kinds import SERVICE, outage_kind_of
 from rainband.errors import FailTuple, RetryLater, UsageError, describe_error
 from rainband.metrics.histogram import Histogram
 from rainband.state.inputs import inputs_of
@@ -85,6 +86,7 @@ class SinkProcessor(Processor):
         self.began_at = 0.0
         self.longest_call_s: float | None = None
         self.last_error = ""
+        self.outage_kind = ""
         self.written = 0
         self.last_written = ""  # the name of a batch. A checkpoint has it as a batch without tuples
         self.last_rows: list[Tuple] = []
@@ -145,9 +147,11 @@ class SinkProcessor(Processor):
 
     def report(self, now: float) -> dict[str, Any]:
         call_s = now - self.began_at if self.is_writing else 0.0
+        outage = self.retries.queue.outage or (self.last_error if self.failures > 1 else "")
         return {
             "retrying": self.unwritten if self.failures else 0,
-            "outage": self.retries.queue.outage or (self.last_error if self.failures > 1 else ""),
+            "outage": outage,
+            "outage_kind": self.outage_kind if outage else "",
             "call_s": call_s,
             "call_age_s": call_s,
             "longest_call_s": self.longest_call_s,
@@ -317,6 +321,7 @@ class SinkProcessor(Processor):
         self.failures += 1
         self.last_error = describe_error(error)
         asked = RetryLater.of(error, self.task.limiter.wall())
+        self.outage_kind = outage_kind_of(error) if asked is None else SERVICE
         self.again_at = self.task.run_queue.now + max(retry_delay_s(self.failures), (asked and asked.after_s) or 0.0)
         first = self.batches[0].tups[0] if self.batches else None
         if self.failures == 1:

@@ -41,9 +41,7 @@ class ThreadCalls:
 
     emits = True
 
-    def __init__(
-        self, processor: TransactionProcessor, calls: OpenCalls, waits_out: tuple[type[Exception], ...]
-    ) -> None:
+    def __init__(self, processor: TransactionProcessor, calls: OpenCalls) -> None:
         self.processor = processor
         self.task = processor.task
         self.emitter = processor.emitter
@@ -54,7 +52,6 @@ class ThreadCalls:
         self.reads: list[tuple[Callable[[], Any], Future[Any]]] = []
         self.last_start = 0
         self.is_cancelled = False
-        self.waits_out = waits_out
         self.outage = ""
         self.pause_s = 0.0
 
@@ -110,7 +107,7 @@ class ThreadCalls:
             self.outage, self.pause_s = "", 0.0
             if task.limiter.throttle is not None:
                 task.limiter.throttle.succeeded(call.number, task.run_queue.now)
-        is_out = isinstance(error, self.waits_out) and not isinstance(error, RetryLater)
+        is_out = error is not None and processor.retry_queue.waits_out(error) and not isinstance(error, RetryLater)
         is_out = is_out and timer is None and not time.in_order
         if timer is not None:
             is_settled = processor.settle_timer(timer, again, error)

@@ -94,7 +94,9 @@ class Transaction:
         call = self.emitter.take_held()
         if len(can_wait) < len(tups):
             self.finish_tuples([tup for tup in tups if not keys.may_repeat(tup)], [])
-        order.finish(can_wait, partial(self.finish_held, can_wait, trees, call), self.emitter.run_queue.now)
+        held = order.finish(can_wait, partial(self.finish_held, can_wait, trees, call), self.emitter.run_queue.now)
+        if held is not None:
+            self.retries.weigh(held, [emit.row for emit in call.emits if emit.row is not None])
 
     def finish_held(self, tups: list[Tuple], trees: list[Tree], call: HeldCall) -> None:
         self.emitter.put_held(call)

@@ -41,12 +41,13 @@ class Result:
     def __init__(self, places: list[Place], send: Callable[[], object]) -> None:
         self.places = places
         self.send = send
+        self.bytes = 0
 
 
 class OutputOrder:
     """All tuples wait in one line, or in one per key if `key_positions` says where each output stream has that key.
 
-    `held` is the number of tuples whose results wait.
+    `held` is the number of tuples whose results wait, and `bytes` the size of both.
     """
 
     def __init__(self, key_positions: Mapping[str, tuple[int, ...]], notify: Callable[[str], object]) -> None:
@@ -56,6 +57,7 @@ class OutputOrder:
         self.places: dict[int, Place] = {}  # by the id of the tuple, oldest first
         self.lines: dict[object, deque[Place]] = {}
         self.held = 0
+        self.bytes = 0
         self.number = 0
         self.newest_sent = 0
 
@@ -85,13 +87,18 @@ class OutputOrder:
                 self._use_one_line()
                 return
 
-    def finish(self, tups: list[Tuple], send: Callable[[], object], now: float) -> None:
-        """A call has returned. Call `send` now, or when all earlier results have been sent."""
+    def finish(self, tups: list[Tuple], send: Callable[[], object], now: float) -> Result | None:
+        """A call has returned. Call `send` now, or return its result, which waits until all earlier ones are sent."""
         result = Result([self.reserve(tup, NO_KEY, now) for tup in tups], send)
         for place in result.places:
             place.result = result
         self.held += len(tups)
         self._send_ready([result.places[0].key])
+        return result.places[0].result
+
+    def add_bytes(self, result: Result, size: int) -> None:
+        result.bytes += size
+        self.bytes += size
 
     def give_up(self, tup: Tuple) -> None:
         """The tuple will have no result."""
@@ -102,6 +109,13 @@ class OutputOrder:
 
     def oldest(self) -> Place:
         return next(iter(self.places.values()))
+
+    def stalled_s(self, has_input: bool, now: float) -> float:
+        """The age of the oldest unfinished tuple that others wait behind, or 0."""
+        for place in self.places.values():
+            if len(self.lines[place.key]) > 1 or (has_input and not self.is_per_key):
+                return now - place.since
+        return 0.0
 
     def with_others(self, others: list[Tuple]) -> list[Tuple]:
         """The tuples that have a place, in order, and then those of `others` that have none."""
@@ -130,4 +144,5 @@ class OutputOrder:
                 self.newest_sent = max(self.newest_sent, place.number)
                 keys.append(place.key)
             self.held -= len(result.places)
+            self.bytes -= result.bytes
             result.send()

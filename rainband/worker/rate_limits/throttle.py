@@ -13,6 +13,7 @@ from __future__ import annotations
 from math import inf
 from typing import Any
 
+from rainband.error_kinds import SERVICE
 from rainband.errors import RetryLater, describe_error
 from rainband.metrics.user import UserMetrics
 from rainband.topology.limits import CallLimits
@@ -193,6 +194,7 @@ class Throttle:
             if now >= self.refused_since + FAILING_S:
                 since = f"no call has succeeded for {now - self.refused_since:,.0f} s"
                 counts.update(outage=f"the service limits the rate, and {since}: {self.reason}", retrying=queued)
+                counts["outage_kind"] = SERVICE
         return counts
 
 

@@ -13,6 +13,7 @@ from typing import Any
 
 import msgspec
 
+from rainband.error_kinds import code_of
 from rainband.errors import describe_error, without_surrogates
 from rainband.logs.lines import USER_ERRORS
 from rainband.metrics.causes import cause_in, cause_of, joined
@@ -64,7 +65,9 @@ class ErrorReports:
         self.total[task] = self.total.get(task, 0) + 1
         cause = cause_of(error)
         message = hide(describe_error(error)) + (f". {fix}" if fix else "")
-        record = ErrorRecord(component, task, self.host, self.port, wall, message[:2000], tuple=tup, cause=cause)
+        record = ErrorRecord(
+            component, task, self.host, self.port, wall, message[:2000], tuple=tup, cause=cause, code=code_of(error)
+        )
         known = self.recurring.get((component, cause))
         if known is None:
             if len(self.recurring) >= CAUSES_MAX:
@@ -90,10 +93,10 @@ class ErrorReports:
             else:
                 log.error("component %s, task %d, tuple %s", component, task, tup or "-", exc_info=error)
 
-    def tell(self, component: str, task: int, text: str, wall: float) -> None:
+    def tell(self, component: str, task: int, text: str, wall: float, code: str = "") -> None:
         """Report a text that is no error itself, but may explain many. It is neither counted nor held back."""
         text = without_surrogates(text)[:2000]
-        self.fresh.append(ErrorRecord(component, task, self.host, self.port, wall, text, count=0))
+        self.fresh.append(ErrorRecord(component, task, self.host, self.port, wall, text, count=0, code=code))
 
     def give_up(self, component: str, task: int, reason: str, row: str, wall: float) -> None:
         """Report a row that was given up. Each heartbeat has one record per reason, with the newest row and the count.

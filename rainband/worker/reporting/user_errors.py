@@ -52,7 +52,7 @@ class UserErrors:
         """Record an error, and let the test kit raise it."""
         component = self.plan.component_of.get(task, "")
         if isinstance(error, Notice):
-            self.reports.tell(component, task, error.message, self.clock.wall())
+            self.reports.tell(component, task, error.message, self.clock.wall(), error.code)
             return
         if isinstance(error, RowGivenUp):
             row = f"{self.mask.describe(tup)}, message id {self.mask.text(repr(error.message_id), tup, False):.80}"
