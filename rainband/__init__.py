@@ -68,7 +68,7 @@ if TYPE_CHECKING:
     from rainband.topology.feed import Feed, SourceBatch, Wakeup
     from rainband.topology.graph import Topology
     from rainband.topology.mailbox import Mailbox
-    from rainband.topology.state import ListState, MapState, State, declarations_of
+    from rainband.topology.state import InPlaceState, ListState, MapState, State, declarations_of
     from rainband.topology.tuples import Tuple
     from rainband.windows import Days, Last, Months, Sessions, Sliding, Tumbling, Weeks, Window, WindowedBolt
 
@@ -124,7 +124,7 @@ _HOMES = {
     "rainband.topology.feed": ("Feed", "SourceBatch", "Wakeup"),
     "rainband.topology.graph": ("Topology",),
     "rainband.topology.mailbox": ("Mailbox",),
-    "rainband.topology.state": ("ListState", "MapState", "State", "declarations_of"),
+    "rainband.topology.state": ("InPlaceState", "ListState", "MapState", "State", "declarations_of"),
     "rainband.topology.tuples": ("Tuple",),
     "rainband.windows": (
         "Days",
@@ -157,6 +157,7 @@ __all__ = [
     "FailTuple",
     "Feed",
     "InvalidConfig",
+    "InPlaceState",
     "InvalidTopology",
     "JoinBolt",
     "Last",

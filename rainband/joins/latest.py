@@ -11,7 +11,7 @@ from functools import cached_property
 from math import inf
 from typing import Any
 
-from rainband import ListState, MapState, Operator, State, StatefulBolt, Tuple, UsageError
+from rainband import InPlaceState, ListState, MapState, Operator, State, StatefulBolt, Tuple, UsageError
 from rainband.error_kinds import outage_kind_of
 
 
@@ -22,7 +22,8 @@ class LatestOperator(Operator):
         super().__init__(bolt)
         self.needs_lateness = False
         declared = [*vars(bolt).values(), *[one for kind in type(bolt).__mro__ for one in vars(kind).values()]]
-        self.keyed = any(isinstance(one, State | ListState | MapState) and not one.shared for one in declared)
+        kinds = (State, InPlaceState, ListState, MapState)
+        self.keyed = any(isinstance(one, kinds) and not one.shared for one in declared)
         self.sides = [(side, "default") if isinstance(side, str) else side for side in bolt.side_inputs]
         self.loaded: dict[int, Any] = {}
         self.offered: Tuple | None = None  # the last tuple that was given to `load`

@@ -1,4 +1,4 @@
-"""The operator of `map_with_state`. It is compiled, which pays for making the element and for the extra call."""
+"""The operators of `map_with_state`. They are compiled, which pays for making the element and for the extra call."""
 
 from __future__ import annotations
 
@@ -9,27 +9,39 @@ from rainband.streams.aggregates import note_function
 from rainband.streams.links import Chain
 
 
+def next_state(function: Any, start: Any, state: object, element: object) -> tuple[Any, ...]:
+    """The new state and the result."""
+    try:
+        returned = function(start() if state is None else state, element)
+    except Exception as error:
+        note_function(error, function, "map_with_state")
+        raise
+    # Not a list, because a state of two items that is returned alone would pass for the pair.
+    if type(returned) is not tuple or len(returned) != 2:
+        raise TypeError(
+            f"the function passed to map_with_state returned {returned!r:.60}, but must return a pair: write "
+            "`return state, result`, with None as the result if there is none"
+        )
+    pair: tuple[Any, ...] = returned
+    return pair
+
+
 class StateOperator(Operator):
     def __init__(self, bolt: Any) -> None:
         super().__init__(bolt)
         self.waits = False
         self.function = bolt.function
+        self.start = bolt.start
 
     def receive(self, tup: Tuple) -> None:
         bolt = self.bolt
         chain: Chain = bolt.chain
-        state, element = bolt.state, chain.read(tup)
-        try:
-            returned = self.function(bolt.start() if state is None else state, element)
-        except Exception as error:
-            note_function(error, self.function, "map_with_state")
-            raise
-        # Not a list, because a state of two items that is returned alone would pass for the pair.
-        if type(returned) is not tuple or len(returned) != 2:
-            raise TypeError(
-                f"the function passed to map_with_state returned {returned!r:.60}, but must return a pair: write "
-                "`return state, result`, with None as the result if there is none"
-            )
-        pair: tuple[Any, ...] = returned
+        pair = next_state(self.function, self.start, bolt.state, chain.read(tup))
         bolt.state = pair[0]
         chain.push(pair[1])
+
+
+class InPlaceOperator(StateOperator):
+    def receive(self, tup: Tuple) -> None:
+        chain: Chain = self.bolt.chain
+        chain.push(self.bolt.state.apply(chain.read(tup)))

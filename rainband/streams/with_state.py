@@ -7,11 +7,11 @@ from copy import deepcopy
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rainband import InvalidTopology, State, StatefulBolt
+from rainband import InPlaceState, InvalidTopology, State, StatefulBolt
 from rainband.streams.bolts import Steps
 from rainband.streams.elements import keeps_values
 from rainband.streams.functions import fields_read_by, signature_of
-from rainband.streams.state_operator import StateOperator
+from rainband.streams.state_operator import InPlaceOperator, StateOperator, next_state
 from rainband.streams.steps import Read, Step
 
 if TYPE_CHECKING:
@@ -30,6 +30,14 @@ class MapWithState(Steps, StatefulBolt, operator=StateOperator):
 
     def functions(self) -> list[Any]:
         return [self.function]
+
+
+class MapInPlace(MapWithState, operator=InPlaceOperator):
+    """Its state has the same name and values, so a deploy can switch between the two."""
+
+    def __init__(self, function: Callable[[Any, Any], Any], start: Any, ttl_s: float | None) -> None:
+        super().__init__(function, start, ttl_s)
+        self.state = InPlaceState(None, partial(next_state, function, self.start), ttl_s=ttl_s)
 
 
 def check_takes_state(function: Callable[..., Any]) -> None:

@@ -161,7 +161,7 @@ class CachedRows(Rows):
 
     def sample(self, row: Row) -> None:
         self.samples += 1
-        size = ROW_BYTES + memory_of(row.key) + memory_of(row.value)
+        size = ROW_BYTES + memory_of(row.key) + memory_of(row.value) + self.part.memory_beside(row)
         self.row_bytes += (size - self.row_bytes) / min(AVERAGED_SAMPLES, self.samples)
         self.page_rows = max(1, min(PAGE_ROWS, int(PAGE_BYTES / self.row_bytes)))
 
