@@ -5,12 +5,15 @@ A call works on a row through a view (views.py), which keeps the changes of the 
 
 from __future__ import annotations
 
-from typing import Any
+from bisect import bisect_left, insort
+from typing import Any, Final
 
 from rainband.state.rows import ABSENT, Row, Rows, Saved
 from rainband.state.tables import FOREVER, Call, Merge, Table
 from rainband.state.values import copied, same
 from rainband.state.views import ListView, MapView
+
+SORTED_FROM: Final = 32  # entries; the times of smaller maps are scanned
 
 
 def list_copied(row: Row) -> object:
@@ -61,14 +64,16 @@ class ListTable(Table):
 
     def check(self) -> None:
         for view in self.views.values():
+            if view.changed:  # most of these items were only read
+                left = [(at, value) for at, value in view.changed.items() if at >= view.start]
+                view.changed = {at: value for at, value in left if not same(value, view.row[at])}
             for value in (*view.changed.values(), *view.inserted.values(), *view.added):
                 self.check_value(value)
-            if self.shared and not all(same(value, view.row[at]) for at, value in view.changed.items()):
+            if self.shared and view.changed:
                 self.may_change()  # an item was changed in place
 
     def keep(self) -> None:
         for key, view in self.views.items():
-            view.changed = {at: value for at, value in view.changed.items() if not same(value, view.row[at])}
             if view.is_changed:
                 self.store(key, view)
         self.forget()
@@ -96,12 +101,17 @@ class ListTable(Table):
 
 
 class MapTable(Table):
-    """`MapState`: one dict per row. With a time to live, `times` says when each entry was last changed."""
+    """`MapState`: one dict per row. With a time to live, `times` says when each entry was last changed.
+
+    Expired entries stay for late tuples. To count them without a scan, a large map whose length was needed also has
+    its times in `sorted_times`.
+    """
 
     def __init__(self, name: str, call: Call, ttl_s: float, shared: bool, merge: Merge | None = None) -> None:
         Table.__init__(self, name, call, Rows(content=self.map_copied), ttl_s, shared)
         self.merge = merge
         self.times: dict[object, dict[Any, float]] = {}
+        self.sorted_times: dict[object, list[float]] = {}
         self.views: dict[object, MapView] = {}
 
     def read(self, instance: object) -> Any:
@@ -109,7 +119,7 @@ class MapTable(Table):
         view = self.views.get(key)
         if view is None:
             entries = self.rows.get(key)
-            view = MapView(self, entries if isinstance(entries, dict) else {}, self.times.get(key, {}))
+            view = MapView(self, key, entries if isinstance(entries, dict) else {}, self.times.get(key, {}))
             self.views[key] = view
         return view
 
@@ -139,21 +149,45 @@ class MapTable(Table):
 
     def check(self) -> None:
         for view in self.views.values():
-            for key, value in (*view.copies.items(), *view.written.items()):
+            for key, value in view.copies.items():
+                if not same(value, view.row[key]):  # it was changed in place
+                    self.may_change()
+                    view.written[key] = value
+            for key, value in view.written.items():
                 if value is not ABSENT:
                     self.check_value(key)
                     self.check_value(value)
-            if self.shared and not all(same(value, view.row[key]) for key, value in view.copies.items()):
-                self.may_change()  # a value was changed in place
 
     def keep(self) -> None:
         for key, view in self.views.items():
-            for name, value in view.copies.items():
-                if not same(value, view.row[name]):
-                    view.written[name] = value
             if view.written:
                 self.store(key, view)
         self.forget()
+
+    def count_expired(self, key: object) -> int:
+        """How many entries of the row `key` have expired for the current call."""
+        times = None if self.ttl_s == FOREVER else self.times.get(key)
+        if not times:
+            return 0
+        now, ttl_s = self.call.ttl_time(), self.ttl_s
+        if len(times) < SORTED_FROM:
+            return len([time for time in times.values() if now - time >= ttl_s])
+        ordered = self.sorted_times.get(key)
+        if ordered is None:
+            ordered = self.sorted_times[key] = sorted(times.values())
+        return bisect_left(ordered, True, key=lambda time: now - time < ttl_s)
+
+    def set_time(self, key: object, times: dict[Any, float], name: object, time: float | None) -> None:
+        """Change the time of one entry in the `times` of the row `key`. None removes it."""
+        ordered = self.sorted_times.get(key) if self.sorted_times else None
+        if ordered is not None and name in times:
+            del ordered[bisect_left(ordered, times[name])]
+        if time is None:
+            times.pop(name, None)
+            return
+        times[name] = time
+        if ordered is not None:
+            insort(ordered, time)
 
     def map_copied(self, row: Row) -> object:
         assert isinstance(row.value, dict)
@@ -161,7 +195,7 @@ class MapTable(Table):
 
     def restore(self, saved: Saved) -> None:
         row = self.rows.row(saved[0])
-        self.times.pop(row.key, None)
+        self.drop_times(row)
         if len(saved) == 1:
             self.rows.put(row, ABSENT)
             return
@@ -184,7 +218,11 @@ class MapTable(Table):
             self.times[row.key] = times or dict.fromkeys(entries, FOREVER)
 
     def evicted(self, row: Row) -> None:
+        self.drop_times(row)
+
+    def drop_times(self, row: Row) -> None:
         self.times.pop(row.key, None)
+        self.sorted_times.pop(row.key, None)
 
     def due_at(self, saved: Saved) -> object:
         assert isinstance(saved[1], tuple)
@@ -195,7 +233,7 @@ class MapTable(Table):
         for name, time in list(times.items()):
             if time == FOREVER:
                 self.rows.will_change(row)
-                times[name] = self.expiry_clock
+                self.set_time(row.key, times, name, self.expiry_clock)
             elif self.expiry_clock - time >= 2.0 * self.ttl_s:
                 self.expired((row.key, name))
 
@@ -207,13 +245,13 @@ class MapTable(Table):
         for name, value in view.written.items():
             if value is ABSENT or name in view.moved:
                 entries.pop(name, None)
-                times.pop(name, None)
+                self.set_time(key, times, name, None)
             if value is ABSENT:
                 continue
             entries[name] = value
             if self.ttl_s != FOREVER:
-                known = times.get(name, -FOREVER)
-                times[name] = self.call.ttl_time() if known == FOREVER else max(self.call.ttl_time(), known)
+                now, known = self.call.ttl_time(), times.get(name, -FOREVER)
+                self.set_time(key, times, name, now if known == FOREVER else max(now, known))
                 changed.append(name)
         self.keep_entries(row, entries, times)
         for name in changed:
@@ -223,8 +261,8 @@ class MapTable(Table):
         self.rows.put(row, entries or ABSENT)
         if times:
             self.times[row.key] = times
-        else:
-            self.times.pop(row.key, None)
+        elif self.times:
+            self.drop_times(row)
 
     def shown(self, key: object) -> object:
         entries, times = self.rows.get(key), self.times.get(key, {})
@@ -239,7 +277,7 @@ class MapTable(Table):
         assert isinstance(place, tuple)
         times = self.times.get(place[0], {})
         if times.get(place[1]) == FOREVER:
-            times[place[1]] = time
+            self.set_time(place[0], times, place[1], time)
             self.changes.append((time, place))
 
     def is_last(self, time: float, place: object) -> bool:
@@ -255,7 +293,8 @@ class MapTable(Table):
         self.rows.will_change(row)
         entries = row.value
         assert isinstance(entries, dict)
-        del times[name], entries[name]
+        del entries[name]
+        self.set_time(key, times, name, None)
         self.keep_entries(row, entries, times)
 
     def forget(self) -> None:

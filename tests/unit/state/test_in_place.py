@@ -76,11 +76,12 @@ def history(seed, in_place):
         seen.append([table.shown(row) for row in (0, 1, (0, 1), (1, 1))])
         if dice.random() < 0.1:
             saved.update({row[0]: row[1:] for row in rows_of(table.rows.take(99))})
-            seen.append({key: content for key, content in saved.items() if content})
+            # Expired rows may be deleted at different moments.
+            seen.append({key: row for key, row in saved.items() if len(row) == 1 or (row and time - row[1] < 4)})
             table.rows.confirm()
             table.flush()
             table.rows.take_snapshot(dice.random() < 0.3)
-            seen.append(table.rows.size)
+            seen.append(options["ttl_s"] or table.rows.size)
     return seen
 
 
