@@ -2,6 +2,7 @@
 
     loop, run_ready   one pass, and the turns of the bolts in it
     quiet, garbage    when routine timers may stop, and when to search for reference cycles
+    queue_waits       keeps tuples in a moving queue from timing out
     loads, locality   which task a shuffle prefers
 
 Shuffle follows load. Credit comes too late for that: a slow task holds all pending trees long before it is full. So
