@@ -7,6 +7,7 @@ import inspect
 import json
 import queue
 import threading
+from collections import deque
 from collections.abc import AsyncIterable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -19,8 +20,10 @@ from rainband.formats.decoding import named_values
 from rainband.formats.plain import missing_as_none
 from rainband.sources.contract import Block, Reader, Source
 from rainband.sources.spout import Model, SourceSpout
+from rainband.worker.flow.bulk import DEPTH, size_of
 
 AHEAD_MAX = 1000
+AHEAD_BYTES_MAX = 8 << 20
 WAIT_S = 0.05
 SAMPLE = 1000
 
@@ -151,24 +154,56 @@ class Iterated(Source):
         return IteratorReader(self, position)
 
 
+class ReadAhead:
+    """Hands items from one thread to another. It is full at AHEAD_MAX items or AHEAD_BYTES_MAX bytes."""
+
+    def __init__(self) -> None:
+        self.items: deque[tuple[Any, int]] = deque()
+        self.bytes = 0
+        self.is_closed = False
+        self.changed = threading.Condition()
+
+    def has_room(self) -> bool:
+        return self.is_closed or (len(self.items) < AHEAD_MAX and self.bytes < AHEAD_BYTES_MAX)
+
+    def put(self, item: Any) -> None:
+        """Waits for room."""
+        size = size_of(item, DEPTH)
+        with self.changed:
+            self.changed.wait_for(self.has_room)
+            self.items.append((item, size))
+            self.bytes += size
+            self.changed.notify()
+
+    def take(self, limit: int, wait_s: float) -> list[Any]:
+        with self.changed:
+            if not self.items:
+                self.changed.wait(wait_s)
+            taken = [self.items.popleft() for _ in range(min(limit, len(self.items)))]
+            self.bytes -= sum(size for _, size in taken)
+            self.changed.notify()
+        return [item for item, _ in taken]
+
+    def close(self) -> None:
+        with self.changed:
+            self.is_closed = True
+            self.changed.notify_all()
+
+
 class IteratorReader(ItemReader):
     """A thread of its own iterates, because the next item may take for ever, and those before it must not wait."""
 
     def __init__(self, source: Iterated, position: int | None) -> None:
         super().__init__(source, position)
         self.skipped = self.position if source.replays else 0
-        self.items: queue.Queue[Any] = queue.Queue(AHEAD_MAX)
+        self.ahead = ReadAhead()
         self.error: Exception | None = None
-        self.is_closed = False
         self.thread = threading.Thread(target=self._run, args=[source.function], name="rainband-items", daemon=True)
         self.thread.start()
 
     def read(self, limit: int) -> Block:
-        items, has_stopped = [], not self.thread.is_alive()
-        with suppress(queue.Empty):
-            items.append(self.items.get(not has_stopped, WAIT_S))
-            while len(items) < limit:
-                items.append(self.items.get_nowait())
+        has_stopped = not self.thread.is_alive()
+        items = self.ahead.take(max(1, limit), 0.0 if has_stopped else WAIT_S)
         if has_stopped and not items:
             if self.error is not None:
                 raise self.error
@@ -176,7 +211,7 @@ class IteratorReader(ItemReader):
         return self.block_of(items)
 
     def close(self) -> None:
-        self.is_closed = True
+        self.ahead.close()
 
     def _run(self, function: Callable[[], Any]) -> None:
         try:
@@ -196,7 +231,7 @@ class IteratorReader(ItemReader):
             return
         async for item in items:
             # Wait for room in a thread, so that the iterator's connections stay alive.
-            if not (await asyncio.to_thread(self._put, item) if self.items.full() else self._put(item)):
+            if not (self._put(item) if self.ahead.has_room() else await asyncio.to_thread(self._put, item)):
                 return
 
     def _keep_awake(self) -> None:
@@ -206,8 +241,6 @@ class IteratorReader(ItemReader):
     def _put(self, item: Any) -> bool:
         """Returns whether to go on."""
         self.skipped -= 1
-        while self.skipped < 0 and not self.is_closed:
-            with suppress(queue.Full):
-                self.items.put(item, timeout=WAIT_S)
-                break
-        return not self.is_closed
+        if self.skipped < 0:
+            self.ahead.put(item)
+        return not self.ahead.is_closed

@@ -35,6 +35,10 @@ def size_of(value: Any, depth: i64) -> i64:
 
 def size_of_object(value: Any, depth: i64) -> i64:
     """The size of a table, an array or a model. It calls no method that a user may have written."""
+    if type(value) is deque:
+        return size_of_parts(value, SAMPLED_ITEMS, depth)
+    if type(value) in (bytearray, memoryview):
+        return memoryview(value).nbytes
     library = type(value).__module__.partition(".")[0]
     if library in ("numpy", "pyarrow"):
         return int(getattr(value, "nbytes", 0) or getattr(value, "size", 0))
