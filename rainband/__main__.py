@@ -7,9 +7,11 @@ import contextlib
 import gc
 import os
 import sys
+import threading
 from typing import NoReturn
 
 INTERRUPTED = 130
+POOLS_S = 3.0
 
 
 def main() -> NoReturn:
@@ -33,12 +35,31 @@ def open_streams() -> None:
             setattr(sys, name, os.fdopen(number, mode))
 
 
+def close_process_pools() -> None:
+    """Shut down open pools as Python would. Otherwise the exit function of multiprocessing waits for their processes.
+
+    A pool that is still busy after POOLS_S is killed, because nothing will read its results.
+    """
+    multiprocessing = sys.modules.get("multiprocessing")
+    if multiprocessing is None or not multiprocessing.active_children():
+        return
+    # Each hook gets a thread, because that of thread pools may never return.
+    hooks = [threading.Thread(target=hook, daemon=True) for hook in getattr(threading, "_threading_atexits", ())]
+    for hook in reversed(hooks):
+        hook.start()
+        hook.join(POOLS_S)
+    if any(hook.is_alive() for hook in hooks):
+        for child in multiprocessing.active_children():
+            child.kill()
+
+
 def leave(code: int) -> NoReturn:
     """End the process when a command is finished, without waiting for threads that the user's files have started.
 
     Functions registered with `atexit` are called, and stdout and stderr are flushed.
     """
     try:
+        close_process_pools()
         atexit._run_exitfuncs()
         for stream in (sys.stdout, sys.stderr):
             with contextlib.suppress(OSError, ValueError):

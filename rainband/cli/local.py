@@ -47,6 +47,7 @@ if TYPE_CHECKING:
 REPORT_S = 2.0
 REDRAW_S = 0.25
 SAVE_S = 2.0  # less than the time that ExitDeadline grants
+ONE_PROCESS = "the {workers} workers take turns in this process: add --processes to use more cores"
 
 
 @click.command("local")
@@ -124,6 +125,11 @@ def local_command(
             print_note(describe_sinks(topology))
         if not as_json:
             print_warnings(topology)
+        warnings = topology.warnings
+        if "topology.workers" in given and topology.plan.workers > 1 and not processes:
+            warnings += (ONE_PROCESS.format(workers=topology.plan.workers),)
+            if not as_json:
+                print_note(warnings[-1])
         log_to_stderr(verbose=False)  # after loading the file, which may configure logging itself
         began = clock.now()
         exit_deadline = ExitDeadline(as_json)
@@ -174,7 +180,7 @@ def local_command(
         first_errors.update(running, statistics)
     failed = never_ran(statistics, processes)
     if as_json or not failed:
-        _summarise(statistics, errors, topology.warnings, clock.now() - began, as_json, verbose, first_errors)
+        _summarise(statistics, errors, warnings, clock.now() - began, as_json, verbose, first_errors)
     if interrupted:
         raise KeyboardInterrupt
     if failed:

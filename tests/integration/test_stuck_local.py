@@ -97,3 +97,29 @@ def test_it_ends_and_says_which_call_did_not(
     said = json.loads(err.splitlines()[-1])  # on a busy machine, a warning about a slow call may come first
     assert said["message"].startswith(f"'slow' task 2 has not returned from {call}(), stuck.py:")
     assert said["message"].endswith(f", 3 s after {why}")
+
+
+POOL = """
+import time
+from concurrent.futures import ProcessPoolExecutor
+
+from rainband.streams import StreamBuilder
+
+pools = []
+
+def compute(seconds):
+    pools.append(ProcessPoolExecutor(1))
+    pools[-1].submit(time.sleep, seconds)
+
+builder = StreamBuilder("pool")
+builder.source([0, 1000]).map(compute)
+topology = builder.create_topology()
+"""
+
+
+def test_it_exits_although_process_pools_are_open(tmp_path):
+    (tmp_path / "pool.py").write_text(POOL)
+    command = [*COMMAND, "local", str(tmp_path / "pool.py"), "-n", "2"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=PATIENT_S, check=True)
+    assert "drained after" in done.stdout
+    assert "add --processes" in done.stderr
