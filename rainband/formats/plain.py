@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 import re
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
@@ -78,7 +79,7 @@ def plain(value: Any) -> Any:
         return value
     if isinstance(value, Enum):
         return plain(value.value)
-    if isinstance(value, (tuple, list)):
+    if isinstance(value, (tuple, list, deque)):
         return list(value)
     if isinstance(value, (set, frozenset)):
         return sorted(value, key=repr)
@@ -179,7 +180,7 @@ def plain_type(annotation: Any) -> type | None:
         kinds = set(map(plain_type, arguments))
     elif origin is Literal or (isinstance(kind, type) and issubclass(kind, Enum)):
         kinds = {type(plain(choice)) for choice in arguments or kind}
-    elif kind in (tuple, set, frozenset, Sequence):
+    elif kind in (tuple, set, frozenset, deque, Sequence):
         return list
     else:
         return kind if kind in PLAIN else None

@@ -6,6 +6,7 @@ arrives.
 
 from __future__ import annotations
 
+from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable
 from datetime import datetime
 from importlib import import_module
@@ -145,6 +146,19 @@ def _timestamp(pandas: Any, moment: Any, zoned: datetime | None) -> Any:
     return pandas.Timestamp(moment) if zoned is None else pandas.Timestamp(moment, tz="UTC").tz_convert(zoned.tzinfo)
 
 
+FACTORIES: dict[str, Any] = {
+    kind.__name__: kind for kind in (bool, int, float, str, bytes, list, tuple, set, dict, Counter, OrderedDict, deque)
+} | {"": None}
+
+
+def _defaultdict_parts(value: Any) -> list[Any]:
+    """Its factory is sent by name, because a peer must not choose a function for this process to call."""
+    for name, factory in FACTORIES.items():
+        if factory is value.default_factory:
+            return [name, dict(value)]
+    raise TypeError("its default_factory is not a built-in type; write dict(value)")
+
+
 def _from_text(name: str, text: Callable[[Any], object] = str) -> Adapter:
     return Adapter(lambda value: [text(value)], lambda library, part: getattr(library, name)(part))
 
@@ -159,6 +173,10 @@ TEXT_TYPES = (
 
 # The names are part of the wire format.
 ADAPTERS: dict[str, Adapter] = {
+    "collections.Counter": Adapter(lambda counts: [dict(counts)], lambda _, counts: Counter(counts)),
+    "collections.OrderedDict": Adapter(lambda items: [dict(items)], lambda _, items: OrderedDict(items)),
+    "collections.defaultdict": Adapter(_defaultdict_parts, lambda _, name, items: defaultdict(FACTORIES[name], items)),
+    "collections.deque": Adapter(lambda items: [list(items), items.maxlen], lambda _, *parts: deque(*parts)),
     "pyarrow.Table": Adapter(_arrow_parts, _arrow_table, always_travels=True),
     "pyarrow.RecordBatch": Adapter(_arrow_parts, _arrow_batch, always_travels=True),
     "polars.DataFrame": Adapter(_polars_parts, lambda polars, data: polars.read_ipc_stream(data)),

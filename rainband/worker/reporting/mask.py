@@ -8,6 +8,7 @@ of components, streams and fields.
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Collection, Mapping, Sequence
 from itertools import takewhile
 from typing import Any
@@ -71,7 +72,7 @@ class Mask:
             plain = self._named(
                 {name: getattr(value, name, None) for name in field_names(kind)}, self.names, found, depth
             )
-        elif isinstance(value, list | tuple | set | frozenset):
+        elif isinstance(value, list | tuple | set | frozenset | deque):
             plain = [self.value(item, found, depth + 1) for item in value]
         return plain if len(found) > count else value
 

@@ -1,5 +1,6 @@
 """Models, tables and times of other libraries arrive as they were sent, and can be keys and state."""
 
+from collections import Counter, OrderedDict, defaultdict, deque
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from ipaddress import IPv4Address
@@ -15,6 +16,7 @@ import pytz
 from dateutil import tz
 
 from rainband import State, StatefulBolt, ValueRefused, run_bolt, stable_hash
+from rainband.formats import text_of
 from rainband.groupings.hashing import plain_key
 from rainband.messaging.values import check_value, decode_rows, encode_rows
 
@@ -172,3 +174,31 @@ def test_they_can_be_state():
     values = [FRAME, pl.DataFrame({"n": [1]}), pa.table({"n": [1]}), np.arange(3), Tags(["a"]), Item("tea")]
     seen = run_bolt(Previous(), [[value] for value in [*values, None]], fields=["value"])
     assert [repr(value) for (value,) in seen.emitted()[1:]] == list(map(repr, values))
+
+
+def reordered():
+    items = OrderedDict(a=1, b=2)
+    items.move_to_end("a")
+    return items
+
+
+@pytest.mark.parametrize(
+    ("value", "json"),
+    [
+        (Counter(a=2, b=0, c=-1), '{"a":2,"b":0,"c":-1}'),
+        (reordered(), '{"b":2,"a":1}'),
+        (deque([1, (2, deque())], maxlen=5), "[1,[2,[]]]"),
+        (defaultdict(Counter, {1: Counter("x")}), '{"1":{"x":1}}'),
+        (defaultdict(), "{}"),
+    ],
+)
+def test_collections_keep_their_order_and_options(value, json):
+    assert repr(sent(value)) == repr(value)
+    assert text_of(value).replace(" ", "") == json
+
+
+def test_the_items_of_collections_are_checked():
+    endless = deque()
+    endless.append(endless)
+    assert "in itself" in str(check_value(endless))
+    assert "cannot be sent" in str(check_value(OrderedDict(a=object())))
