@@ -13,6 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
+from math import nan
 from typing import Any
 
 from rainband import Combiner, InvalidTopology, State, StatefulBolt, Tuple, ValueRefused, declarations_of
@@ -130,7 +131,12 @@ class _OfField(_BuiltIn):
 
     def _value_of(self, tup: Tuple) -> Any:
         value = tup[self.field]
-        if getattr(value, "shape", None) == () and value.dtype.kind in "biuf":
+        shape = getattr(value, "shape", None)
+        if shape and self.kind in ("sum", "mean"):
+            if not (value != value).any():
+                return value
+            value = nan
+        elif shape == () and value.dtype.kind in "biuf":
             value = value.item()  # NumPy's numbers overflow
         # NaN would spoil a sum for ever, and make a minimum depend on the order of the rows.
         if value is None or value != value:

@@ -1,10 +1,11 @@
 """The arithmetic that aggregates, streams and combining share, so that a result does not depend on who computes it.
 
-Decimals stay exact here. Python's own `+` rounds them to 28 digits.
+Decimals stay exact here. Python's own `+` rounds them to 28 digits. So do integer arrays, which NumPy lets wrap around.
 """
 
 from __future__ import annotations
 
+import sys
 from decimal import MAX_EMAX, MIN_EMIN, Context, Decimal, Inexact, InvalidOperation, getcontext
 from typing import Any, Final
 
@@ -13,6 +14,7 @@ from rainband.bad_values import bad_value, raise_if_bad_value
 # Without a limit, one row with the value 1E+999999999 would make a total of gigabytes.
 DIGITS_MAX: Final = 1_000_000
 EXACT: Final = Context(prec=DIGITS_MAX, Emax=MAX_EMAX, Emin=MIN_EMIN, traps=[Inexact, InvalidOperation])
+INT64_MAX: Final = (1 << 63) - 1
 
 
 def plus(one: Any, other: Any) -> Any:
@@ -21,6 +23,8 @@ def plus(one: Any, other: Any) -> Any:
         if (type(one) is int or type(one) is float) and (type(other) is int or type(other) is float):
             return one + other
         if not isinstance(one, Decimal) and not isinstance(other, Decimal):
+            if _is_array(one, "biu") or _is_array(other, "biu"):
+                return _plus_arrays(one, other)
             return one + other
         left, right = _as_decimal(one), _as_decimal(other)
         if left is None or right is None:
@@ -38,6 +42,8 @@ def mean(total: Any, count: int) -> Any:
     """The quotient. That of a Decimal is exact if it terminates, and otherwise has at least the digits of `total`."""
     if not isinstance(total, Decimal):
         try:
+            if _is_array(total, "O") and all(type(item) is int for item in total.flat):
+                return (total / count).astype(float)
             return total / count
         except Exception as error:
             raise_if_bad_value(error)
@@ -52,6 +58,33 @@ def mean(total: Any, count: int) -> Any:
         return quotient
     context.prec = max(usual, digits)
     return context.divide(total, count)
+
+
+def widened(value: Any) -> Any:
+    """An array of integers or booleans in the type that its sums have. Any other value is unchanged."""
+    if not _is_array(value, "biu"):
+        return value
+    fits = value.itemsize < 8 or _magnitude(value) <= INT64_MAX
+    return value.astype("int64" if fits else object, copy=False)
+
+
+def _plus_arrays(one: Any, other: Any) -> Any:
+    """If the sum might not fit into 64 bits, its items are Python integers."""
+    if _magnitude(one) + _magnitude(other) > INT64_MAX:
+        return sys.modules["numpy"].add(one, other, dtype=object)
+    return widened(one) + widened(other)
+
+
+def _magnitude(value: Any) -> int:
+    """The largest absolute value of an integer or of the integers in an array, and otherwise 0."""
+    if _is_array(value, "biu"):
+        return max(int(value.max(initial=0)), -int(value.min(initial=0)))
+    return abs(value) if type(value) is int else 0
+
+
+def _is_array(value: Any, kinds: str) -> bool:
+    numpy = sys.modules.get("numpy")
+    return numpy is not None and type(value) is numpy.ndarray and value.dtype.kind in kinds
 
 
 def _as_decimal(value: Any) -> Decimal | None:

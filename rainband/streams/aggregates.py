@@ -11,7 +11,7 @@ from typing import Any
 from rainband import Combiner, Tuple
 from rainband.bad_values import bad_value, raise_if_bad_value
 from rainband.streams.functions import name_of
-from rainband.sums import mean, plus
+from rainband.sums import mean, plus, widened
 
 
 def summand(value: Any) -> Any:
@@ -21,7 +21,7 @@ def summand(value: Any) -> Any:
         raise bad_value(TypeError(f"cannot add {value!r:.60}: convert it to a number, or filter it out"))
     if getattr(value, "shape", None) == () and value.dtype.kind in "biuf":
         value = value.item()  # NumPy's numbers overflow, and its True + True is True
-    return int(value) if type(value) is bool else value
+    return int(value) if type(value) is bool else widened(value)
 
 
 def comparable(value: Any) -> Any:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, EnumType
 from functools import cached_property, partial
@@ -107,6 +107,14 @@ def items_of(result: Any) -> list[Any]:
     return list(result)
 
 
+def array_rows(result: Any) -> list[Any]:
+    """Each row is a copy. A view would keep the whole batch in memory, and change if the function reuses its buffer."""
+    if not hasattr(result, "__array__"):
+        return items_of(result)
+    array = import_module("numpy").asarray(result)
+    return [row.copy() for row in array] if array.ndim > 1 else list(array)
+
+
 @dataclass
 class Batches:
     """What the function of `map_batches` is given: a table of this `kind`, or else a list. Rows that it returns become
@@ -116,6 +124,7 @@ class Batches:
     kind: str
     fields: tuple[str, ...]
     of: type | None
+    has_notified = False
 
     def argument(self, elements: list[Any]) -> Any:
         if self.kind in COLUMNS:
@@ -124,11 +133,15 @@ class Batches:
             return make(elements, strict=False) if library == "polars" else make(elements)
         return table_of(self.kind, elements, self.fields) if self.kind else elements
 
-    def results(self, result: Any, given: int) -> tuple[list[Any], Sequence[int] | None]:
+    def results(self, result: Any, given: int, notify: Callable[[str], None]) -> tuple[list[Any], Sequence[int] | None]:
         """The elements that the function has returned, and the position of the input of each, if that is known."""
-        elements = items_of(result)
-        if self.of is not None:
-            elements = [self._instance(self.of, one) if isinstance(one, dict) else one for one in elements]
+        if table_kind(self.of) == "numpy.ndarray":
+            elements = array_rows(result)
+        else:
+            elements = items_of(result)
+            self._notify_of_nested_lists(result, notify)
+            if self.of is not None:
+                elements = [self._instance(self.of, one) if isinstance(one, dict) else one for one in elements]
         if is_pandas(result):
             index = result.index.tolist()
             if any(result.index.names) or not set(index) <= set(range(given)):
@@ -136,6 +149,14 @@ class Batches:
             if index != list(range(len(index))):  # that one may be a new index
                 return elements, index
         return elements, range(given) if len(elements) == given else None
+
+    def _notify_of_nested_lists(self, result: Any, notify: Callable[[str], None]) -> None:
+        if getattr(result, "ndim", 0) >= 3 and not self.has_notified:
+            self.has_notified = True
+            notify(
+                f"map_batches turns a result of shape {tuple(result.shape)} into nested lists, which is slow and loses "
+                "its dtype. Pass of=numpy.ndarray to keep its rows as arrays, or return result.tolist()"
+            )
 
     def _instance(self, of: type, row: dict[str, Any]) -> Any:
         return of(**row | {name: restored(row[name], kind) for name, kind in self._changed.items() if name in row})

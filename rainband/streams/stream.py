@@ -162,8 +162,8 @@ class Stream(Generic[T]):
         """Call `f` with up to `size` elements at once. A partial batch waits up to `wait_s`.
 
         `f` receives a list or, depending on its type annotation, a pandas, Polars or Arrow table. It returns a list, a
-        column or a table, whose rows become dicts, or instances of `of`. The n-th result gets the event time of the
-        n-th element.
+        column or a table, whose rows become dicts, or instances of `of`. The rows of an array become lists, unless
+        `of` is `numpy.ndarray`. The n-th result gets the event time of the n-th element.
         """
         wait_s = in_seconds(wait_s)
         if type(size) is not int or size < 1:

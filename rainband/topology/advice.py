@@ -23,6 +23,9 @@ UNBOUND_STATE = re.compile(r"'(List|Map)?State'")
 DECLARE_STATE = "Declare state in the class body of a StatefulBolt, as in total = State(0), not in prepare or execute"
 EMIT_ARGUMENTS = re.compile(r"[\w.<>]*\bemit\(\) takes .*given\)?")
 EMIT_A_LIST = "Pass the values as one list: self.emit([a, b])"
+# NumPy's own messages, and that of Cython code, as in scikit-learn.
+READ_ONLY_ARRAY = re.compile(r"(destination|array|output|base) is read-only|read-only array")
+COPY_THE_ARRAY = "An array from another worker is read-only. Copy it before you write to it: array = array.copy()"
 DICT_METHODS = ("update", "pop", "setdefault", "clear")
 # What Storm, streamparse and pystorm call these callbacks.
 STORM_CALLBACKS = {
@@ -52,6 +55,8 @@ def of_error(error: BaseException, in_copy: bool) -> str:
         return DECLARE_STATE
     if isinstance(error, TypeError):
         return of_type_error(error)
+    if type(error) is ValueError and READ_ONLY_ARRAY.search(str(error)):
+        return COPY_THE_ARRAY
     if in_copy and isinstance(error, FileNotFoundError) and is_relative(error.filename):
         return (
             "Workers run in a copy of the code's directory, without ignored files: give an absolute path, "
