@@ -1,4 +1,4 @@
-"""Stops rows that crash their process. After its third crash, such a row becomes a dead letter.
+"""Stops rows that crash their process. After its third crash, such a row fails without being executed.
 
 After a crash, the next process on the slot records the rows that it is executing in a file. A row that was being
 executed at two crashes is refused from then on. Rows that were being executed at one crash run one after the other.
@@ -15,7 +15,7 @@ import inspect
 import mmap
 from collections import Counter
 from collections.abc import Callable
-from hashlib import blake2b
+from math import inf
 from pathlib import Path
 from threading import Lock
 from typing import Any, Final
@@ -24,12 +24,15 @@ import msgspec
 
 from rainband.errors import FailTuple
 from rainband.host.directories import EXECUTING, SUSPECTS, write_file
+from rainband.worker.process.row_digests import DIGEST_BYTES, digest_of
 
 CAREFUL_S: Final = 60.0
+REFUSING_S: Final = 600.0  # after the last refusal, because a spout may replay the row much later
 CRASHES: Final = 2
 ALONE_S: Final = 1.0  # a call that is not async waits no longer for another, because it may hold up the worker's loop
-SIZE: Final = 8
-CALLS: Final = 4096
+SIZE: Final = DIGEST_BYTES
+CALLS: Final = 65_536  # rows that can be recorded at once
+ALONE: Final = 0  # the place in the file of the suspect whose turn it is
 
 
 class ExecutingRows:
@@ -46,20 +49,25 @@ class ExecutingRows:
 
     def __init__(self, home: Path, port: int, now: Callable[[], float]) -> None:
         self.now = now
-        self.until = now() + CAREFUL_S
+        self.until = inf  # counted from the first call, because loading a model may take longer than CAREFUL_S
+        self.refuses_until = inf
         path = home / f"{EXECUTING}-{port}"
         crashed_in = rows_in(path)
         own = home / f"{SUSPECTS}-{port}"
+        if len(crashed_in) > 1:
+            # Another worker may have made them suspects meanwhile. Running beside the deadly row twice proves nothing.
+            crashed_in -= known_suspects(home).keys() - {path.read_bytes()[ALONE : ALONE + SIZE]}
         if crashed_in:
             write_file(own, msgspec.msgpack.encode(dict(suspects_in(own) + Counter(crashed_in))))
-        known = sum([suspects_in(found) for found in home.glob(f"{SUSPECTS}-*")], Counter[bytes]())
+        known = known_suspects(home)
         self.refused = frozenset(row for row, crashes in known.items() if crashes >= CRASHES)
         self.suspects = frozenset(known) - self.refused
+        self.refusing: set[str] = set()  # the components that have refused a row
         self.alone = Lock()
         path.write_bytes(bytes(SIZE * CALLS))
         with path.open("r+b") as file:
             self.memory = mmap.mmap(file.fileno(), 0)
-        self.free = list(range(0, SIZE * CALLS, SIZE))
+        self.free = list(range(ALONE + SIZE, SIZE * CALLS, SIZE))
 
     def wrap_emit(self, component: str, task: int, emit: Callable[..., Any]) -> Callable[..., Any]:
         return emit
@@ -71,58 +79,81 @@ class ExecutingRows:
         """Ignored."""
 
     def wrap_execute(self, component: str, task: int, execute: Callable[..., Any]) -> Callable[..., Any]:
-        """Until `self.until`, call `execute` for one row at a time, and record that row."""
+        """Until `self.until`, record the rows of each call."""
 
-        def one_by_one(given: Any) -> Any:
-            if self.now() >= self.until:
+        def recorded(given: Any) -> Any:
+            if self.now() >= self.refuses_until:
                 return execute(given)
-            for tup in given if isinstance(given, list) else [given]:
-                row = row_of(component, tup)
-                is_alone = row in self.suspects and self.alone.acquire(timeout=ALONE_S)
-                place = self.begin(row)
+            for argument, rows in self.calls_for(component, given):
+                is_alone = not self.suspects.isdisjoint(rows) and self.alone.acquire(timeout=ALONE_S)
+                places = [self.begin(row, is_alone) for row in rows]
                 try:
-                    result = execute([tup] if isinstance(given, list) else tup)
+                    result = execute(argument)
                 finally:
-                    self.end(place, is_alone)
+                    self.end(places)
             return result
 
-        async def one_by_one_awaited(given: Any) -> Any:
-            if self.now() >= self.until:
+        async def recorded_awaited(given: Any) -> Any:
+            if self.now() >= self.refuses_until:
                 return await execute(given)
-            for tup in given if isinstance(given, list) else [given]:
-                row, is_alone = row_of(component, tup), False
-                while row in self.suspects and not is_alone and self.now() < self.until:
+            for argument, rows in self.calls_for(component, given):
+                is_alone = False
+                while not self.suspects.isdisjoint(rows) and not is_alone and self.now() < self.until:
                     await asyncio.sleep(0.01)
                     is_alone = self.alone.acquire(blocking=False)
-                place = self.begin(row)
+                places = [self.begin(row, is_alone) for row in rows]
                 try:
-                    result = await execute([tup] if isinstance(given, list) else tup)
+                    result = await execute(argument)
                 finally:
-                    self.end(place, is_alone)
+                    self.end(places)
             return result
 
-        return one_by_one_awaited if inspect.iscoroutinefunction(execute) else one_by_one
+        return recorded_awaited if inspect.iscoroutinefunction(execute) else recorded
 
-    def begin(self, row: bytes) -> int:
-        """Record a row, and return its place in the file. Raises FailTuple for a row that is refused."""
-        if row in self.refused:
+    def calls_for(self, component: str, given: Any) -> list[tuple[Any, list[bytes]]]:
+        """The argument of each call for a tuple or a batch, and the rows to record. Raises FailTuple if one is refused.
+
+        A batch stays whole as long as no row is a suspect, because most crashes are not a row's fault.
+        """
+        now = self.now()
+        if self.until == inf:
+            self.until = self.refuses_until = now + CAREFUL_S
+        if now >= self.until and component not in self.refusing:
+            return [(given, [])]
+        tups = given if isinstance(given, list) else [given]
+        rows = [row_of(component, tup) for tup in tups]
+        if not self.refused.isdisjoint(rows):
+            self.refusing.add(component)
+            self.refuses_until = now + REFUSING_S
             raise FailTuple(f"{CRASHES} worker processes crashed while executing it")
-        place = self.free.pop() if self.free else -1
-        if place >= 0:
-            self.memory[place : place + SIZE] = row
+        if now >= self.until:
+            return [(given, [])]
+        if len(tups) > 1 and (self.suspects or len(tups) > len(self.free)):
+            return [([tup], [row]) for tup, row in zip(tups, rows, strict=True)]
+        return [(given, rows)]
+
+    def begin(self, row: bytes, is_alone: bool = False) -> int:
+        """Record a row, and return its place in the file, or -1 if that is full."""
+        if not is_alone and not self.free:
+            return -1
+        place = ALONE if is_alone else self.free.pop()
+        self.memory[place : place + SIZE] = row
         return place
 
-    def end(self, place: int, was_alone: bool) -> None:
-        if place >= 0:
+    def end(self, places: list[int]) -> None:
+        for place in places:
+            if place < 0:
+                continue
             self.memory[place : place + SIZE] = bytes(SIZE)
-            self.free.append(place)
-        if was_alone:
-            self.alone.release()
+            if place == ALONE:
+                self.alone.release()
+            else:
+                self.free.append(place)
 
 
 def row_of(component: str, tup: Any) -> bytes:
     """A hash that stands for the row in the files."""
-    return blake2b(repr((component, tup.values)).encode(errors="surrogatepass"), digest_size=SIZE).digest()
+    return digest_of([component, *tup.values])
 
 
 def rows_in(path: Path) -> set[bytes]:
@@ -132,6 +163,11 @@ def rows_in(path: Path) -> set[bytes]:
     except OSError:
         return set()
     return {data[at : at + SIZE] for at in range(0, len(data), SIZE)} - {bytes(SIZE)}
+
+
+def known_suspects(home: Path) -> Counter[bytes]:
+    """The number of crashes for each row, in all workers of this host."""
+    return sum([suspects_in(found) for found in home.glob(f"{SUSPECTS}-*")], Counter[bytes]())
 
 
 def suspects_in(path: Path) -> Counter[bytes]:

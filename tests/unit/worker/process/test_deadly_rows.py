@@ -7,11 +7,13 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import numpy as np
+import pandas as pd
 import pytest
 
 from rainband.errors import FailTuple
 from rainband.host.directories import forget_executing
-from rainband.worker.process.deadly_rows import CAREFUL_S, ExecutingRows, row_of
+from rainband.worker.process.deadly_rows import CAREFUL_S, REFUSING_S, ExecutingRows, row_of
 
 
 class Process:
@@ -56,7 +58,11 @@ def test_a_row_is_refused_after_its_third_kill(process: Process) -> None:
     execute(tuple_of("good"))
     rows.wrap_execute("another", 1, lambda tup: seen.append(tup.values[0]))(tuple_of("bad"))
     assert seen == ["bad", "good", "bad"]
-    process.now += CAREFUL_S
+    for _ in range(3):  # for as long as a spout replays it
+        process.now += REFUSING_S - 1
+        with pytest.raises(FailTuple):
+            execute(tuple_of("bad"))
+    process.now += REFUSING_S
     execute(tuple_of("bad"))
 
 
@@ -67,8 +73,8 @@ def test_crashes_of_all_workers_of_a_host_count(process: Process) -> None:
     rows = process.start(2)
     assert rows is not None
     with pytest.raises(FailTuple):
-        rows.begin(row_of("bolt", tuple_of("bad")))
-    rows.begin(row_of("bolt", tuple_of("innocent")))
+        rows.calls_for("bolt", tuple_of("bad"))
+    rows.calls_for("bolt", tuple_of("innocent"))
 
 
 def test_a_kill_from_outside_condemns_nobody(process: Process) -> None:
@@ -80,6 +86,7 @@ def test_a_kill_from_outside_condemns_nobody(process: Process) -> None:
 
 
 def test_a_batch_is_executed_row_by_row_as_long_as_we_are_careful(process: Process) -> None:
+    process.crash("bad")
     process.crash("bad")
     rows = process.start()
     assert rows is not None
@@ -123,3 +130,50 @@ def test_rows_that_were_in_flight_at_a_crash_run_one_after_the_other(process: Pr
     forever = asyncio.Event()
     asyncio.run(all_at_once())
     assert seen == ["another", "end", 0, "end", 1, "end", 2, 3, "end", "end"]
+
+
+def crash_in_batch(rows, deadly):
+    """Returns the size of the call that crashes."""
+    for batch, recorded in rows.calls_for("bolt", [tuple_of(number) for number in range(4)]):
+        places = [rows.begin(row) for row in recorded]
+        if tuple_of(deadly) in batch:
+            return len(batch)
+        rows.end(places)
+    return 0
+
+
+def test_batches_stay_whole_until_one_crashes_also_after_a_slow_start(process):
+    process.start()
+    for size in (4, 1):
+        rows = process.start()
+        process.now += 2 * CAREFUL_S
+        assert crash_in_batch(rows, 2) == size
+    assert process.start().refused == {row_of("bolt", tuple_of(2))}
+
+
+def test_a_batch_that_crashes_two_workers_condemns_none_of_its_rows(process):
+    for rows in [process.start(port) for port in (1, 2, 1, 2)][2:]:
+        crash_in_batch(rows, 2)
+    process.start(1)
+    rows = process.start(2)
+    assert (len(rows.suspects), len(rows.refused)) == (4, 0)
+
+
+class Opaque:
+    def __init__(self, value):
+        self.value = value
+
+
+@pytest.mark.parametrize("wrap", [np.asarray, pd.DataFrame, Opaque, lambda array: {"images": (array,)}])
+def test_rows_are_identified_by_their_full_content(wrap):
+    arrays = [np.zeros((100, 30)) for _ in range(3)]
+    arrays[2][50, 15] = 1
+    values = [wrap(array) for array in arrays]
+    one, same, other = [row_of("bolt", tuple_of(value)) for value in values]
+    assert one == same != other
+
+
+def test_the_order_of_a_set_does_not_count():
+    one, same = map(set, ([0, 8], [8, 0]))
+    assert list(one) != list(same)
+    assert row_of("bolt", tuple_of(one)) == row_of("bolt", tuple_of(same))
