@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import os
 import sys
@@ -16,6 +17,12 @@ def rss_bytes() -> int:
     try:
         with open("/proc/self/statm", "rb") as file:
             return int(file.read().split()[1]) * PAGE_BYTES
+    except FileNotFoundError:  # macOS has no /proc
+        import psutil
+
+        with contextlib.suppress(OSError, psutil.Error):
+            return int(psutil.Process().memory_info().rss)
+        return 0
     except OSError:
         return 0
 
