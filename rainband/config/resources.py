@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import TypeGuard
 
-CPU, MEMORY = "cpu", "memory_mb"
+CPU, MEMORY, GPU = "cpu", "memory_mb", "gpu"
 ASKED, REQUIRED, OFFERED = "topology.component.resources", "topology.resources.required", "supervisor.resources"
 NAME = re.compile(r"[A-Za-z][A-Za-z0-9_./-]{0,62}")
 AMOUNT_MAX = 1e15

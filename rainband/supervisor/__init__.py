@@ -22,6 +22,8 @@ up to 60 s.
 a build that fails changes nothing that runs. rainband itself comes from the supervisor's Python, so a worker always has
 its supervisor's version.
 
+`host_shares.py` sets each worker's threads and GPUs. Nimbus only counts GPUs; `devices.py` chooses them.
+
 A worker proves that it is alive by a counter in shared memory that its loop increments. A thread could not prove that,
 because it would go on while the loop is stuck. Beside the counter is the number of the task that is running, so the
 supervisor knows whom to name when the counter stands still. A signal makes the worker print its stack, even out of a C

@@ -24,6 +24,7 @@ import msgspec
 from rainband.build import VERSION
 from rainband.clock import SystemClock
 from rainband.config.resources import (
+    CPU,
     OFFERED,
 )
 from rainband.config.settings import Config
@@ -33,7 +34,7 @@ from rainband.host import directories
 from rainband.host.control import ControlServer
 from rainband.host.disk_space import disk_space
 from rainband.host.heartbeat_budget import PositionTurns
-from rainband.host.messages import ToWorker
+from rainband.host.messages import Assign, ToWorker
 from rainband.host.sent_files import have_sent
 from rainband.logs.output import own_output
 from rainband.messaging.keys import Keys, key_file
@@ -46,9 +47,11 @@ from rainband.records.placement import Assignment
 from rainband.records.questions import Answer, WorkerAnswer
 from rainband.records.states import PassStates, StatesFound
 from rainband.supervisor import core, ports, processes, slot
+from rainband.supervisor.assignment_changes import wanted_by_port
 from rainband.supervisor.cleanup import DirectoryCleanup
 from rainband.supervisor.core import ReportTimes, SupervisorAction, SupervisorCore
 from rainband.supervisor.disk import SupervisorDisk, WorkerRecord
+from rainband.supervisor.host_shares import HostShares
 from rainband.supervisor.load_checks import LoadChecker
 from rainband.supervisor.localizer import Localizer
 from rainband.supervisor.log_copier import LogCopier
@@ -56,7 +59,7 @@ from rainband.supervisor.log_search import LogSearch
 from rainband.supervisor.memory_left import memory_left
 from rainband.supervisor.nimbus_link import HeartbeatAnswered, HeartbeatUnanswered, NimbusLink, NimbusPush, patience_s
 from rainband.supervisor.resources import offered
-from rainband.supervisor.slot import SlotTimeouts
+from rainband.supervisor.slot import SlotPhase, SlotTimeouts
 from rainband.supervisor.slot_controller import SlotController, worker_reports
 from rainband.topology.secrets import check_directory
 
@@ -96,7 +99,6 @@ class Supervisor:
         self.beat_s = float(config["worker.heartbeat.frequency.secs"])
         self.memory_mb: int | None = config["supervisor.worker.memory.mb"]
         self.log_format: str = config["log.format"]
-        self.environment = processes.environment(passed=config["supervisor.worker.env"])
         self.incarnation = random_id()
         self.controllers = {port: SlotController(port, self) for port in sorted(set(slots))}
         self.core = SupervisorCore(
@@ -119,6 +121,8 @@ class Supervisor:
         self.memory_left: int | None = None
         self.disk_space = disk_space(disk.state)
         self.resources = offered(config[OFFERED] or {})
+        inherited = processes.environment(passed=config["supervisor.worker.env"])
+        self.shares = HostShares(disk, inherited, self.resources[CPU])
         self.packages = {name: importlib.metadata.version(name) for name in PACKAGES} | {"rainband": VERSION}
         self.control = ControlServer()
         seeds = self.seeds = config["nimbus.seeds"]
@@ -127,7 +131,7 @@ class Supervisor:
         self.localizer = Localizer(disk.topologies, self.downloads.call, self._arrived, self.downloads.events)
         self.log_search = LogSearch(disk.logs, disk.memory.supervisor, self.host, self.downloads.call)
         self.load_checker = LoadChecker(
-            disk.memory.supervisor, disk.topologies, self.environment, self.limits.start_timeout_s,
+            disk.memory.supervisor, disk.topologies, self.shares.whole_host, self.limits.start_timeout_s,
             self.downloads.call, self.control.wake, self.keys_file,
         )  # fmt: skip
 
@@ -286,10 +290,14 @@ class Supervisor:
         self._report(now)
 
     def _do(self, actions: list[SupervisorAction], now: float) -> None:
+        if any(isinstance(action, core.WantTopology) for action in actions):
+            self._share_devices(now)
         for action in actions:
             match action:
                 case core.WantTopology(port=port, topology=topology):
                     self.controllers[port].feed(slot.TopologyWanted(topology), now)
+                case core.SendToWorker(port=port, message=Assign()) if self._has_other_devices(port):
+                    pass  # it would prepare its new tasks on the wrong GPUs, so its successor gets them
                 case core.SendToWorker(port=port, message=message):
                     self.control.send(port, message)
                 case core.AskWorker(port=port, question=question):
@@ -360,6 +368,34 @@ class Supervisor:
         if self.network is not None:
             self.network.close_unused(self.core.addresses_elsewhere())
 
+    # GPUs
+
+    def _share_devices(self, now: float) -> None:
+        """Restart the workers whose GPUs change, because CUDA reads its variable only once."""
+        self.shares.update()
+        for port, controller in self.controllers.items():
+            if self._has_other_devices(port):
+                controller.restart("its GPUs have changed", now)
+
+    def _has_other_devices(self, port: int) -> bool:
+        """Whether the worker on `port` still belongs there, but was started with other GPUs than it has now."""
+        memory = self.disk.memory
+        worker = memory.workers.get(port)
+        if worker is None or set(worker.devices) == set(self.shares.allocation.get(port, ())):
+            return False
+        return worker.topology == wanted_by_port(memory.assignments, memory.supervisor).get(port)
+
+    def _awaits_devices(self, topology_id: str) -> bool:
+        """Whether a worker that is stopping may still fill the memory of a GPU that the topology gets."""
+        wanted: set[str] = set()
+        occupied: set[str] = set()
+        for port, controller in self.controllers.items():
+            if controller.slot.state is SlotPhase.STOPPING:
+                occupied.update(self.disk.memory.workers[port].devices)
+            elif controller.slot.wanted == topology_id:
+                wanted.update(self.shares.allocation.get(port, ()))
+        return bool(wanted & occupied)
+
     # Code
 
     def _arrived(self, topology_id: str, reason: str) -> None:
@@ -367,8 +403,12 @@ class Supervisor:
         self.control.wake()
 
     def _take_arrivals(self, now: float) -> None:
-        while not self.arrivals.empty():
+        for _ in range(self.arrivals.qsize()):
             topology_id, reason = self.arrivals.get()
+            self._share_devices(now)
+            if self._awaits_devices(topology_id):
+                self.arrivals.put((topology_id, reason))  # the exit of that worker causes another pass
+                continue
             assignment = self.assignment(topology_id)
             if not reason and assignment is not None:
                 reason = self._write_assignment(assignment)
@@ -404,7 +444,7 @@ class Supervisor:
             public_key=self.keys.public.decode() if self.keys is not None else "",
             stopping=stopping,
             resources=self.resources,
-            worker_env=processes.public_names(self.environment),
+            worker_env=processes.public_names(self.shares.whole_host),
             disk=self.disk_space,
             answers=answers,
             load_results=self.load_checker.results(),

@@ -38,6 +38,7 @@ class WorkerRecord(msgspec.Struct, frozen=True):
     identity: ProcessIdentity
     incarnation: int = 0
     restarts: int = 0
+    devices: tuple[str, ...] = ()  # the GPUs that it was given
 
 
 class SupervisorMemory(msgspec.Struct):

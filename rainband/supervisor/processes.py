@@ -36,6 +36,15 @@ KEPT_VARIABLES = frozenset(
     "PATH HOME USER LOGNAME LANG LANGUAGE TZ TMPDIR TEMP TMP VIRTUAL_ENV LD_LIBRARY_PATH".split()
 )
 KEPT_PREFIXES = ("LC_", "PYTHON", "RAINBAND_", "SSL_CERT_", "OMP_", "COVERAGE_")
+# Where numeric and ML libraries keep their models, and how many threads and which devices they use.
+MODEL_VARIABLES = frozenset(
+    """XDG_CACHE_HOME HF_HOME HUGGINGFACE_HUB_CACHE HF_HUB_DISABLE_IMPLICIT_TOKEN TRANSFORMERS_CACHE
+    TRANSFORMERS_OFFLINE SENTENCE_TRANSFORMERS_HOME TORCH_HOME TORCH_EXTENSIONS_DIR TORCHINDUCTOR_CACHE_DIR
+    TRITON_CACHE_DIR KERAS_HOME TFHUB_CACHE_DIR NLTK_DATA TIKTOKEN_CACHE_DIR FASTEMBED_CACHE_PATH NUMBA_CACHE_DIR
+    SCIKIT_LEARN_DATA TOKENIZERS_PARALLELISM VECLIB_MAXIMUM_THREADS LOKY_MAX_CPU_COUNT MKL_DYNAMIC CUDA_VISIBLE_DEVICES
+    CUDA_DEVICE_ORDER CUDA_CACHE_PATH HIP_VISIBLE_DEVICES ROCR_VISIBLE_DEVICES""".split()
+)
+MODEL_PATTERNS = ("HF_HUB_*", "HF_*_CACHE", "HF_*_OFFLINE", "*_NUM_THREADS", "*_MAX_THREADS", "TF_NUM_*_THREADS")
 DROPPED_VARIABLES = frozenset({"PYTHONSTARTUP", "PYTHONINSPECT", "PYTHONBREAKPOINT"})
 SECRET_WORDS = ("TOKEN", "SECRET", "PASSWORD", "KEY")
 WATCH_MS = 50
@@ -83,15 +92,31 @@ def identify(pid: int) -> ProcessIdentity | None:
         return None
     try:
         if not LINUX:
-            process = psutil.Process(pid)
-            dead = process.status() == psutil.STATUS_ZOMBIE
-            return None if dead else ProcessIdentity(pid, int(process.create_time() * 100), boot_id())
+            return _identify_with_psutil(pid)
         # psutil derives start times from the wall clock, which may jump; the kernel's own count of ticks does not.
         with open(f"/proc/{pid}/stat", "rb") as file:
             fields = file.read().rpartition(b")")[2].split()
         return None if fields[0] in (b"Z", b"X") else ProcessIdentity(pid, int(fields[19]), boot_id())
     except (OSError, psutil.Error):
         return None
+
+
+_identified: dict[int, tuple[psutil.Process, ProcessIdentity]] = {}
+
+
+def _identify_with_psutil(pid: int) -> ProcessIdentity | None:
+    """On macOS, `create_time` shifts when the clock is set. So it is read once, and `is_running` detects a reused pid.
+    """
+    known = _identified.get(pid)
+    if known is None or not known[0].is_running():
+        _identified.pop(pid, None)
+        process = psutil.Process(pid)
+        known = _identified[pid] = process, ProcessIdentity(pid, int(process.create_time() * 100), boot_id())
+    process, identity = known
+    if process.status() == psutil.STATUS_ZOMBIE:
+        _identified.pop(pid, None)
+        return None
+    return identity
 
 
 def take_sample(identity: ProcessIdentity, passes: int) -> ProcessSample | None:
@@ -283,7 +308,7 @@ def environment(
     """
     kept = {}
     for name, value in (os.environ if source is None else source).items():
-        allowed = name in KEPT_VARIABLES or name.startswith(KEPT_PREFIXES)
+        allowed = name in KEPT_VARIABLES or name.startswith(KEPT_PREFIXES) or _is_for_models(name)
         allowed = allowed or any(fnmatchcase(name, pattern) for pattern in passed)
         guarded = name.startswith("RAINBAND_") and not (for_workers and name.startswith(SECRET_PREFIX))
         secret = guarded and any(word in name for word in SECRET_WORDS)
@@ -296,6 +321,13 @@ def environment(
     if paths:
         kept["PYTHONPATH"] = os.pathsep.join(paths)
     return kept
+
+
+def _is_for_models(name: str) -> bool:
+    if name in MODEL_VARIABLES:
+        return True
+    is_secret = any(word in name for word in SECRET_WORDS)
+    return not is_secret and any(fnmatchcase(name, pattern) for pattern in MODEL_PATTERNS)
 
 
 def public_names(variables: Mapping[str, str]) -> tuple[str, ...]:

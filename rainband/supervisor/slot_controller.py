@@ -41,6 +41,7 @@ from rainband.records.probes import AskProbe, LoopBlocked
 from rainband.records.questions import Answer, AskStacks, Question, StacksText
 from rainband.supervisor import environments, ports, processes, slot
 from rainband.supervisor.disk import SupervisorDisk, WorkerRecord
+from rainband.supervisor.host_shares import HostShares
 from rainband.supervisor.localizer import localized
 from rainband.supervisor.memory_limit import MemoryLimit
 from rainband.supervisor.oom_kills import KILLED_FOR_MEMORY, OomKills
@@ -75,7 +76,7 @@ class SupervisorServices(Protocol):
     worker_timeout_s: float
     lease_s: float
     beat_s: float
-    environment: dict[str, str]
+    shares: HostShares
     keys_file: Path | None
     secrets: Path | None
     log_format: str
@@ -275,15 +276,24 @@ class SlotController:
             supervisor.secrets, supervisor.log_format,
         )  # fmt: skip
         try:
-            command, variables = environments.inside(home, command, supervisor.environment)
+            command, variables = environments.inside(home, command, supervisor.shares.environment(topology, self.port))
             self.process = processes.start_process(command, cwd=home, log=log, env=variables)
         except OSError as error:
             return slot.WorkerStartFailed(f"{error.strerror or error} ({error.filename or command[0]})")
         # Read the kernel's counter now, to see later whether it has changed.
         self.oom_kills = OomKills(self.process.pid)
-        self._remember(WorkerRecord(topology, self.process.identity, restarts=self.slot.restarts))
+        devices = supervisor.shares.allocation.get(self.port, ())
+        self._remember(WorkerRecord(topology, self.process.identity, restarts=self.slot.restarts, devices=devices))
         logger.info("slot %d: started worker %d of %s", self.port, self.process.pid, topology)
         return slot.WorkerStarted(self.process.pid)
+
+    def restart(self, reason: str, now: float) -> None:
+        """Let the worker finish its pending work, and then start another."""
+        if self.slot.state in (SlotPhase.STARTING, SlotPhase.RUNNING):
+            logger.info("slot %d: restarting worker %d, because %s", self.port, self.slot.pid, reason)
+            topology = self.slot.wanted
+            self.feed(slot.TopologyWanted(None), now)
+            self.feed(slot.TopologyWanted(topology), now)
 
     def _count_start(self) -> int:
         """The number of the next worker. Save it before the start, so that no later worker gets it again."""

@@ -6,8 +6,10 @@ import os
 import sys
 from collections.abc import Callable
 
+import psutil
 import pytest
 
+from rainband.supervisor import processes
 from rainband.supervisor.processes import LINUX, identify, take_sample
 
 
@@ -27,3 +29,11 @@ def test_looks_at_a_process_intern_no_strings(monkeypatch: pytest.MonkeyPatch) -
     assert identify(pid) == identity
     assert take_sample(identity, 1) is not None
     assert interned == []
+
+
+def test_setting_the_clock_of_a_mac_does_not_change_an_identity(monkeypatch):
+    monkeypatch.setattr(processes, "LINUX", False)
+    identity, create_time = identify(os.getpid()), psutil.Process.create_time
+    monkeypatch.setattr(psutil.Process, "create_time", lambda process: create_time(process) + 2)
+    assert identity is not None
+    assert identify(os.getpid()) == identity
