@@ -270,12 +270,13 @@ class Running:
         self._control.call(
             Rebalance(self.name, check_seconds(in_seconds(wait_s)), check_whole_number("workers", workers), executors)
         )
+        awaits_loading = timeout_s is None
         if timeout_s is None:
             control = RetryingControl(self._control)
             while (summary := Running(self.name, control).summary()).is_copying:  # as long as the state is large
                 self._pause(POLL_MAX_S)
             timeout_s = (summary.due_s or 0.0) + REBALANCE_S
-        after = self._wait(is_rebalanced, timeout_s, "it was not rebalanced")
+        after = self._wait(is_rebalanced, timeout_s, "it was not rebalanced", awaits_loading)
         if any(component.tasks < executors.get(name, 0) for name, component in after.components.items()):
             raise Refused(f"{self.name} {after.scaling or 'keeps its tasks'}")
         if after.scaling.startswith(NOT_REBALANCED):
@@ -565,7 +566,10 @@ class Running:
             raise RainbandError(f"Nimbus answered {type(request).__name__} with {type(answer).__name__}")
         return answer
 
-    def _wait(self, reached: Callable[[Statistics], object], timeout_s: float, complaint: str) -> Statistics:
+    def _wait(
+        self, reached: Callable[[Statistics], object], timeout_s: float, complaint: str, awaits_loading: bool = False
+    ) -> Statistics:
+        """With `awaits_loading`, the timeout starts when no worker is loading any more."""
         until = self._clock.now() + timeout_s
         interval_s = POLL_FIRST_S
         while True:
@@ -574,6 +578,8 @@ class Running:
                 statistics = self.statistics()
                 if reached(statistics):
                     return statistics
+                if awaits_loading and is_loading(statistics):
+                    until = self._clock.now() + timeout_s
             except ClusterUnavailable as error:
                 unavailable = error
             left_s = until - self._clock.now()
@@ -597,6 +603,11 @@ def attributed(error: ErrorRecord) -> str:
     if error.component.startswith("__"):
         return f"{error.host}:{error.port}: {error.error}"
     return f"{error.component} task {error.task}: {error.error}"
+
+
+def is_loading(now: Statistics) -> bool:
+    """Whether a worker is loading a component. Its supervisor limits that time, so it is safe to wait."""
+    return any(worker.loading for worker in now.workers) and not crash_loop(now)
 
 
 def is_rebalanced(now: Statistics) -> bool:
@@ -628,6 +639,8 @@ def status_text(s: Statistics) -> str:
 def describe_progress(s: Statistics) -> str:
     """One line with the numbers that explain why a wait has timed out."""
     text = f"{status_text(s)}, {s.workers_running} of {s.workers_wanted} workers"
+    if loading := sorted({worker.loading for worker in s.workers if worker.loading}):
+        text += f", still loading {' and '.join(loading)}"
     if s.slots_missing:
         text += f", {s.slots_missing} slots missing"
     text += f", emitted {s.emitted}, acked {s.acked}, failed {s.failed}, pending {s.pending}"

@@ -174,7 +174,8 @@ def _daemon_options() -> Iterator[Option]:
     yield _seconds("supervisor.heartbeat.frequency.secs", 1.0, "time between heartbeats to Nimbus", DAEMON)
     stuck = "after this long without a heartbeat, a stopped worker is restarted and a stuck one is reported"
     yield _seconds("supervisor.worker.timeout.secs", 30.0, stuck, DAEMON)
-    yield _seconds("supervisor.worker.start.timeout.secs", 120.0, "how long a new worker may take to report", DAEMON)
+    start = "how long a worker may take to start, and for each call of open or prepare"
+    yield _seconds("supervisor.worker.start.timeout.secs", 120.0, start, DAEMON)
     stop = "how long a worker has to shut down before it is killed"
     yield _seconds("supervisor.worker.shutdown.sleep.secs", 3.0, stop, DAEMON)
     limit = "restart a worker that uses more memory than both this limit and what its executors have reserved"

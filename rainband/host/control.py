@@ -144,6 +144,9 @@ class ControlLink:
     def is_connected(self) -> bool:
         return bool(self.socket.poll(0, zmq.POLLOUT))
 
+    def wait_connected(self, timeout_s: float) -> None:
+        self.socket.poll(round(1000 * timeout_s), zmq.POLLOUT)
+
     def send(self, message: FromWorker) -> bool:
         """Send a message. False if there is no connection: then the message is dropped."""
         try:

@@ -37,6 +37,13 @@ class StillRestoring(Record, frozen=True, tag="still_restoring"):
     """The worker has come to the next file of its state. Large state may take longer to load than a start may take."""
 
 
+class Loading(Record, frozen=True, tag="loading"):
+    """The worker begins to import, open or prepare a task of `component`. With '', it has finished doing so."""
+
+    pid: int
+    component: str
+
+
 class Assign(Record, frozen=True, tag="assign"):
     """To a worker: the newest assignment of its topology."""
 
@@ -72,5 +79,5 @@ class CheckpointDone(Record, frozen=True, tag="checkpoint_done"):
 
 
 # Questions of clients go to the workers as they are, and so do their answers to the supervisor.
-FromWorker = Union[Hello, HeartbeatMessage, PartWritten, StillRestoring, Answer]
+FromWorker = Union[Hello, HeartbeatMessage, PartWritten, StillRestoring, Loading, Answer]
 ToWorker = Union[Assign, Stop, PeerDied, CheckpointDone, PacedCheckpoint, Question]

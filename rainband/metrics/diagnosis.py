@@ -124,6 +124,8 @@ def _not_at_work(statistics: Statistics) -> Diagnosis | None:
     if statistics.status is not TopologyStatus.ACTIVE:
         return Diagnosis(Cause.PAUSED, f"The spouts are paused: the topology is {statistics.status}.")
     running, wanted = statistics.workers_running, statistics.workers_wanted
+    if (loading := still_loading(statistics)) is not None:
+        return loading
     if running < wanted:
         ended = next((worker for worker in statistics.workers if worker.note and worker.state != "RUNNING"), None)
         why = f"; the one on {ended.host}:{ended.port} died: {ended.note}" if ended is not None else ""
@@ -132,6 +134,16 @@ def _not_at_work(statistics: Statistics) -> Diagnosis | None:
     if statistics.window_s < WINDOW_MIN_S or not any(c.kind == "spout" for c in statistics.components.values()):
         return Diagnosis(Cause.STARTING, "It has just started.")
     return None
+
+
+def still_loading(statistics: Statistics) -> Diagnosis | None:
+    """Name the components that workers are importing, opening or preparing, if there are any."""
+    names = sorted({worker.loading for worker in statistics.workers if worker.loading})
+    if not names:
+        return None
+    running = f"{statistics.workers_running} of {statistics.workers_wanted} workers are running"
+    text = f"{running}; {listed([f'`{name}`' for name in names])} {'is' if len(names) == 1 else 'are'} loading."
+    return Diagnosis(Cause.MISSING_WORKERS, text, f"To see where: rainband stacks {statistics.name}", names[0])
 
 
 def how_to_add_slots(count: int) -> str:

@@ -13,7 +13,16 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from rainband.metrics import proofs, retry_advice
-from rainband.metrics.diagnosis import FAILS, FAILS_MIN, FULL, HELD_BACK, how_to_add_slots, percent, sentence
+from rainband.metrics.diagnosis import (
+    FAILS,
+    FAILS_MIN,
+    FULL,
+    HELD_BACK,
+    how_to_add_slots,
+    percent,
+    sentence,
+    still_loading,
+)
 from rainband.metrics.proofs import degraded, failing
 from rainband.metrics.proofs import rows as rows
 from rainband.metrics.terms import USUAL_TERMS, Terms
@@ -73,7 +82,8 @@ def with_health(
     unproved = [*proofs.of_checkpoints(now, lately, overdue_s), *proofs.of_rows(now, lately, terms)]
     # A bolt that fails every row explains why the trees of its spout fail, so it comes first.
     unproved.sort(key=lambda found: found.kind == "trees_fail")
-    for found in [] if now.drained else [*unproved, *proofs.of_event_time(now, lately, terms)]:
+    is_loading = any(worker.loading for worker in now.workers)  # rows and checkpoints wait for that
+    for found in [] if now.drained or is_loading else [*unproved, *proofs.of_event_time(now, lately, terms)]:
         if not any(explains(known, found) for known in findings):
             findings.append(found)
     findings = findings or ([] if now.drained else list(proofs.of_backlog(now, lately)))
@@ -108,6 +118,7 @@ def explains(known: Finding, unproved: Finding) -> bool:
 def crash_loop(now: Statistics) -> str:
     """Why a worker that has been restarted more than once is down again, or '' if there is no such worker."""
     down = [w for w in now.workers if w.note and w.restarts >= CRASHES_MIN and w.state is not WorkerState.RUNNING]
+    down = [worker for worker in down if not worker.loading or worker.failures >= CRASHES_MIN]
     return max(down, key=lambda worker: worker.restarts).note if down else ""
 
 
@@ -121,6 +132,7 @@ def of_workers(now: Statistics, lately: Lately, has_state: bool) -> Iterator[Fin
     """Workers that crash or are missing."""
     see_errors = f"See: rainband errors {now.name} -v"
     running = f"{now.workers_running} of {now.workers_wanted} workers are running"
+    is_new = now.uptime_s < STUCK_S
     if reason := crash_loop(now):
         yield failing("crash_loop", sentence(f"A worker keeps crashing: {reason}"), see_errors)
     elif lately.crashes >= CRASH_LOOP:
@@ -133,6 +145,8 @@ def of_workers(now: Statistics, lately: Lately, has_state: bool) -> Iterator[Fin
     elif now.slots_missing:
         found = degraded if now.workers_running else failing
         yield found("missing_workers", f"{running}, for lack of slots.", how_to_add_slots(now.slots_missing))
+    elif (loading := still_loading(now)) is not None and (len(now.workers) >= now.workers_wanted or is_new):
+        yield degraded("missing_workers", loading.text, loading.cure, loading.component)
     elif now.workers_running < now.workers_wanted and now.status in (TopologyStatus.ACTIVE, TopologyStatus.INACTIVE):
         is_gone = len(now.workers) < now.workers_wanted and now.uptime_s >= STUCK_S  # one that starts has reported
         found = failing if is_gone and (has_state or not now.workers_running) else degraded

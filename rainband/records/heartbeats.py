@@ -237,6 +237,7 @@ class WorkerHeartbeat(Record, frozen=True):
     over_memory: str = ""  # why its supervisor has lately restarted a worker here for its memory
     failures: int = 0  # how often in a row a worker here has crashed or could not be started
     unreached: tuple[str, ...] = ()  # the addresses of the peers that have long confirmed none of its messages
+    loading: str = ""  # the component that it is importing, opening or preparing, once that takes a while
 
 
 class DiskSpace(Record, frozen=True):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import signal
 import socket
 import threading
@@ -27,6 +28,7 @@ from rainband.host.messages import (
     FromWorker,
     HeartbeatMessage,
     Hello,
+    Loading,
     PartWritten,
     StillRestoring,
     Stop,
@@ -55,6 +57,7 @@ ERRORS_KEPT_MAX = 100
 END_OF_LOG_BYTES = 4000
 CRASHED_CODES = (1, NEVER_RAN_CODE)
 BLOCKED_S = 1.0  # without a pass of its loop: a worker that is only idle makes many
+SLOW_LOAD_S = 1.0  # after this, Nimbus is told what a worker is loading
 LAST_BEAT_S = 1.0  # how long a crashed worker's own report of its error may take to arrive
 STACKS_ASK_S = 0.5
 STACKS_DUMP_S = 0.3
@@ -128,6 +131,16 @@ class OverMemory:
     at: float
 
 
+@dataclass(slots=True)
+class Load:
+    """A worker has been loading its tasks `since` this time. The current call, of `component`, times out at `due`."""
+
+    since: float
+    component: str = ""
+    due: float = math.inf
+    is_slow: bool = False
+
+
 class SlotController:
     """One slot. `changed` is set when Nimbus should get a heartbeat at once."""
 
@@ -148,6 +161,7 @@ class SlotController:
         self.progress: LoopProgress | None = None
         self.stacks: StacksWanted | None = None
         self.blocked_by = 0  # the task whose call keeps the worker's loop from its next pass
+        self.load: Load | None = None
         self.beats = 0
         self.idle_beats = 0
         self.changed = False
@@ -177,6 +191,10 @@ class SlotController:
 
     def tick(self, now: float) -> None:
         """Do whatever is due by now."""
+        if (load := self.load) is not None and now >= load.due:
+            self.load = None
+            limit = f"{self.supervisor.limits.start_timeout_s:g} s (supervisor.worker.start.timeout.secs)"
+            self.feed(slot.WorkerStalled(self.slot.pid, f"'{load.component}' did not load within {limit}"), now)
         if now >= self.slot.due:
             self.feed(slot.Tick(), now)
         self.collect_stacks(now)
@@ -324,7 +342,7 @@ class SlotController:
         self.process = None
         if self.progress is not None:
             self.progress.close()
-        self.progress = self.liveness = self.stacks = None
+        self.progress = self.liveness = self.stacks = self.load = None
         self.blocked_by = 0
         # Look now, because the state changes below.
         expected = self.slot.state is SlotPhase.STOPPING
@@ -378,6 +396,10 @@ class SlotController:
         """Once a second, check whether the worker is dead, or only slow."""
         self._take_unexplained(now)
         self._check_memory(now)
+        if self.load is not None:  # the start timeout applies, also after a recovery or a rebalance
+            self.load.is_slow = now >= self.load.since + SLOW_LOAD_S
+            self.liveness, self.blocked_by = None, 0
+            return
         if self.process is None or self.slot.state is not SlotPhase.RUNNING:
             return
         if self.liveness is None:
@@ -427,10 +449,21 @@ class SlotController:
                 self._take_part(pid, part)
             case StillRestoring():
                 self.slot = slot.with_more_time(self.slot, now, self.supervisor.limits)
+            case Loading(pid=pid, component=component):
+                if pid == self.slot.pid:
+                    self._take_loading(component, now)
             case StacksText(text=text):
                 self._take_stacks(text)
             case _:
                 self.supervisor.collect_answer(self.port, message)
+
+    def _take_loading(self, component: str, now: float) -> None:
+        limits = self.supervisor.limits
+        self.slot = slot.with_more_time(self.slot, now, limits)
+        if component:
+            self.load = replace(self.load or Load(now), component=component, due=now + limits.start_timeout_s)
+        else:
+            self.load = None
 
     def _greet(self, pid: int, incarnation: int) -> None:
         record = self.supervisor.disk.memory.workers.get(self.port)
@@ -462,6 +495,7 @@ class SlotController:
         still_news = 0 < self.idle_beats <= IDLE_BEATS_TOLD
         self.changed |= bool(beat.errors) or last is None or urgent_facts(last) != urgent_facts(beat) or still_news
         if beat.state is WorkerState.RUNNING:
+            self.load = None
             self.feed(slot.WorkerReady(beat.pid), now)
 
     def _take_part(self, pid: int, part: CheckpointPart) -> None:
@@ -481,18 +515,21 @@ class SlotController:
         if topology is None or current.state is SlotPhase.STOPPING:
             return None
         beat = self.beat
+        loading = self.load.component if self.load is not None and self.load.is_slow else ""
         if beat is None or beat.topology_id != topology:
-            if not (current.cause or self.errors_sent):
+            if not (current.cause or self.errors_sent or loading):
                 return None
             beat = WorkerHeartbeat(
                 topology, self.port, current.pid, 0, 0, WorkerState.CRASHED, host=self.supervisor.host
             )
         state = beat.state if beat.pid == current.pid else WorkerState.CRASHED
+        if loading and state is not WorkerState.RUNNING:  # its first heartbeat follows its imports
+            state = WorkerState.STARTING
         over = self.over_memory
         return msgspec.structs.replace(
             beat, state=state, errors=tuple(self.errors_sent), restarts=current.restarts, note=current.cause,
             blocked_by=self.blocked_by, over_memory=over.reason if over and over.topology == topology else "",
-            failures=current.crashes + current.failures,
+            failures=current.crashes + current.failures, loading=loading,
         )  # fmt: skip
 
     def report_delivered(self) -> None:
@@ -503,7 +540,7 @@ class SlotController:
 
     def ask(self, question: Question, now: float) -> None:
         """Pass a client's question to the worker, if there is one that can answer."""
-        if self.process is not None and self.beat is not None:
+        if self.process is not None and (self.beat is not None or self.load is not None):
             if isinstance(question, AskStacks):
                 self.stacks = self.stacks or StacksWanted(now)
                 self.stacks.tokens.add(question.token)

@@ -15,6 +15,8 @@ from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import Answer
 from rainband.worker.reporting.answers import answer_to
 from rainband.worker.reporting.heartbeat import tuples_in_flight
+from rainband.worker.retired import release_tasks
+from rainband.worker.scheduling.garbage import collect_frozen
 from rainband.worker.spouts.local_spout import LocalSpout
 from rainband.worker.worker import NEVER, Worker
 
@@ -88,16 +90,20 @@ class WorkerShell:
 
     def _take_assignment(self, assignment: Assignment, now: float) -> None:
         self.beat_at = now  # Nimbus waits until every worker has reported that it knows the assignment
-        worker = self.worker
-        has_tasks = bool(assignment.on(worker.slot))
-        if has_tasks and assignment.generation > worker.assignment.generation:
-            survivors = worker.retire(assignment, now)
+        has_tasks = bool(assignment.on(self.worker.slot))
+        if has_tasks and assignment.generation > self.worker.assignment.generation:
+            survivors = self.worker.retire(assignment, now)
             # The next generation counts from zero, so report the last counts of this one.
             self.beat(now)
-            worker.keeper.close()
+            self.worker.keeper.close()
+            if self.worker.surroundings.alone:
+                # There may be no room for its models and its state beside the new ones.
+                release_tasks(self.worker)
+                del self.worker
+                collect_frozen()
             self.worker = self.make_worker(assignment, survivors)
         else:
-            worker.apply_assignment(assignment, now)
+            self.worker.apply_assignment(assignment, now)
         self.stop_wanted |= not has_tasks
 
     def serve(self, now: float, *, idle: bool) -> None:

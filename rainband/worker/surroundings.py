@@ -52,6 +52,7 @@ class Surroundings:
     read_blob: Callable[[str], bytes] = no_blob
     blob_path: Callable[[str], Path] | None = None  # the same file on this host's disk, until the state is restored
     still_restoring: Callable[[], object] = lambda: None
+    loading: Callable[[str], object] = lambda component: None  # before each open and prepare; with "" after the last
     state_directory: Path | None = None
     code_directory: Path | None = None  # see TopologyContext
     keeps_interval: bool = False  # checkpoints never come faster, so that tests in virtual time know when they do

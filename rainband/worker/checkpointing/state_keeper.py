@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 from itertools import chain
 from math import inf
 from typing import Any
@@ -77,10 +76,6 @@ class StateKeeper:
         checkpoints, wiring, surroundings = self.checkpoints, self.wiring, self.surroundings
         if checkpoints is None or self.watermarks is None:
             return
-        # The state of the generation before must not stay beside the new one.
-        if surroundings.alone and gc.get_freeze_count():
-            gc.unfreeze()
-            gc.collect()
         budget_mb, directory = wiring.config["topology.state.memory.mb"], surroundings.state_directory
         if budget_mb is not None and directory is not None:
             path = directory / f"rows-{self.slot.port}.sqlite"

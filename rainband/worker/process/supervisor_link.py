@@ -63,6 +63,11 @@ class SupervisorLink:
         """Whether `send` would reach a supervisor now."""
         return self._link is not None and self._link.is_connected
 
+    def wait_connected(self, timeout_s: float) -> None:
+        """The only call that blocks."""
+        if self._link is not None:
+            self._link.wait_connected(timeout_s)
+
     def greet(self) -> None:
         """Say hello again. The supervisor answers with everything that the worker needs to know."""
         self._greeted = False

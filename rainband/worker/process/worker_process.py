@@ -53,7 +53,7 @@ from rainband.host.directories import (
 from rainband.host.exit_codes import NEVER_RAN_CODE
 from rainband.host.heartbeat_budget import first_errors
 from rainband.host.loop_progress import LoopProgress
-from rainband.host.messages import Assign, HeartbeatMessage, Hello, PartWritten, StillRestoring, Stop
+from rainband.host.messages import Assign, HeartbeatMessage, Hello, Loading, PartWritten, StillRestoring, Stop
 from rainband.host.signals import handle_signals
 from rainband.logs.lines import Origin, topology_in
 from rainband.messaging.keys import Keys
@@ -167,6 +167,8 @@ class WorkerProcess:
                     return 0  # it has not started, because another process has run here in this generation
                 # If a row has killed the last process here, this finds out which one, so that it is not tried forever.
                 self.executing = ExecutingRows.after_crash(self.home, self.port, self.clock.now)
+            # What is sent without a connection is dropped, and the next chance to report may be minutes away.
+            self.supervisor_link.wait_connected(ANSWER_S)
             self.shell.begin(assignment)
             # Report STARTING first, because open and prepare may take long.
             self.shell.beat(self.clock.now())
@@ -222,6 +224,8 @@ class WorkerProcess:
 
         def load(component: str) -> object:
             # If the import kills the process, the error names this component.
+            if component != self.loading:
+                self._report_loading(component)
             self.loading = self.importing = component
             instance = new_instance(self.home, plan.components[component], plan.python)
             self.importing = None
@@ -254,6 +258,7 @@ class WorkerProcess:
                 state_directory=self.home,
                 code_directory=(self.home / CODE).resolve(),
                 still_restoring=lambda: self.supervisor_link.send(StillRestoring()),
+                loading=self._report_loading,
             ),
             survivors,
         )
@@ -261,6 +266,12 @@ class WorkerProcess:
         self.diagnostics = WorkerDiagnostics(worker.timeout_s)
         self.loading = SYSTEM
         return worker
+
+    def _report_loading(self, component: str) -> None:
+        self.supervisor_link.send(Loading(os.getpid(), component))
+        if not component:
+            self.loading = SYSTEM
+            self.diagnostics.loaded_at = self.clock.now()
 
     def _savepoint_files(self, assignment: Assignment) -> SavepointFiles | None:
         """If this generation starts from a savepoint, take over what this slot has of it. The rest is fetched later."""
@@ -303,11 +314,10 @@ class WorkerProcess:
             if self.shell.stop_at <= now:
                 return self._end(0)
             self.last_pass_at = awake
-            worker = self.worker
             deadline = self.shell.step(now)
             # The supervisor reads this from shared memory, even while a call of user code blocks this loop.
-            progress.write(worker.passes, int(now * 1e9))
-            if worker.state is WorkerState.CRASHED:
+            progress.write(self.shell.worker.passes, int(now * 1e9))
+            if self.shell.worker.state is WorkerState.CRASHED:
                 return self._end(1)
             if now >= self.serve_at or deadline > now:
                 if self._serve(now, idle=deadline > now):
@@ -432,9 +442,10 @@ class WorkerProcess:
     # Reports
 
     def _line_origin(self) -> Origin:
-        if self.importing is not None or not hasattr(self.shell, "worker"):
+        worker = getattr(self.shell, "worker", None)  # there is none between two generations
+        if self.importing is not None or worker is None:
             return msgspec.structs.replace(self.origin, component=self.importing)
-        return task_origin(self.origin, self.worker.wiring.tasks, self.progress.current_task[0])
+        return task_origin(self.origin, worker.wiring.tasks, self.progress.current_task[0])
 
     def _send_part(self, part: CheckpointPart) -> None:
         self.supervisor_link.send(PartWritten(os.getpid(), part))

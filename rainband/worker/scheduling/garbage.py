@@ -32,6 +32,12 @@ def memory_in_use() -> tuple[int, int]:
     return sys.getallocatedblocks(), rss_bytes()
 
 
+def collect_frozen() -> None:
+    """Also free what was frozen at the start of a worker, such as the instances of its components."""
+    gc.unfreeze()
+    gc.collect()
+
+
 class GarbageWatch:
     """Collects garbage whenever the memory has doubled, in a process that has the `GC_THRESHOLDS`.
 
