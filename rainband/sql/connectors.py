@@ -12,6 +12,7 @@ from typing import Annotated, Any, Required
 from rainband import Sink, UsageError, formats
 from rainband.connectors.registry import connector_named
 from rainband.sinks.table_sink import TableSink
+from rainband.sources import FileSpout
 from rainband.sql.database import connect, empty
 from rainband.sql.plan import Columns, JsonForm, Table
 from rainband.sql.types import python_type
@@ -149,9 +150,11 @@ def json_form(table: Table) -> JsonForm:
 def arguments_of(kind: Any) -> dict[str, inspect.Parameter]:
     """Those that have names. A class that inherits a compiled `__init__` has no signature."""
     try:
-        parameters = inspect.signature(kind).parameters
+        parameters = dict(inspect.signature(kind).parameters)
     except ValueError:
         return {}
+    if kind is FileSpout:  # a table of files only grows, so it would take a deletion for another row
+        del parameters["changes"]
     return {name: one for name, one in parameters.items() if one.kind not in (one.VAR_POSITIONAL, one.VAR_KEYWORD)}
 
 

@@ -16,6 +16,7 @@ from rainband.buckets import file_system_at, has_buckets
 NOT_DATA = (".", "_", "~$", "Thumbs.db", "desktop.ini")  # in a folder: hidden files, markers of writers, and locks
 # In a folder or a glob: what a program is still writing, and will rename.
 UNFINISHED = re.compile(r"(\._COPYING_|\.crdownload|\.filepart|[^./]\.[A-Za-z]\w*\.(part|partial|tmp))$")
+ROOT_MISSING = "the folder {} is missing, so its files are not deleted. Restore it, or create it empty to delete them"
 VERSIONS = ("ETag", "etag", "mtime", "LastModified", "last_modified", "modify", "modificationTime", "created")
 
 
@@ -59,6 +60,24 @@ class LocalFiles:
 
         return list({identity(entry): entry for entry in found}.values())
 
+    def by_path(self) -> dict[str, Entry]:
+        """Each link counts as a file. The version also changes if a writer restores the modification time."""
+        return {
+            entry.path: entry
+            for pattern in self.patterns
+            for entry in in_order(self._entries(self._paths(pattern), has_versions=True))
+            if not _is_unfinished(entry.path, pattern)
+        }
+
+    def is_deleted(self, path: str, pattern: str) -> bool:
+        """Whether a file that `pattern` has matched is gone. Raises OSError if that is unknown."""
+        with suppress(NotADirectoryError):
+            if any(self._entries([path])):
+                return False
+        if not os.path.isdir(os.path.join(self.folder or ".", root := _root_of(pattern, path))):
+            raise OSError(ROOT_MISSING.format(root))
+        return True
+
     def beside(self, folders: Iterable[str], is_wanted: Callable[[str], bool]) -> list[Entry]:
         """The files in these folders whose paths are wanted, whether they match or not."""
         patterns = [os.path.join(glob.escape(folder), "*") for folder in folders]
@@ -86,14 +105,15 @@ class LocalFiles:
                 inner = path + folder.removeprefix(whole)
                 yield from [os.path.join(inner, name) for name in names if not name.startswith(NOT_DATA)]
 
-    def _entries(self, paths: Iterable[str]) -> Iterator[Entry]:
+    def _entries(self, paths: Iterable[str], has_versions: bool = False) -> Iterator[Entry]:
         for path in paths:
             try:
                 found = os.stat(os.path.join(self.folder, path))
             except FileNotFoundError:
                 continue
             if stat.S_ISREG(found.st_mode):
-                yield Entry(os.path.normpath(path), found.st_size, found.st_ino, found.st_mtime)
+                version = f"{found.st_ino} {found.st_ctime_ns}" if has_versions else ""
+                yield Entry(os.path.normpath(path), found.st_size, found.st_ino, found.st_mtime, version)
 
 
 class RemoteFiles:
@@ -109,14 +129,28 @@ class RemoteFiles:
         self.are_whole = has_buckets(self.system)
 
     def matching(self, followed: bool = False) -> list[Entry]:
+        return [entry for entry in self.by_path().values() if entry.size]
+
+    def by_path(self) -> dict[str, Entry]:
+        """Including empty files, but not the empty objects that stand for folders."""
         self.system.invalidate_cache()
-        entries = {
-            path: Entry(path, info["size"] or -1, version=str([info[key] for key in VERSIONS if key in info][:1]))
+        entries = [
+            Entry(path, _size_in(info), version=str([info[key] for key in VERSIONS if key in info][:1]))
             for pattern in self.patterns
             for path, info in self._listed(pattern).items()
-            if info["type"] == "file" and info["size"] != 0 and not _is_unfinished(path, pattern)
-        }
-        return in_order(entries.values())
+            if info["type"] == "file" and not _is_unfinished(path, pattern)
+        ]
+        return {entry.path: entry for entry in in_order(entries) if entry.size or not entry.path.endswith("/")}
+
+    def is_deleted(self, path: str, pattern: str) -> bool:
+        with suppress(FileNotFoundError):
+            if self.system.info(path)["type"] == "file":
+                return False
+        # In an object store, a folder disappears with its last file.
+        root = pattern.partition("/")[0] if self.are_whole else _root_of(pattern, path)
+        if not self.system.exists(root):
+            raise OSError(ROOT_MISSING.format(root))
+        return True
 
     def changed_at(self, entry: Entry) -> float:
         """It takes a request. 0 if the file system cannot tell."""
@@ -162,6 +196,15 @@ Files = LocalFiles | RemoteFiles
 def in_order(entries: Iterable[Entry]) -> list[Entry]:
     """By name, with part-9 before part-10."""
     return sorted(entries, key=lambda entry: re.sub(r"\d+", lambda digits: digits[0].zfill(20), entry.path))
+
+
+def _size_in(info: Mapping[str, Any]) -> int:
+    return -1 if info["size"] is None else info["size"]
+
+
+def _root_of(pattern: str, path: str) -> str:
+    """The deepest folder above `path` that the pattern names without a wildcard."""
+    return os.path.dirname(os.path.commonprefix([f"{pattern}/", path]))
 
 
 def _is_unfinished(path: str, pattern: str) -> bool:

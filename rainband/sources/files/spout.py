@@ -18,6 +18,8 @@ from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Fields, attempt
 from rainband.formats.schemas import avro_records
 from rainband.sources.contract import Block, Source, SourceContext
+from rainband.sources.deletions import Deletions
+from rainband.sources.files.changes import CHANGE_FIELDS, PARTITION, FileChanges
 from rainband.sources.files.finding import Files, LocalFiles, RemoteFiles
 from rainband.sources.files.moving import paths_read
 from rainband.sources.files.parquet import parquet_file, values_in
@@ -46,6 +48,9 @@ class FileSpout(SourceSpout[Model]):
     contains additional settings, one `name=value` per line. With `check=False`, the files need to exist only where the
     workers run. `metadata=["path"]` adds a last field with the path of the row's file.
 
+    With `changes=True` and `format=Raw()`, the spout mirrors whole files. Each row has the content, the `path`, and an
+    `op`, which is "snapshot", "insert", "update" or "delete". A deletion has None as its content.
+
     >>> from pathlib import Path
     >>> _ = Path("prices.jsonl").write_text('{"item": "tea", "cents": 300}')
     >>> builder = TopologyBuilder("prices")
@@ -56,6 +61,7 @@ class FileSpout(SourceSpout[Model]):
 
     _settle_s: float | None = None
     _metadata: tuple[str, ...] = ()
+    _has_changes = False
 
     def __init__(
         self,
@@ -73,6 +79,7 @@ class FileSpout(SourceSpout[Model]):
         check: bool = True,
         settle_s: Seconds | None = None,
         metadata: Sequence[str] = (),
+        changes: bool = False,
     ) -> None:
         settle_s = in_seconds(settle_s)
         paths = [path] if isinstance(path, str | os.PathLike) else path
@@ -95,6 +102,13 @@ class FileSpout(SourceSpout[Model]):
             where = f" in {self._folder}" if self._folder else ""
             fix = "Correct the path. Pass follow=True to wait for files, or check=False if only the workers have them"
             raise UsageError(f"FileSpout: no file matches {self._shown}{where}", fix)
+        if changes:
+            _check_changes(self._paths, format, event_time)
+            with_metadata("FileSpout", (), metadata, ["path"])
+            self._has_changes = True
+            super().__init__(outputs=outputs, of=of)
+            self._add_change_fields()
+            return
         super().__init__(outputs=outputs, of=of, format=format, event_time=event_time)
         if not self.outputs:
             self.guess_outputs(self._fields_found())
@@ -104,7 +118,26 @@ class FileSpout(SourceSpout[Model]):
             self.outputs = with_metadata("FileSpout", self.outputs, metadata, ["path"])
             self._metadata = tuple(metadata)
 
+    def _add_change_fields(self) -> None:
+        self.outputs = self.outputs or ("value",)
+        names = list(self.default_fields())
+        if len(set(names).difference(CHANGE_FIELDS)) > 1:
+            problem = f"FileSpout: changes=True gives a file's content, path and op, but the fields are {names}"
+            raise UsageError(problem, "Name one field besides path and op")
+        self._metadata = tuple([name for name in CHANGE_FIELDS if name not in names])
+        self.outputs = with_metadata("FileSpout", self.outputs, self._metadata, CHANGE_FIELDS)
+
+    def as_table(self, is_only_reader: bool) -> tuple[Self, Deletions | None]:
+        return self, Deletions(op_field="op") if self._has_changes else None
+
+    def seek(self, position: Any) -> None:
+        if isinstance(position, dict):  # a deploy may have turned `changes` on or off
+            position = {name: at for name, at in position.items() if (name == PARTITION) == self._has_changes}
+        super().seek(position)
+
     def make_source(self) -> Source:
+        if self._has_changes:
+            return FileChanges(self._files, self._follow, self._is_remote, self._settle_s)
         if self._process:
             return StandardInput(self._process, self._text)
         source = FileSource(self._files, self._shown, self._follow, self._is_remote, self._text, self._settle_s)
@@ -129,6 +162,8 @@ class FileSpout(SourceSpout[Model]):
     def sample(self, limit: int) -> Block | None:
         """Read up to `limit` records from the first non-empty file, in this process, without converting them to `of`.
         """
+        if self._has_changes:
+            return None
         decoder = Decoder(Fields(self._record_fields(), optional=True), self._format)
         for file, path in self._first_files():
             format = format_of(path, self._format, len(decoder.fields.read))
@@ -185,6 +220,16 @@ def _names_in_text(layout: Layout) -> list[str]:
     while layout.header and names and not names[-1] and not any(any(row[len(names) - 1 :]) for row in rows):
         names.pop()  # each line ends with a delimiter
     return distinct(names)
+
+
+def _check_changes(paths: list[str], format: Format | None, event_time: object) -> None:
+    if not isinstance(format, Raw):
+        fix = "Pass format=Raw(), from rainband.formats, and parse the content in the next step"
+        raise UsageError("FileSpout: changes=True needs a format in which each file is one row", fix)
+    if paths == ["-"]:
+        raise UsageError("FileSpout: standard input has no path", "Leave out changes")
+    if event_time is not None:
+        raise UsageError("FileSpout: changes have no event time", "Leave out event_time")
 
 
 def _check_arguments(paths: list[str], format: Format | None, encoding: str | None, errors: str) -> None:

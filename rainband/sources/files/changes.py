@@ -1,0 +1,198 @@
+"""The source under `FileSpout(changes=True)`, which compares each listing with the files that it has emitted.
+
+There is one partition, whose position is the list of those files. So what changes while the topology is down is found
+in the same way as any other change.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import closing
+from datetime import UTC, datetime
+from hashlib import sha256
+from math import inf
+from typing import Any, NamedTuple
+
+from rainband import Wakeup
+from rainband.formats.fields import Decoded
+from rainband.sources.contract import Block, Reader, Source, SourceContext
+from rainband.sources.deletions import DELETE
+from rainband.sources.files.finding import Entry, Files, LocalFiles
+from rainband.sources.files.moving import matches
+from rainband.sources.files.source import FOLLOW_S, LISTED_PER_S, REMOTE_FOLLOW_S, SETTLE_S
+from rainband.sources.files.streams import PIECE, Content, Damaged
+from rainband.sources.files.text import BLOCK_BYTES
+
+PARTITION = "//changes"  # which is no file's name
+CHANGE_FIELDS = ("path", "op")
+
+KnownFile = tuple[bytes, bytes, bytes]
+"""The path, a digest of how it was listed, and one of the content that was emitted, or b"" if none was."""
+
+
+class Change(NamedTuple):
+    content: bytes | Damaged | None
+    path: str
+    op: str
+
+
+class FileChanges(Source):
+    """`find` gives the files. Rows have the decoder's fields, and then those of CHANGE_FIELDS that it lacks."""
+
+    def __init__(
+        self, find: Callable[[SourceContext], Files], follow: bool, remote: bool, settle_s: float | None
+    ) -> None:
+        self.find = find
+        self.ends = not follow
+        self.blocking = remote
+        self.settle_s = settle_s
+
+    def stop_at_end(self) -> None:
+        self.ends = True
+
+    def partitions(self) -> list[str]:
+        return [PARTITION]
+
+    def open(self, partition: str, position: Any) -> Reader:
+        return ChangeReader(self, position)
+
+    def row(self, change: Change) -> Decoded:
+        if isinstance(change.content, Damaged):
+            return change.content
+        decoder, own = self.context.decoder, {"path": change.path, "op": change.op}
+        row: Decoded
+        if change.op == DELETE:  # a model might reject the missing content
+            row = tuple(map(own.get, decoder.fields.names))
+        else:
+            (row,) = decoder.mappings([{one.key: own.get(one.name, change.content) for one in decoder.fields.read}])
+        added = [value for name, value in own.items() if name not in decoder.fields.names]
+        return (*row, *added) if isinstance(row, tuple) else row
+
+    def block(self, changes: Sequence[Change]) -> Block:
+        return Block(
+            changes,
+            lambda records: list(map(self.row, records)),
+            lambda index: changes[index].path,
+            raw=lambda index: content if isinstance(content := changes[index].content, bytes) else None,
+            state=lambda index: changes[index][1:],
+        )
+
+    def decode_again(self, raw: Any, state: Any) -> Decoded:
+        change = Change(raw, *state)
+        if raw is None and change.op != DELETE:
+            return ValueError("its dead letter does not contain the file, which is read again when it changes")
+        return self.row(change)
+
+
+class ChangeReader(Reader):
+    """Its position is a counter, whether the files of the first listing are still being read, and each `KnownFile`."""
+
+    def __init__(self, source: FileChanges, position: Any) -> None:
+        self.source = source
+        self.files = source.find(source.context)
+        self.position = position
+        self.revision, self.is_snapshot, known = position or (0, True, ())
+        self.known: dict[str, KnownFile] = {os.fsdecode(file[0]): tuple(file) for file in known}
+        self.snapshot: set[str] = set()  # the paths of the first listing that have not been read
+        self.changed_since: dict[Entry, float] = {}
+        self.due: deque[tuple[str, Entry | None]] = deque()  # without an entry, the path was not listed
+        self.list_at = -inf
+        self.bytes_read = 0  # in this call of `read`
+
+    def read(self, limit: int) -> Block | tuple[()]:
+        if not self.due and self.source.context.now() >= self.list_at:
+            self._list()
+        changes: list[Change] = []
+        self.bytes_read = 0
+        while self.due and len(changes) < limit and self.bytes_read < BLOCK_BYTES:
+            path, entry = self.due.popleft()
+            try:
+                change = self._deletion(path) if entry is None else self._new_content(entry)
+            except OSError as error:  # the other files continue, and the next listing finds this one again
+                self.outage_reason = f"cannot read {path}: {error}"
+                if self.source.blocking:
+                    break  # each further request may have to time out
+            else:
+                changes += [change] if change is not None else []
+        self.is_snapshot = bool(self.snapshot)
+        if self.position is None or tuple(self.position[:2]) != (self.revision, self.is_snapshot):
+            self.position = self.revision, self.is_snapshot, tuple(self.known.values())
+        self.has_unread = bool(self.due)
+        self.ended = self.source.ends and not (self.due or self.changed_since or self.outage_reason)
+        return self.source.block(changes) if changes else ()
+
+    def lag(self) -> int:
+        return max(len(self.due), len(self.changed_since))
+
+    def wakeup(self) -> Wakeup | None:
+        return None if self.due else Wakeup(at=self.list_at)
+
+    def _list(self) -> None:
+        listed, now = self.files.by_path(), self.source.context.now()
+        is_first = self.list_at == -inf
+        self.snapshot = listed.keys() - self.known if is_first and self.is_snapshot else self.snapshot & listed.keys()
+        self.list_at = now + max(REMOTE_FOLLOW_S if self.source.blocking else FOLLOW_S, len(listed) / LISTED_PER_S)
+        changed = [one for path, one in listed.items() if path not in self.known or self.known[path][1] != _stamp(one)]
+        self.changed_since = {entry: self.changed_since.get(entry, now) for entry in changed}
+        self.due.extend([(path, None) for path in self.known if path not in listed])
+        self.due.extend([(entry.path, entry) for entry in changed if self._has_settled(entry, now)])
+        self.outage_reason = ""
+
+    def _has_settled(self, entry: Entry, now: float) -> bool:
+        if self.source.ends or self.files.are_whole:
+            return True
+        listed_s = now - self.changed_since[entry]
+        if self.source.settle_s is not None:
+            return listed_s >= self.source.settle_s
+        age_s = datetime.now(UTC).timestamp() - entry.changed_at if entry.changed_at else 0.0
+        return max(listed_s, age_s) > SETTLE_S
+
+    def _deletion(self, path: str) -> Change | None:
+        """Listings skip some folders that cannot be read, so look for the file itself. Raises OSError."""
+        for pattern in self.files.patterns:
+            normal = os.path.normpath(pattern) if isinstance(self.files, LocalFiles) else pattern
+            if matches(normal, path) and not self.files.is_deleted(path, normal):
+                return None
+        self.revision += 1
+        _, _, emitted = self.known.pop(path)
+        return Change(None, path, DELETE) if emitted else None
+
+    def _new_content(self, entry: Entry) -> Change | None:
+        """None if the file was only touched, or has changed again since it was listed. Raises OSError."""
+        path = entry.path
+        emitted = self.known[path][2] if path in self.known else b""
+        content: bytes | Damaged
+        try:
+            content = self._content(entry)
+            digest = sha256(content).digest()[:16]
+        except Damaged as error:
+            content, digest = error, emitted
+        except FileNotFoundError:
+            return None
+        if self.files.is_growing(entry):
+            return None
+        new = "snapshot" if path in self.snapshot else "insert"
+        self.revision += 1
+        self.known[path] = os.fsencode(path), _stamp(entry), digest
+        self.snapshot.discard(path)
+        del self.changed_since[entry]
+        if digest == emitted and isinstance(content, bytes):
+            return None
+        return Change(content, path, "update" if emitted else new)
+
+    def _content(self, entry: Entry) -> bytes:
+        bytes_max = self.source.context.task.config["topology.max.value.bytes"]
+        whole = bytearray()
+        with closing(Content(self.files.open(entry), entry.path, is_text=False)) as content:
+            while piece := content.read(PIECE):
+                whole += piece
+                self.bytes_read += len(piece)
+                if len(whole) > bytes_max:
+                    raise Damaged(f"it is larger than topology.max.value.bytes ({bytes_max:,})")
+        return bytes(whole)
+
+
+def _stamp(entry: Entry) -> bytes:
+    return sha256(repr((entry.size, entry.changed_at, entry.version)).encode()).digest()[:8]
