@@ -24,6 +24,7 @@ EXAMPLES = Path(__file__).resolve().parent.parent.parent / "examples"
 SERVERS_NEEDED = {"kafka_to_postgres"}  # tests/integration/test_kafka.py runs it
 LIBRARY_NEEDED = {"online_learning"}  # tests/integration/test_online_learning.py runs it
 LIBRARY_NEEDED |= {"embeddings", "label_messages"}  # tests/integration/test_models.py runs them
+LIBRARY_NEEDED |= {"folder_embeddings"}  # tests/models runs it
 FILES = sorted(file for file in EXAMPLES.glob("*.py") if file.stem not in SERVERS_NEEDED | LIBRARY_NEEDED)
 GIVES_UP = {"dead_letters"}
 
