@@ -204,7 +204,10 @@ def _size_in(info: Mapping[str, Any]) -> int:
 
 def _root_of(pattern: str, path: str) -> str:
     """The deepest folder above `path` that the pattern names without a wildcard."""
-    return os.path.dirname(os.path.commonprefix([f"{pattern}/", path]))
+    folder = os.path.dirname(path)
+    while folder.strip("/") and not f"{pattern}/".startswith(f"{folder}/"):
+        folder = os.path.dirname(folder)
+    return folder
 
 
 def _is_unfinished(path: str, pattern: str) -> bool:

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from rainband.host.directories import stacks_path
-from rainband.host.messages import HeartbeatMessage
+from rainband.host.messages import HeartbeatMessage, Loading
 from rainband.records.heartbeats import ErrorRecord, TaskCount, WorkerHeartbeat, WorkerState
 from rainband.supervisor import slot
 from rainband.supervisor.slot import SlotTimeouts
@@ -90,3 +90,26 @@ def test_stacks_are_awaited_from_a_worker_that_gets_the_processor_late(controlle
     stacks_path(tmp_path, 6700).write_text(written)
     controller.collect_stacks(4.0)
     assert answers == [written or "the worker did not respond"]
+
+
+@pytest.mark.parametrize("phase", [slot.SlotPhase.STARTING, slot.SlotPhase.RUNNING])
+def test_the_start_timeout_applies_to_each_prepare(controller, phase):
+    controller.slot = slot.SlotState(6700, phase, "t-1", "t-1", 7)
+    for now in (0.0, 90.0, 180.0):
+        controller.tick(now)
+        controller.receive(Loading(7, "model"), now)
+    controller.receive(Loading(6, "of an earlier process"), 200.0)
+    controller.tick(299.0)
+    assert not controller.slot.killed
+    controller.tick(300.0)
+    assert controller.slot.killed
+    assert "'model'" in controller.slot.cause
+
+
+def test_a_slow_import_is_reported_before_the_first_heartbeat(controller):
+    controller.supervisor = SimpleNamespace(limits=SlotTimeouts(), host="a", memory_mb=None)
+    controller.receive(Loading(7, "model"), 0.0)
+    assert controller.report() is None
+    controller.check_worker(2.0)
+    assert (controller.report().state, controller.report().loading) == (WorkerState.STARTING, "model")
+    assert hear(controller, BEAT).loading == ""

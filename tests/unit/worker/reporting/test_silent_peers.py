@@ -102,6 +102,9 @@ def test_a_peer_that_stands_still_is_no_error_and_one_that_cannot_be_reached_is(
         later(bench)
     assert UNREACHABLE_S <= bench.clock.now() - began <= UNREACHABLE_S + 5.0
     assert found[0][1].startswith(f"the worker at {FIRST} has not reached the one at {SECOND} for 60 s")
+    after_slow_load = WorkerDiagnostics(30.0)
+    after_slow_load.loaded_at = worker.run_queue.now - 1.0
+    assert told(after_slow_load, worker) == []
 
 
 def test_frames_that_could_not_be_read_are_told_now_and_then() -> None:
