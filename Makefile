@@ -5,7 +5,7 @@
 # make test-deps   install the servers of the other suites (asks for root)
 # make test-full   the rest of CI: slow tests, real servers, faults; takes ONLY= too
 # make test-long   everything else that this machine can run; takes hours
-# make test-with   WHAT=stores, beam, editor, kubernetes, proxy or containers
+# make test-with   WHAT=stores, models, beam, editor, kubernetes, proxy or containers
 # make soak        WHAT=faults, recovery, exactly-once, series or simulation; ARGS=--help
 # make bench       measure this machine; ARGS=--help lists the benchmarks
 # make coverage    the lines that the unit tests miss; takes ONLY= and PACKAGES=
@@ -91,7 +91,8 @@ docs: .venv/core
 # uv keeps the versions that the file has, unless a requirement or ARGS asks for others.
 lock: .venv/made
 	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --no-header --no-annotate $(ARGS) \
-		--output-file tests/constraints.txt setup.cfg tests/requirements.txt tests/requirements-full.txt tests/stores/requirements.txt
+		--output-file tests/constraints.txt setup.cfg tests/requirements.txt tests/requirements-full.txt tests/stores/requirements.txt \
+		tests/models/requirements.txt
 	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --no-header --no-annotate $(ARGS) \
 		--output-file tests/beam/constraints.txt tests/beam/requirements.txt
 
@@ -124,6 +125,10 @@ clean:
 
 .venv/full: .venv/tools tests/requirements-full.txt
 	@$(call add,-r tests/requirements.txt -r tests/requirements-full.txt)
+	@touch $@
+
+.venv/models: .venv/full tests/models/requirements.txt
+	@$(call add,-r tests/models/requirements.txt)
 	@touch $@
 
 .venv/stores: .venv/full tests/stores/requirements.txt

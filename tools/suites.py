@@ -87,6 +87,7 @@ def beams_own(modules: list[str]) -> str:
 
 OPTIONAL = {
     "stores": f"make .venv/stores; {LONG} {BUILT} {BY_FILE} --timeout=1800 tests/stores",
+    "models": f"make .venv/models; {BUILT} --timeout=1200 tests/models",
     "beam": f"""make .venv/beam/made; {BEAM} tests/beam
         {beams_own(BEAM_MODULES)} -p xdist.plugin -n {JOBS} --outcomes .venv/beam/outcomes.json
         {BIN}/python tests/beam/matrix.py .venv/beam/outcomes.json docs/reference/beam.md""",
@@ -99,7 +100,13 @@ OPTIONAL = {
     "containers": conda_tools("containers", "kubernetes-helm docker-compose") + f"{BUILT} tests/containers",
 }
 # `make test-long` leaves out a suite if this machine lacks the program that it needs.
-NEEDS = {"stores": "mvn", "kubernetes": "micromamba", "proxy": "/usr/sbin/apache2", "containers": "podman"}
+NEEDS = {
+    "stores": "mvn",
+    "models": "micromamba",
+    "kubernetes": "micromamba",
+    "proxy": "/usr/sbin/apache2",
+    "containers": "podman",
+}
 
 
 def quick() -> list[Step]:
