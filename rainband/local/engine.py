@@ -404,7 +404,7 @@ class Engine:
         parts, host.parts = host.parts, []
         for part in parts:
             self.nimbus.handle(part, now, wall)
-        confirmations, self.nimbus.confirmations = self.nimbus.confirmations, []
+        confirmations = self.nimbus.checkpoints.take_confirmations()
         for name, confirmation in confirmations:
             self.host(name).pushed(confirmation, self.clock.now())
         if not confirmations:

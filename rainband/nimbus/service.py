@@ -17,13 +17,7 @@ from rainband.cluster.election import ElectionStatus
 from rainband.cluster.history_store import HistoryStore
 from rainband.config.settings import Config
 from rainband.config.sources import expand_home
-from rainband.errors import (
-    ClusterUnavailable,
-    InvalidTopology,
-    RainbandError,
-    StoreError,
-    SupervisorReplaced,
-)
+from rainband.errors import ClusterUnavailable, InvalidTopology, RainbandError, StoreError, SupervisorReplaced
 from rainband.host.disk_space import disk_space
 from rainband.messaging.keys import cluster_keys
 from rainband.messaging.rpc import RpcServer, error_of, failure_of
@@ -221,11 +215,10 @@ class NimbusService:
         self._answer(request, peer)
         if (nimbus := self._nimbus) is not None:
             self._push_confirmations(nimbus)
-            nimbus.pace.spent(self.clock.now() - began_at)
+            nimbus.checkpoints.pace.spent(self.clock.now() - began_at)
 
     def _push_confirmations(self, nimbus: NimbusCore) -> None:
-        confirmations, nimbus.confirmations = nimbus.confirmations, []
-        for supervisor, confirmation in confirmations:
+        for supervisor, confirmation in nimbus.checkpoints.take_confirmations():
             self._push(supervisor, confirmation)
 
     def _wait_s(self, now: float) -> float:
@@ -486,9 +479,9 @@ class NimbusService:
         for result in self._manifests.take_finished():
             if result.problem:
                 log.warning("%s: cannot store a manifest: %s", result.manifest.topology_id, result.problem)
-            self._nimbus.hear_manifest(result, now)
+            self._nimbus.checkpoints.manifest_written(result, now)
         self._push_confirmations(self._nimbus)
-        for write in self._nimbus.manifests.due(now):
+        for write in self._nimbus.checkpoints.manifests.due(now):
             self._manifests.begin(write)
         for supervisor in self._nimbus.tick(now):
             self._push(supervisor, HeartbeatWanted())

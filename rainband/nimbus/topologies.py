@@ -23,7 +23,8 @@ from rainband.nimbus.placement.scheduler import Schedule
 from rainband.nimbus.reporting import views
 from rainband.nimbus.reporting.event_log import EventLog
 from rainband.nimbus.reporting.statistics import TopologyStatistics
-from rainband.nimbus.workers.prober import INTERVAL
+from rainband.nimbus.workers.prober import INTERVAL, Prober
+from rainband.nimbus.workers.reports import WorkerReports
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.placement import Executor, Slot
 from rainband.topology.plan import Plan
@@ -34,7 +35,9 @@ class KnownTopology:
     """One topology: its `entry` as it is stored, and what only this leader knows."""
 
     entry: TopologyEntry
-    statistics: TopologyStatistics
+    reports: WorkerReports
+    statistics: TopologyStatistics = field(init=False)
+    prober: Prober = field(default_factory=Prober)
     checkpoints: TopologyCheckpoints = field(default_factory=TopologyCheckpoints)
     autoscaler: Autoscaler = field(default_factory=Autoscaler)
     reported_positions: dict[int, bytes] = field(default_factory=dict)  # of spouts, newer than the assignment's
@@ -43,7 +46,7 @@ class KnownTopology:
     checkpoint_writer: CheckpointWriter = field(default_factory=CheckpointWriter)
     missing: int = 0  # how many slots it lacks
     due: float | None = None  # when its wait ends at the latest, even with pending tuples
-    # Since when each supervisor has reported during the wait: see `TopologyStatistics.paused_and_empty`.
+    # Since when each supervisor has reported during the wait: see `pauses.paused_and_empty`.
     heard_since: dict[str, float] = field(default_factory=dict)
     # For `bad_hosts.py`:
     fewest_failures: dict[Slot, int] = field(default_factory=dict)  # that each worker has reported to this leader
@@ -51,6 +54,9 @@ class KnownTopology:
     moves: Counter[Executor] = field(default_factory=Counter)  # away from bad hosts
     failed_slots: set[Slot] = field(default_factory=set)  # that it has left without avoiding their host
     troubled_at: float = 0.0  # when a worker last failed
+
+    def __post_init__(self) -> None:
+        self.statistics = TopologyStatistics(self.reports)
 
     @property
     def positions(self) -> dict[int, bytes]:
@@ -103,14 +109,15 @@ class KnownTopologies:
         self.by_id = by_id
         self.entries = Entries(by_id)
         self.epoch = epoch
+        self.counter = 0  # the number of the newest submit
         self.registry = registry
         self.capacity = Capacity(self.entries, damaged, registry, drained)
         self.savepoints = Savepoints()
         self.news = EventLog()
         self.to_notify: set[str] = set()  # the supervisors for which there is news
         self.troubles: dict[str, str] = {}
-        self._damaged = damaged
-        self._store = store
+        self.damaged = damaged
+        self.store = store
         self._each_error = each_error
         self._by_supervisor: dict[str, list[KnownTopology]] | None = None  # made when it is needed
         self._selections: Selections | None = None
@@ -132,11 +139,11 @@ class KnownTopologies:
 
     def find(self, name: str) -> KnownTopology:
         """The topology with this name or id. Raises TopologyNotFound or TopologyUnreadable."""
-        return self.by_id[views.find(self.entries, self._damaged, name).topology_id]
+        return self.by_id[views.find(self.entries, self.damaged, name).topology_id]
 
     def unreadable(self) -> tuple[str, ...]:
         """The ids of the topologies that were set aside."""
-        return tuple(sorted([key.partition("/")[2] for key in self._damaged if key.startswith("topology/")]))
+        return tuple(sorted([key.partition("/")[2] for key in self.damaged if key.startswith("topology/")]))
 
     def last_checkpoint(self, entry: TopologyEntry) -> Checkpoint | None:
         """The newest checkpoint of a topology, or the savepoint from which it has started since."""
@@ -217,9 +224,9 @@ class KnownTopologies:
             schedule = self.schedule_after(instead_of, entry, entry.row.start.renamed if entry.row.start else {})
         entry = self.scheduled(entry, schedule)
         removal = changes(instead_of, None) if instead_of is not None else []
-        self._store.write(self.epoch, [*removal, *changes(None, entry), *also])
+        self.store.write(self.epoch, [*removal, *changes(None, entry), *also])
         # If there are too few slots, it is placed as soon as there are more.
-        known = KnownTopology(entry, TopologyStatistics(self._each_error), missing=schedule.missing)
+        known = KnownTopology(entry, WorkerReports(self._each_error), missing=schedule.missing)
         if instead_of is not None:
             known.statistics.follow(self.by_id[instead_of.topology_id].statistics)
             self._update_memory(instead_of, None)
@@ -230,7 +237,7 @@ class KnownTopologies:
     def write(self, old: TopologyEntry, new: TopologyEntry | None, *also: Change) -> None:
         """Store a change or a removal, then act on it. Raises StoreError."""
         # This raises if another Nimbus leads by now, so only one of them can decide.
-        self._store.write(self.epoch, [*changes(old, new), *also])
+        self.store.write(self.epoch, [*changes(old, new), *also])
         self._update_memory(old, new)
         if new is None:
             self.registry.stop_avoiding(old.name)
@@ -256,7 +263,7 @@ class KnownTopologies:
             return
         known = self.by_id[new.topology_id]
         known.entry = new
-        known.statistics.keep_only(new.slots)
+        known.reports.keep_only(new.slots)
         if new.row.remaining_s is None:
             known.due = None
         # Other topologies may be waiting for the slots or resources that are free now.

@@ -11,6 +11,7 @@ from rainband.clock import VirtualClock
 from rainband.messaging.memory_network import MemoryHub
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.nimbus.reporting.statistics import TopologyStatistics
+from rainband.nimbus.workers.reports import WorkerReports
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
 from rainband.records.statistics import Statistics
 from rainband.topology.graph import Topology
@@ -66,7 +67,7 @@ class Parallel:
         assignment = Assignment("parallel-1", 1, TopologyStatus.ACTIVE, placements, {"host": "127.0.0.1"})
         active = TopologyStatus.ACTIVE
         self.entry = TopologyEntry(TopologyRow(plan.name, "parallel-1", 1, active, active, 0.0), plan, assignment)
-        self.statistics = TopologyStatistics()
+        self.statistics = TopologyStatistics(WorkerReports())
         self.workers = [
             Worker(
                 plan,
@@ -105,5 +106,5 @@ class Parallel:
             if now >= beat_at[number]:
                 beat_at[number] = now + 1.0
                 beat = msgspec.structs.replace(worker.heartbeat(now), cpu_s=work.cpu_s)
-                self.statistics.hear(worker.slot, beat)
+                self.statistics.reports.hear(worker.slot, beat)
         return self.statistics.statistics(self.entry, missing=0, wanted=len(self.workers), uptime_s=seconds)

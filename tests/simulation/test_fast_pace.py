@@ -7,7 +7,7 @@ from multiprocessing import Pool
 from unittest.mock import patch
 
 from rainband.checkpoints.file_chain import Mirror
-from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.checkpointing.coordinator import CheckpointCoordinator
 from rainband.worker.checkpointing import protocol
 from simulation.dense import run_mirrored, run_on_disk, run_paced
 from simulation.faults import draw_faults
@@ -29,8 +29,10 @@ def run_with_forgetful_mirrors(seed: int) -> str:
 def run_cluster(seed: int) -> tuple[str, int]:
     """The violation, and how many parts have reached Nimbus without a heartbeat."""
     options = with_state(draw(seed), times=2)
-    with patch.object(NimbusCore, "_hear_part", autospec=True, side_effect=NimbusCore._hear_part) as hear_part:
-        return run(options, draw_faults(options), False).violation, hear_part.call_count
+    with patch.object(
+        CheckpointCoordinator, "handle_part", autospec=True, side_effect=CheckpointCoordinator.handle_part
+    ) as handle_part:
+        return run(options, draw_faults(options), False).violation, handle_part.call_count
 
 
 def test_checkpoints_and_restores_are_consistent() -> None:
@@ -61,11 +63,11 @@ def test_a_whole_cluster_with_faults_breaks_no_law() -> None:
 
 
 def test_a_fast_confirmation_ahead_of_its_manifest_is_found() -> None:
-    hear_part = NimbusCore._hear_part
+    handle_part = CheckpointCoordinator.handle_part
 
-    def confirm_at_once(nimbus, request, now, wall):
-        with patch.object(nimbus.manifests, "is_pending", return_value=False):
-            return hear_part(nimbus, request, now, wall)
+    def confirm_at_once(coordinator, request, now, wall):
+        with patch.object(coordinator.manifests, "is_pending", return_value=False):
+            return handle_part(coordinator, request, now, wall)
 
-    with patch.object(NimbusCore, "_hear_part", confirm_at_once):
+    with patch.object(CheckpointCoordinator, "handle_part", confirm_at_once):
         assert any("C8" in run_cluster(seed)[0] for seed in (5, 13))

@@ -91,13 +91,6 @@ class Manifests:
         durable = self._progress_of(entry).durable
         return durable is None or durable.checkpoint.number < last.number or durable.gap != (entry.row.gap or 0)
 
-    def withholds_assignment(self, known: KnownTopology) -> bool:
-        """Workers write the waiting batches of the checkpoint that they start from, without a confirmation."""
-        assignment = known.entry.assignment
-        if assignment is None or assignment.checkpoint is None or not self.is_pending(known):
-            return False
-        return assignment.checkpoint.number >= known.checkpoints.number
-
     def starts_in_use(self, supervisor: str) -> dict[str, Checkpoint]:
         """Like `restoring_from`. The folder of a predecessor is all that a restore has until our first manifest."""
         return {

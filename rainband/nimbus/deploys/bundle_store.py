@@ -36,7 +36,8 @@ class UnreferencedBundles:
 class BundleStore:
     """Blobs that expire `expiry_s` seconds after their last use: between upload and submit, or after a kill."""
 
-    def __init__(self, blobs: Blobs, expiry_s: float, now: float) -> None:
+    def __init__(self, blobs: Blobs, expiry_s: float, now: float, is_required: bool = True) -> None:
+        self.is_required = is_required  # False for in-process workers, which have the code
         self._blobs = blobs
         self._expiry_s = expiry_s
         self._cleaned_at = now
@@ -74,6 +75,8 @@ class BundleStore:
         self, supervisor: str, entries: Collection[TopologyEntry], is_alive: Callable[[str], bool], now: float
     ) -> tuple[str, ...]:
         """The missing bundles to request from this supervisor. All supervisors that run the topology take turns."""
+        if not self.is_required:
+            return ()
         found = set()
         missing = {digest for digest in {entry.plan.bundle for entry in entries} if not self.has(digest)}
         for entry in entries:

@@ -21,7 +21,7 @@ import msgspec
 
 from rainband.cluster.store import Change
 from rainband.errors import Refused
-from rainband.nimbus.deploys import admission, rescaling, versions
+from rainband.nimbus.deploys import admission, pauses, rescaling, versions
 from rainband.nimbus.deploys.early_copies import EarlyCopies
 from rainband.nimbus.deploys.handover import handed_on
 from rainband.nimbus.deploys.lifecycle import Phase, TopologyAction, TopologyEvent
@@ -105,28 +105,30 @@ class Transitions:
 
     def _is_over(self, known: KnownTopology, now: float) -> bool:
         """Whether everything that the wait is for has happened, so that it need not last until it is due."""
-        entry, statistics = known.entry, known.statistics
+        entry, reports = known.entry, known.reports
         if entry.assignment is None:
             return True
         heard_s = {name: now - since for name, since in known.heard_since.items()}
         # `quiet` needs reports of all workers. So the phases that look at it do not wait for it if workers are gone.
         match entry.phase:
             case Phase.MOVING:
-                return statistics.moved(entry)
+                return reports.moved(entry)
             case Phase.REBALANCING | Phase.RESCALING:
                 if entry.awaits_savepoint:
-                    return self._savepoints.result(entry, now) is not None and statistics.has_paused(entry)
-                is_empty = statistics.paused_and_empty(entry, heard_s)
-                return is_empty and (statistics.quiet or not statistics.running(entry))
+                    return self._savepoints.result(entry, now) is not None and pauses.has_paused(reports, entry)
+                is_empty = pauses.paused_and_empty(reports, entry, heard_s)
+                return is_empty and (reports.quiet or not reports.running(entry))
             case Phase.KILLING | Phase.REPLACING:
-                if entry.phase is Phase.KILLING and statistics.staged(entry):  # no successor will commit those rows
+                if entry.phase is Phase.KILLING and pauses.staged(
+                    reports, entry
+                ):  # no successor will commit those rows
                     return False
                 # Timers and ticks go on after the last savepoint, but no checkpoint lets sinks write their results.
                 has_settled = min(heard_s.values(), default=0.0) >= rescaling.SETTLE_S
-                if entry.row.saving and has_settled and statistics.has_written(entry):
+                if entry.row.saving and has_settled and pauses.has_written(reports, entry):
                     return True
-                is_empty = statistics.paused_and_empty(entry, heard_s)
-                return is_empty and (statistics.quiet or statistics.running(entry) < len(entry.slots))
+                is_empty = pauses.paused_and_empty(reports, entry, heard_s)
+                return is_empty and (reports.quiet or reports.running(entry) < len(entry.slots))
             case _:  # a savepoint ends when its client requests that, or PAUSE_S after the client's last request
                 return False
 
@@ -147,7 +149,7 @@ class Transitions:
             case TopologyAction.HAND_OVER:
                 self._hand_over(known)
             case TopologyAction.REMOVE:
-                staged = known.statistics.staged(known.entry)
+                staged = pauses.staged(known.reports, known.entry)
                 self._topologies.write(known.entry, None)
                 if staged:
                     self._left_staged.append((known.entry.topology_id, ", ".join(staged)))
@@ -226,7 +228,7 @@ class Transitions:
     def _await_savepoint(self, known: KnownTopology, now: float) -> None:
         """Store the savepoint of a rescaling if it is complete. Raises Refused if there is no progress."""
         topologies, entry = self._topologies, known.entry
-        can_checkpoint = known.statistics.can_checkpoint(entry)
+        can_checkpoint = known.reports.can_checkpoint(entry)
         found = self._savepoints.answer(entry, topologies.last_checkpoint(entry), can_checkpoint, now).checkpoint
         if found is not None:
             topologies.write(entry, rescaling.with_savepoint(entry, found, topologies.epoch))
@@ -248,8 +250,8 @@ class Transitions:
             row = versions.taking_over(following.row, reached, positions)
         new = self._topologies.add(TopologyEntry(row, plan).with_row(start=start, tallies=tallies), instead_of=old)
         if old.is_rescaling:
-            new.statistics = known.statistics.rescaled(old.plan, plan)
-            if not plan.has_state and known.statistics.running(old) and not known.statistics.quiet:
+            new.statistics.continue_rescaled(known.statistics, old.plan, plan)
+            if not plan.has_state and known.reports.running(old) and not known.reports.quiet:
                 decision = new.statistics.scaling.removesuffix(CUT_SHORT).removesuffix("; ")
                 self._topologies.tell_scaling(new.entry, f"{decision}; {CUT_SHORT}" if decision else CUT_SHORT)
         self._topologies.news.replaced(old, new.entry)

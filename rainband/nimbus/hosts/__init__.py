@@ -1,5 +1,7 @@
 """Tracks which supervisors are alive, what they offer, and which of them cannot run a topology.
 
+`heartbeats` records what each supervisor reports, and builds the reply.
+
 `liveness` holds the leases, and `registry` the last heartbeat of each supervisor. `dead_hosts` finds hosts whose
 processes are gone before their lease expires, through the connections of `port_checker`. `bad_hosts` moves workers that
 keep failing, and `broken_links` names hosts that cannot reach each other.

@@ -41,7 +41,7 @@ class BadHosts:
     def look(self, known: KnownTopology, now: float) -> None:
         """Move its failing workers, as far as there is room elsewhere. Raises StoreError."""
         entry = known.entry
-        overdue = known.statistics.overdue(entry.slots, now, self._launch_s)
+        overdue = known.reports.overdue(entry.slots, now, self._launch_s)
         troubled = _troubled_workers(known, now)
         if not troubled and not overdue:
             if now >= known.troubled_at + CALM_S:
@@ -90,7 +90,7 @@ class BadHosts:
 
 def _troubled_workers(known: KnownTopology, now: float) -> dict[Slot, WorkerHeartbeat]:
     """The workers that are down or cannot write their state. Also records since when."""
-    beats = {slot: beat for slot in known.entry.slots if (beat := known.statistics.beat(slot)) is not None}
+    beats = {slot: beat for slot in known.entry.slots if (beat := known.reports.beat(slot)) is not None}
     known.fewest_failures = {
         slot: min(beat.failures, known.fewest_failures.get(slot, beat.failures)) for slot, beat in beats.items()
     }
@@ -107,7 +107,7 @@ def _failure(known: KnownTopology, slot: Slot, beat: WorkerHeartbeat, now: float
     # Workers also fail to start because no Nimbus answers, so this leader must have seen one of the failures.
     keeps_failing = beat.failures >= FAILURES_MIN and beat.failures > known.fewest_failures[slot]
     if keeps_failing and beat.state is WorkerState.CRASHED:
-        errors = [one.error for one in known.statistics.errors() if (one.host, one.port) == (beat.host, slot.port)]
+        errors = [one.error for one in known.reports.errors() if (one.host, one.port) == (beat.host, slot.port)]
         cause = (errors[-1] if errors else beat.note).partition("\n")[0]
         return f"failed {beat.failures} times in a row: {cause[:REASON_CHARS_MAX]}"
     if beat.write_error and now >= known.unwritten_since[slot] + UNWRITTEN_S and _only_host_fails(known, slot, beat):
@@ -118,7 +118,7 @@ def _failure(known: KnownTopology, slot: Slot, beat: WorkerHeartbeat, now: float
 def _only_host_fails(known: KnownTopology, slot: Slot, beat: WorkerHeartbeat) -> bool:
     """Whether the host is to blame. In an outage of shared storage, a moved worker could not even restore."""
     elsewhere = [other for other in known.entry.slots if other.supervisor != slot.supervisor]
-    others = [other for other in map(known.statistics.beat, elsewhere) if other is not None]
+    others = [other for other in map(known.reports.beat, elsewhere) if other is not None]
     if DISK_FULL.search(beat.write_error) and not any(other.write_error for other in others):
         return True
     # An outage may have begun in the middle of the first incomplete checkpoint, and an idle worker writes no bytes.

@@ -21,7 +21,7 @@ def broken_links(known: KnownTopology, now: float) -> Iterator[Finding]:
     assignment = known.entry.assignment
     if assignment is None:
         return
-    steady = known.statistics.steady(now, UNREACHED_S)
+    steady = known.reports.steady(now, UNREACHED_S)
     slots = {assignment.address(slot): slot for slot in sorted(steady)}
     texts: dict[frozenset[str], str] = {}
     for address, slot in slots.items():

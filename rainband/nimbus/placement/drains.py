@@ -10,15 +10,17 @@ Only the drained supervisors are stored. The moves follow from them, so the next
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 import msgspec
 
-from rainband.cluster.store import Change, Put
+from rainband.cluster.store import Put
 from rainband.errors import Refused, did_you_mean
 from rainband.nimbus.checkpointing.savepoints import is_paused_to_copy
-from rainband.nimbus.deploys.lifecycle import Phase
+from rainband.nimbus.deploys.admission import timeout_s
+from rainband.nimbus.deploys.lifecycle import Phase, TopologyEvent
+from rainband.nimbus.deploys.transitions import Transitions
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.hosts.registry import SILENT_S
 from rainband.nimbus.placement.capacity import Capacity
@@ -44,14 +46,14 @@ def read_drained(values: Mapping[str, bytes]) -> Drained:
 
 
 class Drains:
-    """Changes `drained`, which the capacity of `topologies` reads. `write` stores a change, or raises StoreError."""
+    """Changes `drained`, which the capacity of `topologies` reads."""
 
-    def __init__(self, drained: Drained, topologies: KnownTopologies, write: Callable[[list[Change]], None]) -> None:
+    def __init__(self, drained: Drained, topologies: KnownTopologies, transitions: Transitions) -> None:
         self._drained = drained
         self._topologies = topologies
         self._capacity = topologies.capacity
         self._registry = topologies.registry
-        self._write = write
+        self._transitions = transitions
         self._news = topologies.news
         self._look_at = 0.0
         self._tried: dict[str, tuple[TopologyEntry, float]] = {}  # each topology as it was before its move, and when
@@ -81,7 +83,19 @@ class Drains:
         if self._drained.get(beat.supervisor) not in (None, beat.incarnation):
             self._end(beat.supervisor)
 
-    def next_move(self, now: float) -> TopologyEntry | None:
+    def advance(self, now: float) -> None:
+        """Begin the next move. Raises StoreError."""
+        for entry in leaving(self._capacity):
+            # Workers that keep crashing or have a full disk complete no checkpoint, but their state must leave.
+            reports = self._topologies.by_id[entry.topology_id].reports
+            if is_paused_to_copy(entry) and (not reports.moved(entry) or reports.write_error(entry)):
+                self._topologies.savepoints.fall_back(entry, self._topologies.last_checkpoint(entry), now)
+        if (due := self._next_move(now)) is not None:
+            self._transitions.begin(due, TopologyEvent.REBALANCE, timeout_s(due), now)
+            self._tried[due.topology_id] = (due, now)
+            self._news.must_move(due, due.supervisors & self._drained.keys())
+
+    def _next_move(self, now: float) -> TopologyEntry | None:
         """The topology to rebalance now. One is placed after the other, so that no two count on the same slots."""
         if now < self._look_at or self._registry.awaits():
             return None
@@ -102,10 +116,6 @@ class Drains:
                 if len(slots) > (len(entry.slots) if entry.supervisors.isdisjoint(self._drained) else 0):
                     return entry
         return None
-
-    def move_begun(self, entry: TopologyEntry, now: float) -> None:
-        self._tried[entry.topology_id] = (entry, now)
-        self._news.must_move(entry, entry.supervisors & self._drained.keys())
 
     def _find(self, given: str) -> str:
         hosts = self._registry.hosts()
@@ -136,7 +146,7 @@ class Drains:
 
     def _store(self, drained: Drained, name: str) -> None:
         if drained != self._drained:
-            self._write([Put(KEY, msgspec.msgpack.encode(drained))])
+            self._topologies.store.write(self._topologies.epoch, [Put(KEY, msgspec.msgpack.encode(drained))])
             self._drained.clear()
             self._drained.update(drained)
             self._registry.changed, self._look_at = True, 0.0

@@ -7,7 +7,6 @@ from typing import Any
 
 import msgspec
 
-from rainband.cluster.store import Store
 from rainband.config.settings import Config
 from rainband.metrics.diagnosis import waits_for_hosts
 from rainband.metrics.health import with_health
@@ -49,7 +48,6 @@ class Queries:
         self,
         topologies: KnownTopologies,
         worker_questions: WorkerQuestions,
-        store: Store,
         nimbuses: Callable[[], tuple[str, ...]],
         settings: dict[str, Any],
         backups: Backups,
@@ -58,7 +56,7 @@ class Queries:
         self._topologies = topologies
         self._registry = topologies.registry
         self._worker_questions = worker_questions
-        self._store = store
+        self._store = topologies.store
         self._nimbuses = nimbuses
         self._settings = settings
         self._backups = backups
@@ -89,25 +87,26 @@ class Queries:
         return msgspec.structs.replace(summary, plan=known.entry.plan.encode(), assignment=known.entry.assignment)
 
     def _summary(self, known: KnownTopology, now: float, wall: float) -> TopologySummary:
-        entry, statistics = known.entry, known.statistics
+        entry, reports = known.entry, known.reports
         due = known.due if entry.phase not in (Phase.COPYING, Phase.MOVING) else None
         return views.summary(
             entry,
             missing=known.missing,
-            running=statistics.running(entry),
-            drained=statistics.finished(entry),
+            running=reports.running(entry),
+            drained=reports.finished(entry),
             due_s=max(0.0, due - now) if due is not None else None,
             wall=wall,
         )
 
     def _statistics(self, request: GetStatistics, now: float, wall: float) -> Response:
         known = self._topologies.find(request.name)
-        entry, reports = known.entry, known.statistics
-        statistics = reports.statistics(
+        entry, reports = known.entry, known.reports
+        statistics = known.statistics.statistics(
             entry,
             missing=known.missing,
             wanted=views.workers_wanted_by(entry),
             uptime_s=views.uptime_s(entry, wall),
+            probe=known.prober.result,
         )
         if labels := entry.plan.labels:
             statistics = msgspec.structs.replace(statistics, labels=labels)
@@ -129,16 +128,17 @@ class Queries:
         error, terms = self._write_error(known), terms_of(entry.plan)
         unsaved = [*self._backups.findings(entry, now, wall), *self._manifests.findings(entry), *suspect_tables(entry)]
         unsaved += [*broken_links(known, now), *avoided_hosts(self._registry, entry.name, now)]
-        return with_health(statistics, reports.lately(now), entry.plan.has_state, overdue_s, error, terms, unsaved)
+        lately = known.statistics.lately(now)
+        return with_health(statistics, lately, entry.plan.has_state, overdue_s, error, terms, unsaved)
 
     def _write_error(self, known: KnownTopology) -> str:
         """Who keeps failing to store its checkpoints and why, or ''."""
-        return known.statistics.write_error(known.entry) or known.checkpoints.write_error
+        return known.reports.write_error(known.entry) or known.checkpoints.write_error
 
     def _errors(self, request: GetErrors, now: float, wall: float) -> Response:
         known = self._topologies.find(request.name)
         views.check_component(known.entry, request.component)
-        return Errors(known.statistics.errors(request.component))
+        return Errors(known.reports.errors(request.component))
 
     def _ask_workers(self, request: GetAnswers, now: float, wall: float) -> Response:
         entry = self._topologies.find(request.name).entry

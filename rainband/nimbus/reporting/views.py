@@ -8,9 +8,7 @@ from collections.abc import Collection, Mapping
 from msgspec.structs import replace
 
 from rainband.build import VERSION
-from rainband.config.resources import (
-    total,
-)
+from rainband.config.resources import total
 from rainband.errors import (
     Refused,
     TopologyExists,

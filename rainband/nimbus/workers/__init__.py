@@ -1,5 +1,7 @@
 """Draws conclusions from the reports of workers, and passes questions on to them.
 
+`reports` keeps the newest report of each worker. Decisions read these, and so do the statistics.
+
 Whether everything has been processed is proved, not guessed. Links number their frames, heartbeats say how many were
 sent and received, and `quiescence` compares them for all pairs of workers. `end_of_input` builds on that proof.
 

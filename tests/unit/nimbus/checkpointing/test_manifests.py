@@ -93,7 +93,7 @@ class Cluster:
         tasks = tuple(self.assignment.placements_by_task())
         self.report(part=CheckpointPart(number, self.assignment.generation, tasks, (str(file),), format=FORMAT))
         if stores_manifest:
-            self.finish(self.core.manifests.due(self.now))
+            self.finish(self.core.checkpoints.manifests.due(self.now))
         return self
 
     def pass_part(self, number):
@@ -102,14 +102,14 @@ class Cluster:
 
     def pushed(self):
         """The checkpoints that were confirmed without a heartbeat."""
-        return [push.checkpoint.number for _, push in self.core.confirmations]
+        return [push.checkpoint.number for _, push in self.core.checkpoints.confirmations]
 
     def finish(self, writes):
         writer = ManifestWriter(self.blobs, lambda: None)
         for write in writes:
             writer._run(write)
         for result in writer.take_finished():
-            self.core.hear_manifest(result, self.now)
+            self.core.checkpoints.manifest_written(result, self.now)
 
     def store_mark(self):
         (self.run / f"{self.assignment.gap_mark}.task1").touch()
@@ -166,7 +166,7 @@ def files_in(folder):
 
 def test_nothing_follows_from_a_checkpoint_before_its_manifest_is_durable(old):
     old.checkpoint(1, stores_manifest=False)
-    writes = old.core.manifests.due(old.now)
+    writes = old.core.checkpoints.manifests.due(old.now)
     old.checkpoint(2, stores_manifest=False)
     assert (old.confirmed(), old.call(GetStatistics("wc")).checkpoints.last.number) == (None, 1)
     topology_id = old.assignment.topology_id
@@ -179,7 +179,7 @@ def test_nothing_follows_from_a_checkpoint_before_its_manifest_is_durable(old):
 
 def test_a_fast_checkpoint_is_confirmed_when_its_manifest_is_durable(old):
     old.checkpoint(1).pass_part(2)
-    writes = old.core.manifests.due(old.now)
+    writes = old.core.checkpoints.manifests.due(old.now)
     assert (old.pushed(), old.confirmed()) == ([], None)
     old.finish(writes)
     assert old.pushed() == [2]
@@ -187,14 +187,14 @@ def test_a_fast_checkpoint_is_confirmed_when_its_manifest_is_durable(old):
 
 def test_in_a_gap_only_heartbeats_confirm_because_they_bring_its_mark(old):
     old.checkpoint(1).pass_part(2)
-    late = old.core.manifests.due(old.now)
+    late = old.core.checkpoints.manifests.due(old.now)
     old.now += WRITE_S
-    old.core.manifests.due(old.now)
+    old.core.checkpoints.manifests.due(old.now)
     old.pass_part(3)
     assert (old.pushed(), old.confirmed(), old.report().paces) == ([], 3, {})
     old.finish(late)
     assert old.pushed() == []
-    old.finish(old.core.manifests.due(old.now))
+    old.finish(old.core.checkpoints.manifests.due(old.now))
     assert old.pushed() == [3]
 
 
@@ -202,11 +202,11 @@ def test_a_checkpoint_adds_one_write_and_each_epoch_has_its_own_manifest(old, ne
     old.checkpoint(1)
     before = files_in(old.run)
     old.checkpoint(2, stores_manifest=False)
-    stale = old.core.manifests.due(old.now)
+    stale = old.core.checkpoints.manifests.due(old.now)
     assert [write.plan for write in stale] == [None]
     old.lead()
     assert old.confirmed() is None
-    old.finish(old.core.manifests.due(old.now))
+    old.finish(old.core.checkpoints.manifests.due(old.now))
     old.checkpoint(3)
     old.finish(stale)
     added = sorted(path.name.partition("-")[0] for path in files_in(old.run).keys() - before.keys())
@@ -217,9 +217,9 @@ def test_a_checkpoint_adds_one_write_and_each_epoch_has_its_own_manifest(old, ne
 
 def test_checkpoints_go_on_without_manifests_and_a_late_one_is_not_taken_for_the_newest(old, new):
     old.checkpoint(1, stores_manifest=False)
-    late = old.core.manifests.due(old.now)
+    late = old.core.checkpoints.manifests.due(old.now)
     old.now += WRITE_S
-    assert old.core.manifests.due(old.now) == []
+    assert old.core.checkpoints.manifests.due(old.now) == []
     old.store_mark()
     assert (old.confirmed(), old.checkpoint(2).confirmed()) == (1, 2)
     assert "has not responded" in old.findings()[0]
@@ -228,15 +228,15 @@ def test_checkpoints_go_on_without_manifests_and_a_late_one_is_not_taken_for_the
     assert "is outdated" in "".join(new.warnings)
 
     assert (old.findings(), old.confirmed()) == ([], None)
-    old.finish(old.core.manifests.due(old.now))
+    old.finish(old.core.checkpoints.manifests.due(old.now))
     assert Cluster(old.folder, days=3).restore() == ("checkpoint", 2, False)
 
 
 def test_a_folder_that_nimbus_does_not_share_with_the_workers_gets_no_manifest(old):
     run = old.checkpoint(1, stores_manifest=False).run
     run.rename(old.folder / "elsewhere")
-    old.finish(old.core.manifests.due(old.now))
-    old.core.manifests.due(old.now)
+    old.finish(old.core.checkpoints.manifests.due(old.now))
+    old.core.checkpoints.manifests.due(old.now)
     assert "cannot see the workers' files" in old.findings()[0]
     assert (old.confirmed(), run.exists()) == (1, False)
 
@@ -282,7 +282,11 @@ def test_a_restored_copy_touches_nothing_until_it_is_activated(old, new):
     old.checkpoint(1).store_savepoint(0, at=WALL)
     before = files_in(old.folder)
     new.restore(active=False)
-    assert (new.core.scheduled_plans(), new.core.manifests.due(new.now), new.assignment.gap_mark) == ([], [], "")
+    assert (new.core.scheduled_plans(), new.core.checkpoints.manifests.due(new.now), new.assignment.gap_mark) == (
+        [],
+        [],
+        "",
+    )
     assert files_in(old.folder) == before
     new.call(Activate("wc"))
     assert new.core.scheduled_plans()[0][1] == old.core.scheduled_plans()[0][1]
@@ -298,7 +302,7 @@ def test_a_copy_has_gone_back_if_the_original_went_on_before_its_activation(old,
     assert len(new.checkpoint(2).findings("suspect_table")) == goes_on
     new.call(Activate("wc", accept_tables=True))
     new.lead()
-    new.finish(new.core.manifests.due(new.now))
+    new.finish(new.core.checkpoints.manifests.due(new.now))
     assert (new.confirmed(), new.findings("suspect_table")) == (2, [])
 
 
@@ -349,8 +353,8 @@ def test_the_original_is_preferred_to_an_older_copy(old, new, copy):
 
 
 def test_a_gap_at_the_original_outdates_the_copy(old, new, copy):
-    old.checkpoint(2, stores_manifest=False).core.manifests.due(old.now)
-    old.core.manifests.due(old.now + WRITE_S)
+    old.checkpoint(2, stores_manifest=False).core.checkpoints.manifests.due(old.now)
+    old.core.checkpoints.manifests.due(old.now + WRITE_S)
     old.store_mark()
     assert new.restore(url=copy) == ("checkpoint", 1, True)
 

@@ -44,7 +44,7 @@ class Cluster:
         for slot in assignment.slots():
             part = CheckpointPart(number, generation, (), (), pace_s=0.1)
             self.handle(PassPart(slot.supervisor, incarnation, assignment.topology_id, slot.port, part))
-        confirmations, self.core.confirmations = self.core.confirmations, []
+        confirmations = self.core.checkpoints.take_confirmations()
         return {supervisor: push.checkpoint for supervisor, push in confirmations}
 
     def stored(self):
@@ -91,5 +91,5 @@ def test_a_slow_store_lowers_the_rate_but_one_slow_write_does_not():
     cluster, paces = Cluster(workers=1), []
     for number in range(1, 12):
         paces.append(cluster.pass_parts(number)["s0"].pace_s)
-        cluster.core.pace.spent(0.15)
+        cluster.core.checkpoints.pace.spent(0.15)
     assert (paces[2], paces[-1]) == (0.1, pytest.approx(0.5))

@@ -10,8 +10,10 @@ from rainband.cluster.history_store import HistoryStore
 from rainband.metrics.diagnosis import stuck_workers
 from rainband.metrics.health import with_health
 from rainband.metrics.histogram import bucket_of
+from rainband.nimbus.deploys.pauses import paused_and_empty
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.nimbus.reporting.statistics import TopologyStatistics
+from rainband.nimbus.workers.reports import WorkerReports
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import (
     EdgeCount,
@@ -40,9 +42,9 @@ def entry(*slots: Slot, version: int = 1, status: TopologyStatus = TopologyStatu
     return TopologyEntry(row, word_count(), Assignment(ID, version, status, placements, {"a": "127.0.0.1"}))
 
 
-def total(tally: TopologyStatistics, at: TopologyEntry) -> Statistics:
+def total(tally: WorkerReports, at: TopologyEntry) -> Statistics:
     tally.observe(at)
-    return tally.statistics(at, missing=0, wanted=len(at.slots), uptime_s=1.0)
+    return TopologyStatistics(tally).statistics(at, missing=0, wanted=len(at.slots), uptime_s=1.0)
 
 
 def spout(acked: int, pending: int = 0, failed: int = 0) -> TaskCount:
@@ -50,7 +52,7 @@ def spout(acked: int, pending: int = 0, failed: int = 0) -> TaskCount:
 
 
 def test_spouts_and_bolts_are_summed_apart() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     lines = TaskCount(
         5, "lines", 20, 20, executed=30, acked=7, failed=2, timed_out=1, replayed=2, pending=1, complete_s=0.5
     )
@@ -73,7 +75,7 @@ def test_spouts_and_bolts_are_summed_apart() -> None:
 
 def test_nothing_is_lost_when_spouts_go_back_to_a_checkpoint_twice_in_a_row() -> None:
     """The second time comes before another checkpoint. Each time the same process goes on with a new incarnation."""
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     tally.hear(ONE, beat(ID, 6700, 1, TaskCount(5, "lines", acked=10, pending=4, tracked=14), part=SAVED))
     tally.hear(ONE, beat(ID, 6700, 2, TaskCount(5, "lines", pending=9, tracked=9)))
     tally.hear(ONE, beat(ID, 6700, 3, TaskCount(5, "lines", acked=12, tracked=12)))
@@ -82,7 +84,7 @@ def test_nothing_is_lost_when_spouts_go_back_to_a_checkpoint_twice_in_a_row() ->
 
 
 def test_a_worker_whose_old_report_is_repeated_is_stuck() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     old = beat(ID, 6700, 1, spout(100), host="h", uptime_s=5.0)
     tally.hear(ONE, old, 100.0)
     tally.hear(TWO, beat(ID, 6701, 2, host="h", uptime_s=5.0), 100.0)
@@ -97,7 +99,7 @@ def test_a_worker_whose_old_report_is_repeated_is_stuck() -> None:
 
 @pytest.mark.parametrize("added", ["memory_left_bytes", "blocked_by", "positions"])
 def test_what_the_supervisor_adds_does_not_make_an_old_report_fresh(added) -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     tally.hear(ONE, beat(ID, 6700, 1, spout(0), host="h", uptime_s=1.0), 96.0)
     old = beat(ID, 6700, 1, spout(100), host="h", uptime_s=5.0)
     rates = []
@@ -111,7 +113,7 @@ def test_what_the_supervisor_adds_does_not_make_an_old_report_fresh(added) -> No
 
 
 def test_errors_count_before_their_throttled_record_comes() -> None:
-    tally, first = TopologyStatistics(), ErrorRecord("count", 1, "h", 6700, 1.0, "ValueError: 1", cause="ValueError")
+    tally, first = WorkerReports(), ErrorRecord("count", 1, "h", 6700, 1.0, "ValueError: 1", cause="ValueError")
     tally.hear(ONE, beat(ID, 6700, 1, errors=(first,), held_errors=(HeldErrors("count", "ValueError", 84, 9.0),)))
     assert [(error.count, error.first_at, error.at) for error in tally.errors()] == [(85, 1.0, 9.0)]
     tally.hear(ONE, beat(ID, 6700, 1, errors=(msgspec.structs.replace(first, at=9.0, count=84),), uptime_s=11.0))
@@ -120,7 +122,7 @@ def test_errors_count_before_their_throttled_record_comes() -> None:
 
 def test_a_process_that_goes_back_to_a_checkpoint_keeps_its_sums() -> None:
     """Another worker has died. This one keeps its incarnation, but counts from zero."""
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     before = TaskCount(5, "lines", acked=10, pending=4, tracked=14, errors=2)
     tally.hear(ONE, beat(ID, 6700, 1, before, part=SAVED, uptime_s=60.0))
     tally.hear(ONE, beat(ID, 6700, 1, TaskCount(5, "lines", acked=3, pending=1, tracked=4), uptime_s=0.5))
@@ -132,7 +134,7 @@ def test_a_process_that_goes_back_to_a_checkpoint_keeps_its_sums() -> None:
 
 @pytest.mark.parametrize("seeking", [False, True])
 def test_roots_that_died_with_their_spout_are_lost_or_read_again(seeking: bool) -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     positions = {5: b"here"} if seeking else {}
     lines = TaskCount(5, "lines", acked=90, failed=2, pending=8, tracked=100)
     tally.hear(ONE, beat(ID, 6700, 1, lines, positions=positions))
@@ -148,7 +150,7 @@ def test_roots_that_died_with_their_spout_are_lost_or_read_again(seeking: bool) 
 
 
 def test_what_dead_workers_did_stays_and_what_they_had_pending_goes() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     tally.hear(ONE, beat(ID, 6700, 1, spout(100, pending=8)))
     assert total(tally, entry(ONE)).pending == 8
     tally.hear(ONE, beat(ID, 6700, 1, spout(100, pending=8), state=WorkerState.CRASHED, restarts=1))
@@ -160,7 +162,7 @@ def test_what_dead_workers_did_stays_and_what_they_had_pending_goes() -> None:
 
 
 def test_a_late_word_of_a_dead_worker_is_not_counted_again() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     tally.hear(ONE, beat(ID, 6700, 1, spout(100)))
     tally.hear(ONE, beat(ID, 6700, 2, spout(1)))
     tally.hear(ONE, beat(ID, 6700, 1, spout(120)))
@@ -169,7 +171,7 @@ def test_a_late_word_of_a_dead_worker_is_not_counted_again() -> None:
 
 def test_who_speaks_on_after_a_late_word_of_its_predecessor_is_believed() -> None:
     """A new leader hears of the worker that is there first, then what the supervisor before had still on its way."""
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     at = entry(ONE, version=2)
     tally.hear(ONE, beat(ID, 6700, 2, spout(10), version=2, counters={"passes": 5}))
     tally.hear(ONE, beat(ID, 6700, 1, spout(100), version=1, counters={"passes": 7}))
@@ -186,7 +188,7 @@ def test_who_speaks_on_after_a_late_word_of_its_predecessor_is_believed() -> Non
 
 def test_a_supervisor_that_was_restarted_finds_the_same_sums() -> None:
     """It reports nothing until it has found its workers; and it may say CRASHED with no worker behind it."""
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     tally.hear(ONE, beat(ID, 6700, 1, spout(100)))
     tally.silence([ONE])
     found = total(tally, entry(ONE))
@@ -199,7 +201,7 @@ def test_a_supervisor_that_was_restarted_finds_the_same_sums() -> None:
 
 
 def test_sums_of_slots_and_tasks_that_were_left_stay() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     tally.hear(ONE, beat(ID, 6700, 1, spout(100), TaskCount(1, "count", executed=7)))
     tally.hear(TWO, beat(ID, 6701, 2, TaskCount(3, "count", executed=5), restarts=2))
     tally.hear(ONE, beat(ID, 6700, 1, spout(101)))
@@ -210,7 +212,7 @@ def test_sums_of_slots_and_tasks_that_were_left_stay() -> None:
 
 
 def test_a_process_whose_slot_was_given_up_and_came_back_counts_again_and_once() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     tally.hear(ONE, beat(ID, 6700, 1, spout(acked=3)))
     tally.hear(TWO, beat(ID, 6701, 2, spout(acked=4), counters={"passes": 5}))
     tally.keep_only({ONE})
@@ -222,7 +224,7 @@ def test_a_process_whose_slot_was_given_up_and_came_back_counts_again_and_once()
 
 
 def test_running_means_having_opened_what_was_placed_there_last() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     at = entry(ONE, TWO, version=3)
     tally.hear(ONE, beat(ID, 6700, 1, version=3, state=WorkerState.STARTING))
     tally.hear(TWO, beat(ID, 6701, 2, version=2))
@@ -242,7 +244,7 @@ def link(port: int, peer: int, sent: int, received: int) -> tuple[LinkCount, ...
 
 
 def test_drained_when_all_that_was_sent_was_received() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     at = entry(ONE, TWO)
     tally.hear(ONE, idle(6700, 1, links=link(6701, 2, 3, 1)))
     assert not total(tally, at).drained
@@ -255,7 +257,7 @@ def test_drained_when_all_that_was_sent_was_received() -> None:
 
 
 def test_frames_of_another_process_do_not_count() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     at = entry(ONE, TWO)
     tally.hear(ONE, idle(6700, 1, links=link(6701, 9, 3, 0)))
     tally.hear(TWO, idle(6701, 2, links=link(6700, 1, 0, 3)))
@@ -267,7 +269,7 @@ def test_frames_of_another_process_do_not_count() -> None:
 
 def test_ticks_that_always_have_something_under_way_do_not_matter_after_as_many_rounds_as_levels() -> None:
     """Worker 1 sends a tuple each time before it reports, so one is always missing at worker 2."""
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     at = entry(ONE, TWO)
     levels = at.plan.levels
     rounds = 0
@@ -280,7 +282,7 @@ def test_ticks_that_always_have_something_under_way_do_not_matter_after_as_many_
 
 
 def test_a_worker_that_does_not_receive_what_was_sent_holds_the_rounds_up() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     at = entry(ONE, TWO)
     for number in range(10):
         tally.hear(ONE, idle(6700, 1, links=link(6701, 2, 10 + number, 0)))
@@ -289,7 +291,7 @@ def test_a_worker_that_does_not_receive_what_was_sent_holds_the_rounds_up() -> N
 
 
 def test_a_repeated_beat_is_no_second_look() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     at = entry(ONE, TWO)
     one = idle(6700, 1, links=link(6701, 2, 10, 0))
     two = idle(6701, 2, links=link(6700, 1, 0, 12))
@@ -300,7 +302,7 @@ def test_a_repeated_beat_is_no_second_look() -> None:
 
 
 def test_a_spout_that_goes_on_ends_the_rounds() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     at = entry(ONE, TWO)
     for number in range(10):
         lines = TaskCount(5, "lines", finished=number % 2 == 0)
@@ -310,7 +312,7 @@ def test_a_spout_that_goes_on_ends_the_rounds() -> None:
 
 
 def test_one_worker_knows_by_itself() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     tally.hear(ONE, idle(6700, 1))
     assert total(tally, entry(ONE)).drained
     assert not total(tally, entry(ONE, TWO)).drained
@@ -319,7 +321,7 @@ def test_one_worker_knows_by_itself() -> None:
 
 
 def test_a_paused_topology_is_quiet_but_not_drained() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     tally.hear(ONE, beat(ID, 6700, 1, spout(3), idle=True, paused=True))
     assert not total(tally, entry(ONE)).drained
     assert tally.quiet
@@ -329,8 +331,8 @@ def test_a_paused_topology_is_quiet_but_not_drained() -> None:
 
 
 def test_nothing_is_drained_without_workers() -> None:
-    assert not total(TopologyStatistics(), entry()).drained
-    assert total(TopologyStatistics(), TopologyEntry(ROW, word_count())).status is TopologyStatus.WAITING
+    assert not total(WorkerReports(), entry()).drained
+    assert total(WorkerReports(), TopologyEntry(ROW, word_count())).status is TopologyStatus.WAITING
 
 
 def test_a_wait_is_over_when_every_worker_paused_and_has_nothing_pending() -> None:
@@ -352,10 +354,10 @@ def test_a_wait_is_over_when_every_worker_paused_and_has_nothing_pending() -> No
         ([], {"a": 3.0}, True),
     ]
     for beats, heard_s, over in cases:
-        tally = TopologyStatistics()
+        tally = WorkerReports()
         for one in beats:
             tally.hear(Slot("a", one.port), one)
-        assert tally.paused_and_empty(at, heard_s) == over, (beats, heard_s)
+        assert paused_and_empty(tally, at, heard_s) == over, (beats, heard_s)
 
 
 def errors_of(component: str, count: int) -> tuple[ErrorRecord, ...]:
@@ -363,7 +365,7 @@ def errors_of(component: str, count: int) -> tuple[ErrorRecord, ...]:
 
 
 def test_a_beat_is_kept_without_its_errors() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     at = entry(ONE)
     for _ in range(2):  # the supervisor says it again when it did not hear that Nimbus has it
         tally.hear(ONE, beat(ID, 6700, 1, errors=errors_of("split", 1)))
@@ -372,7 +374,7 @@ def test_a_beat_is_kept_without_its_errors() -> None:
 
 
 def test_latencies_are_those_of_the_last_seconds() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     at = entry(ONE)
     slow, quick = bucket_of(1.0), bucket_of(0.001)
     for second in range(30):
@@ -387,7 +389,7 @@ def test_latencies_are_those_of_the_last_seconds() -> None:
 
 
 def test_metrics_of_the_user_go_on_over_restarts() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     price = bucket_of(10.0)
     first = TaskCount(1, "count", counters={"orders": 5}, gauges={"load": 0.9}, histograms={"price": {price: 5}})
     second = TaskCount(1, "count", counters={"orders": 2}, gauges={"load": 0.1}, histograms={"price": {price: 2}})
@@ -400,7 +402,7 @@ def test_metrics_of_the_user_go_on_over_restarts() -> None:
 
 
 def test_streams_and_subscriptions_go_on_over_restarts() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     streams, edges = (StreamCount("split", "default", 10, 20),), (EdgeCount("split", "default", "count", 0.5, 20),)
     for incarnation in (1, 2):
         tally.hear(ONE, beat(ID, 6700, incarnation, streams=streams, edges=edges))
@@ -411,7 +413,7 @@ def test_streams_and_subscriptions_go_on_over_restarts() -> None:
 
 def test_rates_and_shares_of_the_time_are_those_of_the_last_seconds() -> None:
     """Until second 20 the task was idle; since then it takes 100 tuples a second and half of the time for it."""
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     for second in range(41):
         late = max(0, second - 20)
         count = TaskCount(1, "count", executed=100 * late, execute_s=0.5 * late, blocked_s=0.25 * late)
@@ -427,7 +429,7 @@ def test_rates_and_shares_of_the_time_are_those_of_the_last_seconds() -> None:
 
 
 def test_the_lag_of_sources_that_say_it() -> None:
-    tally = TopologyStatistics()
+    tally = WorkerReports()
     assert total(tally, entry(ONE)).lag is None
     tally.hear(ONE, beat(ID, 6700, 1, TaskCount(5, "lines", gauges={"lag": 1200.0})))
     found = total(tally, entry(ONE))
@@ -436,11 +438,11 @@ def test_the_lag_of_sources_that_say_it() -> None:
 
 @pytest.mark.parametrize(("incarnation", "acked"), [(2, 130), (3, 150)], ids=["worker lives", "worker is new"])
 def test_a_restarted_nimbus_counts_on(tmp_path, incarnation, acked):
-    before, after, store = TopologyStatistics(), TopologyStatistics(), HistoryStore(tmp_path)
+    before, after, store = WorkerReports(), WorkerReports(), HistoryStore(tmp_path)
     before.hear(ONE, beat(ID, 6700, 1, spout(100)))
     before.hear(ONE, beat(ID, 6700, 2, spout(20, pending=5)))
-    store.save_totals({ID: before.saved()})
-    after.continue_from(store.totals()[ID], {ONE}, 0.0)
+    store.save_totals({ID: TopologyStatistics(before).saved()})
+    TopologyStatistics(after).continue_from(store.totals()[ID], {ONE}, 0.0)
     store.close()
     after.hear(ONE, beat(ID, 6700, incarnation, spout(30)))
     found = total(after, entry(ONE))
@@ -449,15 +451,17 @@ def test_a_restarted_nimbus_counts_on(tmp_path, incarnation, acked):
 
 @pytest.mark.parametrize(("pending_from_s", "kinds"), [(10, ["no_checkpoint"]), (95, [])])
 def test_a_checkpoint_is_overdue_only_if_rows_have_waited_for_it(pending_from_s, kinds):
-    reports = TopologyStatistics()
+    reports = WorkerReports()
     for second in range(0, 100, 5):
         reports.hear(ONE, beat(ID, 6700, 1, spout(7, pending=int(second >= pending_from_s)), uptime_s=second))
-    now = with_health(total(reports, entry(ONE)), reports.lately(0.0), has_state=True, overdue_s=90.0)
+    now = with_health(
+        total(reports, entry(ONE)), TopologyStatistics(reports).lately(0.0), has_state=True, overdue_s=90.0
+    )
     assert [finding.kind for finding in now.health.findings] == kinds
 
 
 def test_a_worker_that_its_supervisor_cannot_start_is_a_failure():
-    reports = TopologyStatistics()
+    reports = WorkerReports()
     reports.hear(ONE, WorkerHeartbeat(ID, 6700, 0, 0, 0, WorkerState.CRASHED, host="a", note="the disk is full"))
-    (found,) = with_health(total(reports, entry(ONE)), reports.lately(0.0)).health.findings
+    (found,) = with_health(total(reports, entry(ONE)), TopologyStatistics(reports).lately(0.0)).health.findings
     assert (found.verdict, found.text) == ("failing", "The worker on a:6700 cannot start: the disk is full.")

@@ -1,0 +1,151 @@
+"""Decides when a checkpoint is complete and durable, and confirms it to the workers. Pure.
+
+    complete     all workers have reported their parts, and the store has the list
+    durable      its manifest is at `topology.state.url` too, if the topology has one
+    confirmed    the workers know, so sinks commit and old files are deleted
+
+Parts arrive in heartbeats, and the replies confirm them. Short messages (`PassPart`, `PacedCheckpoint`) do the same at
+less cost. They may be lost, because the next heartbeat repeats them.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from rainband.nimbus.checkpointing.manifests import Manifests, WriteResult
+from rainband.nimbus.checkpointing.pace import ClusterPace
+from rainband.nimbus.deploys.early_copies import EarlyCopies
+from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.placement import assignments
+from rainband.nimbus.topologies import KnownTopologies, KnownTopology
+from rainband.records.checkpoints import Checkpoint, CheckpointPart, PacedCheckpoint, PassPart
+from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted, WorkerHeartbeat
+from rainband.records.placement import Slot, TopologyStatus
+from rainband.records.requests import Done, Response
+
+
+class CheckpointCoordinator:
+    """With `writes_manifests`, the caller must do the writes that `manifests` asks for."""
+
+    def __init__(
+        self, topologies: KnownTopologies, copies: EarlyCopies, rate_max: float, writes_manifests: bool
+    ) -> None:
+        self._topologies = topologies
+        self._savepoints = topologies.savepoints
+        self._copies = copies
+        self.pace = ClusterPace(rate_max)
+        self.manifests = Manifests(topologies, writes_manifests)
+        self.confirmations: list[tuple[str, HeartbeatWanted]] = []
+
+    def is_durable(self, known: KnownTopology) -> bool:
+        """Whether its last checkpoint may take effect."""
+        return not self.manifests.is_pending(known)
+
+    def withholds_assignment(self, known: KnownTopology) -> bool:
+        """Workers write the waiting batches of the checkpoint that they start from, without a confirmation."""
+        assignment = known.entry.assignment
+        if assignment is None or assignment.checkpoint is None or self.is_durable(known):
+            return False
+        return assignment.checkpoint.number >= known.checkpoints.number
+
+    def restoring_from(self, supervisor: str) -> dict[str, Checkpoint]:
+        """By name, the savepoints with files from this supervisor after which no checkpoint is durable yet."""
+        return self._topologies.restoring_from(supervisor) | self.manifests.starts_in_use(supervisor)
+
+    def take_confirmations(self) -> list[tuple[str, HeartbeatWanted]]:
+        """The short messages for the shell to push, each with its supervisor."""
+        confirmations, self.confirmations = self.confirmations, []
+        return confirmations
+
+    def reply_to(self, supervisor: str, now: float) -> HeartbeatReply:
+        """The fields of a reply that are about checkpoints."""
+        durable, damaged, paces = {}, {}, {}
+        for known in self._topologies.on(supervisor):
+            entry, topology_id = known.entry, known.entry.topology_id
+            last = self._topologies.last_checkpoint(entry)
+            if self.is_durable(known):
+                durable[topology_id] = entry, last
+            if names := self._savepoints.damaged_in(topology_id, last):
+                damaged[topology_id] = names
+            if pace_s := self._pace_s(entry, last, now):
+                paces[topology_id] = pace_s
+        confirmed = self._savepoints.complete(durable, now)  # this may choose a savepoint, whose files are then wanted
+        return HeartbeatReply(
+            checkpoints=confirmed,
+            state_wanted=self._savepoints.wanted(supervisor),
+            copying=self._copies.sources(),
+            damaged=damaged,
+            paces=paces,
+        )
+
+    def add_report(self, topology: KnownTopology, slot: Slot, worker: WorkerHeartbeat, now: float, wall: float) -> None:
+        """Process a worker's part of a checkpoint, or its request for a new generation."""
+        # Look the entry up again, because an earlier worker of this heartbeat may have started a new generation.
+        entry, known = topology.entry, topology.checkpoints
+        assert entry.assignment is not None
+        if worker.ended_generation == entry.assignment.generation:
+            last = self._topologies.last_checkpoint(entry)
+            # What came before a savepoint belongs to other tasks or hosts.
+            goes_back = worker.is_damaged and last is not None and not last.plan
+            self.begin_generation(entry, known.before_damage() if goes_back else last, wall)
+        elif self._add_part(topology, slot, worker.part, now, wall) and self.is_durable(topology):
+            self._topologies.to_notify |= entry.supervisors
+
+    def handle_part(self, request: PassPart, now: float, wall: float) -> Response:
+        """Process a part that has come without a heartbeat, and confirm its checkpoint without one if possible."""
+        topology, slot = self._topologies.by_id.get(request.topology_id), Slot(request.supervisor, request.port)
+        is_current = self._topologies.registry.is_current(request.supervisor, request.incarnation)
+        if not is_current or topology is None or slot not in topology.entry.slots:
+            return Done()
+        if self._add_part(topology, slot, request.part, now, wall) and self.is_durable(topology):
+            self._confirm(topology, now)
+        return Done()
+
+    def manifest_written(self, result: WriteResult, now: float) -> None:
+        """Process the end of a manifest's write, and confirm the checkpoint that has waited for it."""
+        topology = self.manifests.finished(result, now)
+        if topology is not None and self.is_durable(topology):
+            self._confirm(topology, now)
+
+    def begin_generation(self, entry: TopologyEntry, checkpoint: Checkpoint | None, wall: float) -> None:
+        new = assignments.with_new_generation(entry, checkpoint, self._topologies.epoch)
+        if self._topologies.try_write(entry, new):
+            # `rainband checkpoints` shows why no checkpoint followed for a while.
+            self._topologies.by_id[entry.topology_id].checkpoints.restarted(wall)
+
+    def _add_part(
+        self, topology: KnownTopology, slot: Slot, part: CheckpointPart | None, now: float, wall: float
+    ) -> Checkpoint | None:
+        """Store the checkpoint that this part completes, if there is one, and return it."""
+        entry, known, topology_id = topology.entry, topology.checkpoints, topology.entry.topology_id
+        if entry.assignment is None or not self._savepoints.may_follow(entry) or not self.is_durable(topology):
+            return None
+        if (checkpoint := known.completed_by(slot, part, entry.assignment, wall)) is None:
+            return None
+        write = partial(
+            topology.checkpoint_writer.write, self._topologies.store, self._topologies.epoch, topology_id, checkpoint
+        )
+        if not self._topologies.attempt(topology_id, write):
+            known.not_written(self._topologies.troubles[topology_id])
+            return None
+        known.written(checkpoint)  # valid from now on
+        self.pace.completed(topology_id, checkpoint, now)
+        return checkpoint
+
+    def _confirm(self, topology: KnownTopology, now: float) -> None:
+        entry, last = topology.entry, topology.checkpoints.last
+        if last is not None and (pace_s := self._pace_s(entry, last, now)):
+            push = HeartbeatWanted(entry.topology_id, checkpoint=PacedCheckpoint(last.generation, last.number, pace_s))
+            self.confirmations += [(supervisor, push) for supervisor in sorted(entry.supervisors)]
+        else:
+            self._topologies.to_notify |= entry.supervisors
+
+    def _pace_s(self, entry: TopologyEntry, last: Checkpoint | None, now: float) -> float:
+        """The pace that follows a topology's last checkpoint. 0 while its workers must hear more than its number."""
+        if last is None or last.plan or entry.assignment is None or last.generation != entry.assignment.generation:
+            return 0.0
+        if entry.row.status is not TopologyStatus.ACTIVE or entry.topology_id in self._copies.sources():
+            return 0.0
+        if entry.row.lacks_manifests:  # a short confirmation could overtake the assignment with the mark of the gap
+            return 0.0
+        return 0.0 if self._savepoints.damaged_in(entry.topology_id, last) else self.pace.grant(last, now)

@@ -1,0 +1,111 @@
+"""Handles kill, rebalance, activate and deactivate. Each makes a single write. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+
+from rainband.cluster.store import Put
+from rainband.errors import Refused, TopologyUnreadable
+from rainband.nimbus.checkpointing import lineage
+from rainband.nimbus.checkpointing.savepoints import check_last
+from rainband.nimbus.deploys import admission, rescaling
+from rainband.nimbus.deploys.lifecycle import TopologyEvent
+from rainband.nimbus.deploys.transitions import Transitions
+from rainband.nimbus.entries import COUNTER, removal, unreadable
+from rainband.nimbus.placement import assignments
+from rainband.nimbus.reporting import views
+from rainband.nimbus.topologies import KnownTopologies
+from rainband.records.placement import TopologyStatus
+from rainband.records.requests import Activate, Deactivate, Done, GetLeftStaged, Kill, Rebalance, Response
+from rainband.records.statistics import CUT_SHORT, NOT_REBALANCED
+
+
+class Commands:
+    """A command only begins a phase. `transitions` takes the topology through it."""
+
+    def __init__(self, topologies: KnownTopologies, transitions: Transitions) -> None:
+        self._topologies = topologies
+        self._registry = topologies.registry
+        self._capacity = topologies.capacity
+        self._transitions = transitions
+
+    def handlers(self) -> dict[type, Callable[..., Response]]:
+        return {
+            Kill: self._kill,
+            GetLeftStaged: lambda request, now, wall: Done(note=self._transitions.left_staged(request.topology_id)),
+            Rebalance: self.rebalance,
+            Activate: partial(self._set_status, TopologyEvent.ACTIVATE),
+            Deactivate: partial(self._set_status, TopologyEvent.DEACTIVATE),
+        }
+
+    def _kill(self, request: Kill, now: float, wall: float) -> Response:
+        try:
+            entry = self._topologies.find(request.name).entry
+        except TopologyUnreadable:
+            return self._remove(unreadable(self._topologies.damaged, request.name))
+        # The tuples of a topology that has failed will not finish.
+        wait_s = admission.check_wait(request.wait_s, 0.0 if entry.row.failure else admission.timeout_s(entry))
+        if request.savepoint and entry.row.status is not TopologyStatus.KILLED:
+            last = self._topologies.last_checkpoint(entry)
+            wait_s = check_last(entry, request.savepoint, request.checkpoint, last, wait_s)
+        # Killing a topology that is being replaced also cancels its successor.
+        self._transitions.begin(
+            entry.with_row(successor=None, saving=request.savepoint), TopologyEvent.KILL, wait_s, now
+        )
+        return Done(entry.topology_id)
+
+    def _remove(self, topology_id: str) -> Done:
+        """Remove a topology whose row cannot be read. This happens at once, because it is unknown how to pause it."""
+        self._topologies.store.write(self._topologies.epoch, removal(topology_id))
+        del self._topologies.damaged[f"topology/{topology_id}"]
+        self._registry.changed = True
+        return Done(topology_id, "removed at once, because its stored state cannot be read")
+
+    def rebalance(self, request: Rebalance, now: float, wall: float, tasks: Mapping[str, int] = {}) -> Response:
+        """Components that are in the request get the number of `tasks` given for them, even if they have more."""
+        known = self._topologies.find(request.name)
+        entry, statistics = known.entry, known.statistics
+        wait_s = admission.check_wait(request.wait_s, admission.timeout_s(entry))
+        reshape = admission.check_reshape(entry.plan, request.workers, request.parallelism)
+        # Raises Refused if a rebalance is not possible now. That error is more useful than one about slots.
+        entry.step(TopologyEvent.REBALANCE)
+        if not self._registry.awaits() and (away := self._topologies.hosts_awaited(entry)):
+            what = f"cannot rebalance {entry.name}: it has state that only {', '.join(away)} can send, which is down"
+            raise Refused(what, "Start that supervisor first")
+        new = replace(entry, plan=admission.apply_reshape(entry.plan, reshape, tasks))
+        if rescales := new.plan.tasks != entry.plan.tasks:
+            rescaling.check(entry.plan, new.plan, known.positions, self._topologies.last_checkpoint(entry))
+        if request.workers is not None or (rescales and entry.slots):
+            self._capacity.check(new, views.workers_wanted_by(new))
+        elif request.parallelism and entry.slots:
+            self._capacity.check(new, 0)
+        if statistics.scaling.startswith(NOT_REBALANCED) or statistics.scaling.endswith(CUT_SHORT):
+            statistics.scaling = ""  # or the client would take it for the result of this one
+        # Without this, the spouts would pause for nothing until all state has been copied to Nimbus.
+        if entry.plan.has_state and self._topologies.stays_in_place(entry, new.plan):
+            return Done(entry.topology_id, "no task has to move")
+        if rescales:
+            number = self._topologies.counter + 1
+            entry = rescaling.with_successor(entry, new.plan, number, wall)
+            self._transitions.begin(entry, TopologyEvent.REBALANCE, wait_s, now, Put(COUNTER, b"%d" % number))
+            self._topologies.counter = number
+        else:
+            self._transitions.begin(entry.with_row(reshape=reshape), TopologyEvent.REBALANCE, wait_s, now)
+        return Done(entry.topology_id)
+
+    def _set_status(self, event: TopologyEvent, request: Activate | Deactivate, now: float, wall: float) -> Response:
+        entry = self._topologies.find(request.name).entry
+        status, _ = entry.step(event)
+        new = entry.with_row(status=status, resume=status)
+        if isinstance(request, Activate) and request.accept_tables:
+            new = lineage.with_tables_accepted(new)
+        if event is TopologyEvent.ACTIVATE and (entry.row.failure or entry.row.on_hold):
+            new = new.with_row(failure="", on_hold=False)
+            if entry.assignment is not None:
+                new = assignments.with_new_generation(
+                    new, self._topologies.last_checkpoint(entry), self._topologies.epoch
+                )
+        self._topologies.write(entry, assignments.with_new_status(new, self._topologies.epoch))
+        return Done(entry.topology_id)

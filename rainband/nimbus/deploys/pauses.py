@@ -1,0 +1,52 @@
+"""What the reports of its workers must show before the pause of a topology may end. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.workers.reports import WorkerReports
+from rainband.records.heartbeats import WorkerState
+
+ABSENT_S = 3.0
+
+
+def has_written(reports: WorkerReports, entry: TopologyEntry) -> bool:
+    """Whether the sinks have written all checkpoints that were complete before the current assignment."""
+    counts = [count for slot in entry.slots if (beat := reports.beat(slot)) is not None for count in beat.tasks]
+    return reports.moved(entry) and not any(count.call_s or count.retrying for count in counts)
+
+
+def staged(reports: WorkerReports, entry: TopologyEntry) -> list[str]:
+    """The tables for which sinks have staged rows that they could not commit yet, each with the reason."""
+    counts = [count for slot in entry.slots if (beat := reports.beat(slot)) is not None for count in beat.tasks]
+    return sorted({count.staged for count in counts if count.staged})
+
+
+def has_paused(reports: WorkerReports, entry: TopologyEntry) -> bool:
+    """Whether the spouts of all running workers may be closed. Those that cannot seek first need their acks."""
+    beats = filter(None, map(reports.beat, entry.slots))
+    return all(beat.paused for beat in beats if beat.state is WorkerState.RUNNING)
+
+
+def paused_and_empty(reports: WorkerReports, entry: TopologyEntry, heard_s: Mapping[str, float]) -> bool:
+    """Whether the wait of a kill or rebalance can end: spouts are paused, and no worker has pending rows.
+
+    `heard_s` says how long each supervisor has been reporting, since the wait began or since its own start. If one
+    has not reported, the state of its workers is unknown. One that has just started may still be looking for them.
+    """
+    assert entry.assignment is not None
+    for slot in entry.slots:
+        if slot.supervisor not in heard_s:
+            return False
+        beat = reports.beat(slot)
+        if beat is None:
+            if heard_s[slot.supervisor] < ABSENT_S:
+                return False
+        elif beat.state is WorkerState.STARTING:
+            return False
+        elif beat.state is WorkerState.RUNNING and (
+            beat.version < entry.assignment.version or not beat.paused or beat.pending
+        ):
+            return False
+    return True

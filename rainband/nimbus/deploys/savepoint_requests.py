@@ -1,0 +1,70 @@
+"""Handles the requests that pause a topology for a savepoint, and those that transfer files. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from rainband.errors import StoreError
+from rainband.nimbus.checkpointing import savepoints
+from rainband.nimbus.checkpointing.coordinator import CheckpointCoordinator
+from rainband.nimbus.deploys.bundle_store import BundleStore
+from rainband.nimbus.deploys.lifecycle import Phase, TopologyEvent
+from rainband.nimbus.deploys.transitions import Transitions
+from rainband.nimbus.topologies import KnownTopologies
+from rainband.records.requests import Download, Response, Savepoint, StateCopied, TakeSavepoint, Upload
+
+
+class SavepointRequests:
+    """The files of savepoints are stored in `bundles`, like code."""
+
+    def __init__(
+        self,
+        topologies: KnownTopologies,
+        transitions: Transitions,
+        bundles: BundleStore,
+        checkpoints: CheckpointCoordinator,
+    ) -> None:
+        self._topologies = topologies
+        self._savepoints = topologies.savepoints
+        self._transitions = transitions
+        self._bundles = bundles
+        self._checkpoints = checkpoints
+
+    def handlers(self) -> dict[type, Callable[..., Response]]:
+        return {
+            TakeSavepoint: self._take_savepoint,
+            StateCopied: self._state_copied,
+            Upload: self._take_upload,
+            Download: lambda request, now, wall: self._bundles.give(request, now),
+        }
+
+    def _take_savepoint(self, request: TakeSavepoint, now: float, wall: float) -> Response:
+        """Pause the spouts until the savepoint is taken, and for as long as the client repeats the request."""
+        known = self._topologies.find(request.name)
+        entry, last = known.entry, self._topologies.last_checkpoint(known.entry)
+        has_begun = entry.row.saving == request.token
+        if request.done:
+            if has_begun and entry.phase is Phase.SAVING:
+                self._transitions.end(known, now)
+        elif has_begun:
+            savepoints.check_pause(entry, request.token)
+            known.due = now + savepoints.PAUSE_S
+            if self._checkpoints.is_durable(known):  # a successor would write the batches of that checkpoint
+                return self._savepoints.answer(entry, last, known.reports.can_checkpoint(entry), now)
+        else:
+            wait_s = savepoints.check_state(entry, request.wait_s)
+            self._transitions.begin(entry.with_row(saving=request.token), TopologyEvent.SAVE, savepoints.PAUSE_S, now)
+            self._savepoints.begin(entry.topology_id, now + wait_s, last)
+        return Savepoint(entry.topology_id)
+
+    def _state_copied(self, request: StateCopied, now: float, wall: float) -> Response:
+        if request.damaged and request.topology_id in self._topologies.entries:
+            self._topologies.to_notify |= self._topologies.entries[request.topology_id].supervisors
+        return self._savepoints.copied(request, now)
+
+    def _take_upload(self, piece: Upload, now: float, wall: float) -> Response:
+        try:
+            return self._bundles.take(piece, now)
+        except StoreError as error:
+            self._savepoints.not_stored(error.message)
+            raise

@@ -1,0 +1,166 @@
+"""Handles the requests that start a topology or replace it with a new version. Each makes a single write. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from rainband.checkpoints.mapping import StateMapping
+from rainband.cluster.store import Put
+from rainband.errors import NotUploaded, Refused, TopologyExists
+from rainband.nimbus.checkpointing import lineage
+from rainband.nimbus.checkpointing.savepoints import check_last
+from rainband.nimbus.deploys import admission, versions
+from rainband.nimbus.deploys.bundle_store import BundleStore
+from rainband.nimbus.deploys.early_copies import EarlyCopies
+from rainband.nimbus.deploys.handover import check_can_follow
+from rainband.nimbus.deploys.lifecycle import Phase, TopologyEvent
+from rainband.nimbus.deploys.load_checks import LoadChecks
+from rainband.nimbus.deploys.transitions import Transitions
+from rainband.nimbus.entries import COUNTER, Successor, TopologyEntry, TopologyRow, unreadable
+from rainband.nimbus.reporting import views
+from rainband.nimbus.topologies import KnownTopologies
+from rainband.records.checkpoints import Checkpoint
+from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, LoadChecked
+from rainband.records.placement import TopologyStatus
+from rainband.records.requests import Done, Response, Restore, Submit
+from rainband.topology.plan import Plan
+
+TOPOLOGIES_MAX = 10_000
+
+
+class Submits:
+    """A topology keeps `versions_kept` earlier versions for rollbacks."""
+
+    def __init__(
+        self,
+        topologies: KnownTopologies,
+        transitions: Transitions,
+        bundles: BundleStore,
+        copies: EarlyCopies,
+        load_checks: LoadChecks,
+        used_savepoints: lineage.UsedSavepoints,
+        versions_kept: int,
+    ) -> None:
+        self._topologies = topologies
+        self._registry = topologies.registry
+        self._capacity = topologies.capacity
+        self._transitions = transitions
+        self._bundles = bundles
+        self._copies = copies
+        self._load_checks = load_checks
+        self._used_savepoints = used_savepoints
+        self._versions_kept = versions_kept
+
+    def handlers(self) -> dict[type, Callable[..., Response]]:
+        return {
+            Submit: self._submit,
+            Restore: self._submit,
+            CheckLoad: self._check_load,
+            CopyEarly: self._copy_early,
+            GetVersions: lambda request, now, wall: versions.versions_of(self._topologies.find(request.name).entry),
+        }
+
+    def _submit(self, request: Submit, now: float, wall: float) -> Response:
+        admission.check_name(request.name)
+        before: TopologyEntry | None = None
+        for entry in self._topologies.entries.values():
+            following = entry.row.successor
+            # A client repeats a request if the answer was lost. It must get the same answer, and not a second topology.
+            if request.token and (request.name, request.token) == (entry.name, entry.row.token):
+                return views.submit_answer(entry, self._topologies.by_id[entry.topology_id].missing)
+            # The successor is not among the entries while its predecessor is ending.
+            if request.token and following is not None and request.token == following.row.token:
+                return Done(following.row.topology_id)
+            if request.name in (entry.name, entry.topology_id):
+                if not request.replace or request.name != entry.name:
+                    raise views.name_in_use(request.name, entry)
+                before = entry
+        if damaged := unreadable(self._topologies.damaged, request.name):
+            raise TopologyExists(f"the name {request.name} is in use", f"Kill it first: {damaged} cannot be read")
+        if len(self._topologies.entries) >= TOPOLOGIES_MAX:
+            raise Refused(f"there are already {TOPOLOGIES_MAX} topologies", "Kill one first")
+        plan = admission.admit_topology(request.name, request.plan, request.config)
+        # Check everything before the first write, so that a refused submit has changed nothing.
+        start = versions.start_of(request, before)
+        self._check_can_start(plan, start, is_restored=isinstance(request, Restore))
+        number = self._topologies.counter + 1
+        status = TopologyStatus.ACTIVE if request.active else TopologyStatus.INACTIVE
+        topology_id = f"{request.name}-{number}-{int(wall)}"
+        row = TopologyRow(request.name, topology_id, number, status, status, wall, token=request.token, start=start)
+        if isinstance(request, Restore):
+            row = versions.restored(row, request)
+        used = self._used_savepoints
+        row = lineage.started(row, plan, request, before, self._topologies.store.cluster_id, used.is_fresh(start))
+        self._capacity.check_new(TopologyEntry(row, plan))
+        if before is not None:
+            last = self._topologies.last_checkpoint(before)
+            row = versions.following(before, row, request, last, self._versions_kept)
+            return self._replace(before, TopologyEntry(row, plan), request, now)
+        # The counter is part of the same write, so that no id is ever used twice.
+        added = self._topologies.add(TopologyEntry(row, plan), Put(COUNTER, b"%d" % number), *used.change_for(start))
+        self._topologies.counter = number
+        used.stored(start)
+        return views.submit_answer(added.entry, added.missing)
+
+    def _check_can_start(self, plan: Plan, start: Checkpoint | None, is_restored: bool = False) -> None:
+        if (plan.bundle or self._bundles.is_required) and not self._bundles.has(plan.bundle):
+            what = f"the code bundle {plan.bundle[:12] or '(none)'} was not uploaded"
+            raise NotUploaded(what, "Upload it, then submit")
+        kept = [
+            one.plan
+            for entry in self._topologies.entries.values()
+            if entry.name == plan.name
+            for one in entry.row.earlier
+        ]
+        admission.check_versions(plan, self._registry.alive_heartbeats(), [plan.encode()] if is_restored else kept)
+        if start is not None:
+            StateMapping(start, plan).check_start()
+            if not all(map(self._bundles.has, start.blobs)):
+                raise NotUploaded("files of the savepoint were not uploaded", "Upload them, then submit")
+
+    def _check_load(self, request: CheckLoad, now: float, wall: float) -> Response:
+        """Ask the supervisors on which the topology would be placed."""
+        plan = admission.admit_topology(Plan.decode(request.plan).name, request.plan, {})
+        self._check_can_start(plan, request.savepoint)
+        if self._registry.awaits():
+            return LoadChecked(False)
+        row = TopologyRow(plan.name, "", 0, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, wall)
+        self._capacity.check_new(TopologyEntry(row, plan))
+        slots = self._topologies.schedule(TopologyEntry(row, plan), rebalance=False).slots.values()
+        return self._load_checks.ask(request, self._registry.able_to_load() & {slot.supervisor for slot in slots}, now)
+
+    def _copy_early(self, request: CopyEarly, now: float, wall: float) -> Response:
+        """What the plans alone refuse is refused here, before anything is copied or paused."""
+        entry = self._topologies.find(request.name).entry
+        last = self._topologies.last_checkpoint(entry)
+        if entry.phase is not Phase.RUNNING or last is None or last.plan:
+            return CopiedEarly(True)
+        if self._registry.awaits():
+            return CopiedEarly(False)
+        if not request.plan:
+            return self._copies.ask(entry, None, request, now)
+        plan = admission.admit_topology(request.name, request.plan, {})
+        if not request.state_of:
+            saved = Checkpoint(0, 0, last.parts, 0.0, entry.plan.encode(), request.dropped, request.renamed)
+            StateMapping(saved, plan).check_start()
+        row = TopologyRow(plan.name, "", 0, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, wall)
+        return self._copies.ask(entry, TopologyEntry(row, plan), request, now)
+
+    def _replace(self, old: TopologyEntry, new: TopologyEntry, request: Submit, now: float) -> Response:
+        """End `old`, then start `new`. Raises Refused if `new` could not continue. Then `old` keeps running."""
+        wait_s = admission.check_wait(request.wait_s, admission.timeout_s(old))
+        following = Successor(new.row, new.plan.encode(), new.plan.bundle, request.dropped, request.renamed)
+        if request.start_from is not None:
+            # Rows after the savepoint would be processed twice, so `old` must not have gone on since.
+            last = self._topologies.last_checkpoint(old)
+            wait_s = check_last(old, request.savepoint, request.start_from.number, last, wait_s)
+        elif request.with_state:
+            wait_s = 0.0  # what is pending will be read again
+        else:
+            check_can_follow(old.plan, following, self._topologies.by_id[old.topology_id].positions)
+        # Once `old` has ended, it is too late to find out that `new` has no room.
+        self._capacity.check(new, views.workers_wanted_by(new))
+        entry = old.with_row(successor=following)
+        self._transitions.begin(entry, TopologyEvent.KILL, wait_s, now, Put(COUNTER, b"%d" % new.row.number))
+        self._topologies.counter = new.row.number
+        return Done(new.topology_id)
