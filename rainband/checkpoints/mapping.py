@@ -16,7 +16,15 @@ from rainband.checkpoints.new_columns import GROWTH, NewColumns
 from rainband.errors import Refused, did_you_mean
 from rainband.groupings.specs import FIELDS, GLOBAL
 from rainband.messaging.positions import is_by_partition
-from rainband.records.checkpoints import EVERYTHING, FORMAT, Checkpoint, CheckpointPart
+from rainband.records.checkpoints import (
+    EVERYTHING,
+    FORMAT,
+    LACKS_MERGE,
+    PARTIAL_RESULTS,
+    STORED_ONCE,
+    Checkpoint,
+    CheckpointPart,
+)
 from rainband.topology.plan import ComponentPlan, Plan
 
 Place = tuple[str, str]
@@ -48,6 +56,7 @@ class StateMapping:
             for old, name in savepoint.renamed.items()
         }
         self._follow_automatic_names()
+        self._drop_partial_results()
 
     def component(self, name: str) -> str:
         """The component that continues where this one was saved; '' if there is none."""
@@ -137,6 +146,12 @@ class StateMapping:
         moved = [f"If only its address has changed, use --rename-state {name}={name} instead" for name in gone[:1]]
         return ". ".join([f"Use {' '.join(options)}", *moved, "Sources that you name yourself are never mixed up"])
 
+    def _drop_partial_results(self) -> None:
+        """To users, the partial results of a sliding aggregate are part of its `value`."""
+        for name, old in self.old.components.items():
+            if "aggregate" in old.layout and "_tuples" in old.states and (name, "value") in self.dropped:
+                self.dropped.add((name, "_tuples"))
+
     def _follow_automatic_names(self) -> None:
         """Let the position of a spout whose automatic name is gone follow what it has read."""
         taken = {self.component(name) for name in self.old.components}
@@ -160,6 +175,12 @@ class StateMapping:
                 if is_changed and not self.new_columns.explain(follower, entry, was):
                     problem = f"the {entry} of '{name}' was {was}, but is now {new.layout[entry]}"
                     yield problem, new.layout.get(ADVICE, fix)
+            has_partials = component.layout.get(STORED_ONCE) == PARTIAL_RESULTS and (name, "value") not in self.dropped
+            if has_partials and LACKS_MERGE in new.layout:
+                yield (
+                    f"the open windows of '{name}' have partial results, but aggregate() no longer has merge=",
+                    f'Deploy it with merge= and updates="all" until they have closed, or use --drop-state {name}',
+                )
             for before, now in self._other_keys(component, new):
                 same = f". If the field was only renamed, use --rename-state {name}={name}" * (name == follower)
                 yield f"the key of '{name}' was {list(before)}, but is now {list(now)}", fix + same

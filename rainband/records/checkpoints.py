@@ -13,6 +13,14 @@ FORMAT: Final = 3
 """The format of state files. Increase it in every release whose files the one before cannot read, and with
 HASH_VERSION, because keys then belong to other tasks. From format 3 on, rows can be found by their key group."""
 OLDEST_FORMAT: Final = 2  # no release has written an earlier one
+STORED_ONCE_FORMAT: Final = 4
+"""The same files as in format 3, but sliding windows may share rows, which earlier releases would overlook. Only
+topologies with such windows write it, so all others can return to the release before."""
+
+# Entries of a window's layout. With the first, its sliding windows share their tuples or PARTIAL_RESULTS.
+STORED_ONCE: Final = "content that is stored once"
+PARTIAL_RESULTS: Final = "partial results"
+LACKS_MERGE: Final = "lacks merge"
 
 
 class Share(Record, frozen=True):
@@ -205,7 +213,7 @@ class Checkpoint(Record, frozen=True):
     @property
     def is_readable(self) -> bool:
         """Whether this version of rainband can read the files."""
-        return all(OLDEST_FORMAT <= part.format <= FORMAT for part in self.parts)
+        return all(OLDEST_FORMAT <= part.format <= STORED_ONCE_FORMAT for part in self.parts)
 
     @property
     def files(self) -> frozenset[str]:

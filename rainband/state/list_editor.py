@@ -33,7 +33,10 @@ class ListEditor(CallPart):
 
     def read(self) -> list[Any]:
         """The list of the current record as it was before the call. Do not modify it."""
-        items = self.table.rows.get(self.call.row)
+        return self._of_key(self.call.row)
+
+    def _of_key(self, key: object) -> list[Any]:
+        items = self.table.rows.get(key)
         return items if isinstance(items, list) else []
 
     def replace(self, start: int, end: int, items: list[Any]) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from mypy_extensions import mypyc_attr
@@ -37,6 +37,8 @@ class Operator:
         """If True, its kind of bolt may set `in_order`. Then `receive` gets the tuples in order of event time."""
         self.interval_s: float | None = None
         """If set, `on_interval` is called at this interval of real time."""
+        # For state queries, if a window's record holds only part of its state: (key, window, that part) gives all.
+        self._whole_state: Callable[[Any, Any, dict[str, Any]], dict[str, Any]] | None = None
 
     def bolt_defines(self, callback: str) -> bool:
         """Whether the user has defined this callback, rather than just the bolt class that specifies the operator."""

@@ -44,6 +44,10 @@ class Edge(Custom):
         """A partial result has no time of its own."""
         return False
 
+    def merged(self, known: Timed | None, partial: Timed) -> Any:
+        assert self.merge is not None
+        return partial if known is None else self.merge(known, partial)
+
     def result(self, known: Timed) -> Any:
         return known[1]
 
@@ -53,7 +57,7 @@ class EdgeWindow(FoldWindow):
 
     def execute(self, tup: Tuple) -> None:
         timed = tup.time, self.aggregate.value_of(self.chain.read(tup))
-        self.value = timed if self.value is None else self.aggregate.merged(self.value, timed)
+        self.value = self.aggregate.merged(self.value, timed)
 
 
 class CountedEdgeWindow(KeepWindow):

@@ -93,6 +93,10 @@ class Tuple:
         """Create a standalone tuple, which was not emitted by any task."""
         return restored_tuple((*values, time), (component, stream, 0, tuple(fields), 0, True))
 
+    def _with_values(self, values: tuple[Any, ...], time: object) -> Tuple:
+        """Another standalone tuple of the same stream. Faster than `of`, which has to find the source."""
+        return TimedTuple(values + (time,), self._source, None)  # noqa: RUF005 - unpacking would build a list first
+
     @property
     def _open(self) -> bool:
         return self._anchor is not CLOSED

@@ -118,6 +118,9 @@ class Sliding(Aligned):
         first, last = self._first_open(time), _steps(time, self.every_s)
         return max(self._span(last)[0], self._span(first - 1)[1]), min(self._span(last + 1)[0], self._span(first)[1])
 
+    def _last_starting_by(self, time: float) -> Span:
+        return self._span(_steps(time, self.every_s))
+
     def _first_open(self, time: float) -> float:
         number = _steps(time - self.size_s, self.every_s)  # rounding can make it one too low or too high
         for found in (number, number + 1, number + 2):

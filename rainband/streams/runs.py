@@ -1,0 +1,185 @@
+"""`aggregate(merge=)`, `first` and `last` over sliding windows, which add each element once instead of once per window.
+
+A *run* is a pair: the start of a pane, and the partial result of elements that arrived one after the other in it.
+
+    Sliding(30, every_s=10)    times of elements   3   7   12   9   14  15
+                               runs                (0    ) (10) (0) (10    )
+
+The value of a window is that of its record, merged with its runs in order of arrival. So `merge` need not be
+commutative, as it would with one result per pane. Disorder makes many runs. The oldest then move into the records.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from math import inf
+from typing import Any, Final
+
+from rainband import Tuple, UsageError, Window
+from rainband.records.checkpoints import LACKS_MERGE, PARTIAL_RESULTS
+from rainband.state.values import copied, same
+from rainband.streams.elements import Windowed
+from rainband.streams.links import Chain
+from rainband.streams.operators import FoldOperator
+from rainband.windows.sliding import Pane, SlidingPanes
+
+RUNS_PER_WINDOW: Final = 3  # that a key may have. Elements that are in order need at most two
+MOVED_RUNS_MAX: Final = 256  # in one call, which has to stay short
+
+
+def partials_in(runs: list[Any], start: float, end: float) -> list[Any]:
+    partials: list[Any] = []
+    for run in runs:
+        pane_start: float = run[0]
+        if start <= pane_start < end:
+            partials.append(run[1])
+    return partials
+
+
+def nearest_run(runs: list[Any], pane: Pane) -> int:
+    """The position of the last run in the pane, or else of one in the nearest pane with a common window, or -1."""
+    found, distance = -1, inf
+    for position in range(len(runs) - 1, -1, -1):
+        start: float = runs[position][0]
+        if start == pane.start:
+            return position
+        if pane.first_start <= start < pane.last_end and abs(start - pane.start) < distance:
+            found, distance = position, abs(start - pane.start)
+    return found
+
+
+class RunOperator(FoldOperator):
+    """Keeps the runs of a key in `_tuples`, a state that the plans of all releases have. Other windows have none."""
+
+    def __init__(self, bolt: Any) -> None:
+        super().__init__(bolt)
+        self.aggregate = bolt.aggregate
+        self.is_edge: bool = bolt.aggregate.name in ("first", "last")
+        self.partials: list[Any] = []  # of the window that is ending
+        if self._panes is not None:
+            self._whole_state = self.whole_state
+            if bolt.updates != "all" and (self.is_edge or self.aggregate.can_combine()):
+                self._shared_content = PARTIAL_RESULTS
+
+    def layout(self) -> dict[str, str]:
+        layout = super().layout()
+        if self._panes is not None and self.aggregate.merge is None:
+            layout[LACKS_MERGE] = ""
+        return layout
+
+    # Filling
+
+    def _add_once(self, tup: Tuple, pane: Pane, panes: SlidingPanes) -> None:
+        runs = self.kept.read()
+        nearest = nearest_run(runs, pane)
+        nearest_start: float = -inf if nearest < 0 else runs[nearest][0]
+        if nearest_start != pane.start:
+            self._open_windows(tup.time, nearest_start)
+        elif self.is_edge or nearest == len(runs) - 1:  # between panes, `first` and `last` go by time alone
+            self.kept.replace(nearest, nearest + 1, [(pane.start, self.added(runs[nearest][1], tup))])
+            return
+        partial = self.added(self.aggregate.start, tup)
+        if nearest >= 0:
+            self.merged(copied(runs[nearest][1]), [partial])  # a bad element fails alone, and not its windows
+        self.kept.append((pane.start, partial))
+        count = min(panes.overlap, MOVED_RUNS_MAX)
+        if len(runs) >= RUNS_PER_WINDOW * panes.overlap and len(runs) % count == 0:
+            self.move_to_records(runs[:count], panes)
+
+    def added(self, known: Any, tup: Tuple) -> Any:
+        chain: Chain = self.bolt.chain
+        if self.is_edge:
+            value = self.aggregate.merged(known, (tup.time, self.aggregate.value_of(chain.read(tup))))
+        else:
+            value = self.aggregate.add(copied(known), chain.read(tup))
+        self.kept.table.check_value(value)
+        return value
+
+    def _unshare(self, pane: Pane, panes: SlidingPanes) -> None:
+        if runs := self.kept.read():
+            self.move_to_records(runs, panes)
+
+    def move_to_records(self, oldest: list[Any], panes: SlidingPanes) -> None:
+        starts = sorted({run[0] for run in oldest})
+        totals: dict[tuple[int, int], Any] = {}  # most windows contain the same panes
+        values: dict[object, Any] = {}
+        for span in panes.windows_of(starts):
+            if not self.scope.enter_if_timed(span):
+                continue
+            known, contained = self.value_of_record(), (bisect_left(starts, span[0]), bisect_left(starts, span[1]))
+            try:
+                if contained not in totals:
+                    partials = partials_in(oldest, span[0], span[1])
+                    totals[contained] = self.merged(copied(partials[0]), partials[1:])
+                values[span] = self.merged(known, [totals[contained]])
+            except Exception:  # not the fault of the current element. The window reports it when it ends
+                self.scope.enter(None)
+                return
+        for record, value in values.items():
+            self.scope.enter(record)
+            self.bolt.value = value
+        self.scope.enter(None)
+        self.kept.replace(0, len(oldest), [])
+
+    def value_of_record(self) -> Any:
+        """A copy, so that a failed `merge` leaves no trace."""
+        state = self.scope.state()
+        return state["value"] if "value" in state else copied(self.aggregate.start)
+
+    def merged(self, value: Any, partials: list[Any]) -> Any:
+        """`value` may be modified, but the `partials` are not."""
+        if self.aggregate.merge is None:
+            raise UsageError(
+                "this window has partial results from an earlier version, but aggregate() no longer has merge=",
+                "Deploy it with merge= again, and replay the dead letters",
+            )
+        merge = self.aggregate.merged
+        if self.is_edge:
+            for partial in partials:
+                value = merge(value, partial)
+            return copied(value)
+        for partial in partials:
+            value = merge(value, copied(partial))
+        return value
+
+    # Closing
+
+    def _take_shared(self, start: float, end: float, panes: SlidingPanes, keep_from: float) -> list[Tuple]:
+        runs = self.kept.read()
+        self.partials = partials_in(runs, start, end)
+        needed = [run for run in runs if run[0] >= keep_from]
+        if len(needed) < len(runs):
+            self.kept.replace(0, len(runs), needed)
+        return []
+
+    def execute_window(self, window: Window) -> None:
+        if not self.partials:
+            super().execute_window(window)
+            return
+        partials, self.partials = self.partials, []
+        self.scope.callback = "execute_window"
+        value = self.aggregate.result(self.merged(self.bolt.current_value(), partials))
+        self.bolt.chain.push(Windowed(self.bolt.key[0], value, window.start, window.end))
+
+    def give_up(self, at: float, name: Any) -> dict[str, Any]:
+        letter = super().give_up(at, name)
+        partials, self.partials = self.partials, []
+        try:
+            letter["state"] = self.with_partials(letter["state"], partials)
+        except Exception:  # `merge` itself is why the window has failed
+            letter["partials"] = partials
+        return letter
+
+    def replay(self, at: float, name: Any, state: dict[str, Any]) -> None:
+        self.partials = state.get("partials", [])
+        super().replay(at, name, state)
+
+    def whole_state(self, key: Any, span: Any, state: dict[str, Any]) -> dict[str, Any]:
+        return self.with_partials(state, partials_in(self.kept._of_key(key), span[0], span[1]))
+
+    def with_partials(self, state: dict[str, Any], partials: list[Any]) -> dict[str, Any]:
+        """The states of a record, as they would be if each element had been added to it."""
+        if not partials:
+            return state
+        value = self.merged(copied(state.get("value", self.aggregate.start)), partials)
+        return {} if same(value, self.aggregate.start) else {"value": value}
