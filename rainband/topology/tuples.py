@@ -95,7 +95,7 @@ class Tuple:
 
     def _with_values(self, values: tuple[Any, ...], time: object) -> Tuple:
         """Another standalone tuple of the same stream. Faster than `of`, which has to find the source."""
-        return TimedTuple(values + (time,), self._source, None)  # noqa: RUF005 - unpacking would build a list first
+        return TimedTuple(values + (time,), self._source, None)
 
     @property
     def _open(self) -> bool:
