@@ -170,4 +170,15 @@ class Custom:
         return known
 
 
+class InPlace(Custom):
+    """`aggregate(start, add, merge, in_place=True)`."""
+
+    def apply(self, known: Any, element: Any) -> tuple[Any, None]:
+        return self.add(known, element), None
+
+    def can_combine(self) -> bool:
+        """Each partial result would be another copy of a large value."""
+        return False
+
+
 Aggregate = BuiltIn | Custom

@@ -7,14 +7,15 @@ from pathlib import Path
 import pytest
 
 from kit import window_jobs as jobs
-from rainband import Last, LocalCluster, Refused, Sliding, complete_topology
+from kit.placed import LONG
+from rainband import InvalidTopology, Last, LocalCluster, Refused, Sessions, Sliding, Tumbling, complete_topology
 from rainband.records.checkpoints import STORED_ONCE
 from rainband.streams import StreamBuilder, run_stream
 
 SLIDING = Sliding(3, 1)
 KINDS = [SLIDING, Sliding(2.5, 1), Sliding(0.7, 0.3), Sliding(9, 1), Last(5, every=1), Last(5, every=2), Last(2, 3)]
 ON_DISK = {"topology.state.memory.mb": 1}
-VARIANTS = [{}, {"updates": "all", "early_s": 0.5}]
+UNSHARED = [{"updates": "all", "early_s": 0.5}, {"in_place": True}]
 
 
 @pytest.fixture
@@ -36,12 +37,12 @@ def check_queries(running, kind, rows):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(len(KINDS)))
+@pytest.mark.parametrize("seed", range(4 * len(KINDS)) if LONG else [1, 2, 12])
 def test_windows_match_a_model_through_failures_kills_and_deploys(cluster, seed):
     dice, kind, rows = random.Random(seed), KINDS[seed % len(KINDS)], jobs.rows_for(seed)
     config = {"topology.workers": 2, **(ON_DISK if seed % 2 else {})}
     for number, count in enumerate([40, 50, 75]):
-        options = VARIANTS[1 + seed // 2 % (len(VARIANTS) - 1)] if number == 1 else {}
+        options = UNSHARED[seed // 2 % 2] if number == 1 else {}
         topology = jobs.topology(kind, rows[:count], config=config, tasks=dice.randint(1, 2), **options)
         running = cluster.submit(topology, replace=number > 0)
         cluster.advance(dice.choice([0.02, 1.2]))
@@ -174,3 +175,30 @@ def test_an_element_is_added_once_if_results_can_be_combined(start, updates, add
 def test_aggregates_of_the_last_elements(step, results):
     windows = StreamBuilder("t").source([float("nan"), 3, 1, 2.5]).key_by(bool).window(Last(2, every=1))
     assert [result.value for result in run_stream(getattr(windows, step)())][1:] == results
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", [Tumbling(2), Sessions(0.5), Last(3, every=1)])
+def test_in_place_changes_no_result(kind):
+    builder = StreamBuilder("t")
+    source = builder.source(jobs.Rows(jobs.rows_for(3, 40), True))
+    windows = source.key_by("key").window(kind, None if isinstance(kind, Last) else jobs.LATENESS_S)
+    windows.aggregate(list, jobs.appended, operator.iadd, name="copied")
+    windows.aggregate(list, jobs.appended, operator.iadd, name="in-place", in_place=True)
+    done = complete_topology(builder.create_topology(), raise_errors=False)
+    assert sorted(done.emitted("in-place"), key=repr) == sorted(done.emitted("copied"), key=repr) != []
+
+
+@pytest.mark.slow
+def test_a_deploy_can_turn_in_place_on_and_off(cluster):
+    for count, in_place in [(1, False), (2, True), (3, False)]:
+        topology = summed(ROWS[:count], count == 3, kind=Tumbling(5), in_place=in_place)
+        running = cluster.submit(topology, replace=count > 1)
+        cluster.advance(1)
+    running.wait_drained(30)
+    assert totals(running) == [7]
+
+
+def test_a_running_aggregate_has_no_in_place():
+    with pytest.raises(InvalidTopology, match="Use map_with_state"):
+        StreamBuilder("t").source([1]).key_by(str).aggregate(0, operator.add, in_place=True)
