@@ -30,6 +30,7 @@ from rainband.streams.hints import SOURCES, no_such_step, snake_case
 from rainband.streams.iterables import ElementSpout, shape_of
 from rainband.streams.lookups import Lookups
 from rainband.streams.operators import TRUNCATIONS
+from rainband.streams.ordering import Ordering
 from rainband.streams.stateful import Lookup
 from rainband.streams.steps import Address, Read, Shape, Step, Write, reads_above, unused
 from rainband.streams.stream import Stream
@@ -44,6 +45,27 @@ def seconds_field(event_time: object) -> str:
     if isinstance(event_time, EventTime):
         return event_time.field if event_time.unit in (None, "s") else ""
     return event_time if isinstance(event_time, str) else ""
+
+
+def feeding_state(components: Sequence[Any]) -> set[str]:
+    """The steps whose results reach one of these components that has state, directly or through the others."""
+    declared = {one.id: one for one in components}
+    originals = {one.id: one.snapshot.original for one in components}
+    names = [name for name, bolt in originals.items() if isinstance(bolt, StatefulBolt) and not isinstance(bolt, Sink)]
+    for name in names:  # which grows
+        for each in declared[name].subscriptions if name in declared else ():
+            if isinstance(each.source, str) and each.source not in names and each.stream == "default":
+                names.append(each.source)
+    return set(names) - declared.keys()
+
+
+def with_split_off(declared: Any, assembly: Assembly) -> Any:
+    subscriptions = [
+        replace(each, source=source)
+        for each in declared.subscriptions
+        for source, _ in assembly.with_split_off((each.source, each.stream))
+    ]
+    return replace(declared, subscriptions=tuple(subscriptions))
 
 
 def with_spout(declared: Any, spouts: Mapping[str, Spout]) -> Any:
@@ -277,7 +299,9 @@ class StreamBuilder(TopologyBuilder):
         """Use another builder, so that more steps can follow, as in a notebook."""
         fields = {one.id: {name: stream.fields for name, stream in one.streams.items()} for one in components}
         subscribed = [(each.source, each.stream) for one in components for each in one.subscriptions]
-        bolts = list(Assembly(steps, fields, subscribed).bolts())
+        assembly = Assembly(steps, fields, subscribed, Ordering(steps, feeding_state(components), self._parallelism))
+        bolts = list(assembly.bolts())
+        components = [with_split_off(one, assembly) for one in components] if assembly.split_off else components
         spouts = {one.id: one.snapshot.original for one in components if one.kind == "spout"}
         reading = {one.id: [(each.source, each.stream) for each in one.subscriptions] for one in components}
         to_run = Lookups(bolts, spouts, reading).fit()

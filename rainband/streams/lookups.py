@@ -126,6 +126,7 @@ class TableSteps(PlainSteps):
     `tables` are those that the spout reads.
     """
 
+    can_record = False
     tables: Sequence[str] | None = None  # also in the pickles of releases that had no stream for truncates
 
     def __init__(self, steps: Any, deletions: Deletions, tables: str | Sequence[str] = ()) -> None:

@@ -25,6 +25,7 @@ class Stage:
     steps: list[Step]
     owner: Step | None = None
     name: str = ""
+    split_from: Stage | None = None  # the keyed stage that its steps have left: see ordering.py
 
     @property
     def first(self) -> Step:

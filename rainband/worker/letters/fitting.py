@@ -18,10 +18,13 @@ from rainband.worker.letters.store import Change
 def input_for(letter: Letter, plan: Plan, bolt: str) -> tuple[InputPlan, tuple[str, ...]]:
     """The input of `bolt` on which a letter came, or else the one that has most of its fields; and the fields."""
     inputs = [(one, plan.components[one.component].streams[one.stream].fields) for one in plan.components[bolt].inputs]
-    came_on = letter.source, letter.stream
-    return max(
-        inputs, key=lambda one: ((one[0].component, one[0].stream) == came_on, len({*one[1]} & {*letter.fields}))
-    )
+
+    def similarity(one: tuple[InputPlan, tuple[str, ...]]) -> tuple[bool, int, bool]:
+        source, fields = one
+        is_same_stream = source.stream == letter.stream  # both sides of a join have the same fields
+        return is_same_stream and source.component == letter.source, len({*fields} & {*letter.fields}), is_same_stream
+
+    return max(inputs, key=similarity)
 
 
 def row_for(letter: Letter, fields: tuple[str, ...]) -> tuple[object, ...]:

@@ -1,0 +1,118 @@
+"""Finds the functions that must leave the bolt of a keyed step, so that their retries do not reorder later state. Pure.
+
+A keyed bolt keeps the order only within each key, and cannot hold back the results of a call that has changed state.
+A stateless bolt can, so `first().map(f).key_by("order").map_with_state(g)` runs `f` in one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Any
+
+from rainband import Last, Sink, StatefulBolt
+from rainband.streams.elements import PAIR, Joined, Windowed
+from rainband.streams.functions import fields_read_by
+from rainband.streams.keyed import no_key, span_of
+from rainband.streams.stages import Stage, has_state, readers_of
+from rainband.streams.steps import Head, Read, Step, Write, unused
+
+TOTALS = ("sum", "min", "max", "mean")  # whose updates depend on the order, unlike those of count
+DEPEND_ON_ORDER = ("first", "map_with_state", "aggregate", "match", "latest_join", "asof_join", *TOTALS)
+
+
+class Ordering:
+    """`feeding_state` are the components that lead to a stateful bolt which was added as a class."""
+
+    def __init__(self, steps: Sequence[Step], feeding_state: Collection[str], parallelism: int) -> None:
+        self.readers = readers_of(steps)
+        self.feeding_state = feeding_state
+        self.parallelism = parallelism
+        reads = [step for step in steps if isinstance(step, Read) and step.address[1] == "default"]
+        for step in steps:
+            if not isinstance(step, Read):
+                self.readers[step] += [read for read in reads if read.address[0] == step.label]
+
+    def split(self, stages: list[Stage], components: Collection[str]) -> list[Stage]:
+        """The stages, with those functions moved to new ones. These are named last, so that no other name changes."""
+        taken = {*components, *[stage.name for stage in stages], *[step.name for step in self.readers]}
+        found = []
+        for stage in stages:
+            found.append(stage)
+            if at := self.split_at(stage):
+                rest = Stage(stage.steps[at:], split_from=stage)
+                rest.name = unused(rest.wanted_name(), taken)
+                taken.add(rest.name)
+                del stage.steps[at:]
+                found.append(rest)
+        return found
+
+    def split_at(self, stage: Stage) -> int:
+        """The index of the first step that has to move, or 0."""
+        head = stage.first
+        if not (isinstance(head, Head) and has_state(head) and head.key) or key_function_of(head) is no_key:
+            return 0
+        if (stage.parallelism or self.parallelism) > 1:
+            return 0  # several tasks keep no order across keys in any case, and a shuffle would lose that within keys
+        at = next((at for at, step in enumerate(stage.steps) if at and has_user_function(step)), 0)
+        return at if at and self.other_state_follows(stage.steps[at], head) else 0
+
+    def other_state_follows(self, step: Step, head: Head) -> bool:
+        """Whether the results of `step` reach state that depends on their order, and lacks the key of `head`."""
+        following = [step]
+        for later in following:  # which grows
+            if later.label in self.feeding_state or (self.depends_on_order(later) and not has_key_of(later, head)):
+                return True
+            # The results of a window are ordered by the watermark, and the last total is the same in any order.
+            if not is_time_window(later) and not self.is_upserted_total(later):
+                following += [reader for reader in self.readers[later] if reader not in following]
+        return False
+
+    def depends_on_order(self, step: Step) -> bool:
+        bolt: Any = getattr(step, "bolt", None)
+        if isinstance(step, Write):
+            return bool(bolt.key) if isinstance(bolt, Sink) else isinstance(bolt, StatefulBolt)
+        if not has_state(step) or getattr(bolt, "updates", None) == "latest":
+            return False
+        if getattr(bolt, "window", None) is not None:
+            return step.method == "aggregate" or not is_time_window(step)
+        return step.method in DEPEND_ON_ORDER and not self.is_upserted_total(step)
+
+    def is_upserted_total(self, step: Step) -> bool:
+        readers = self.readers[step]
+        return step.method in ("count", *TOTALS) and bool(readers) and all(map(keeps_last_update, readers))
+
+
+def has_user_function(step: Step) -> bool:
+    is_built_in = any(step.function is own for own in (None, no_key, span_of))
+    return not is_built_in and not fields_read_by(step.function)
+
+
+def is_time_window(step: Step) -> bool:
+    window = getattr(step.bolt, "window", None) if isinstance(step, Head) else None
+    return window is not None and not isinstance(window, Last)
+
+
+def key_function_of(step: Head) -> object:
+    return (step.key_by or step.inputs[0]).function
+
+
+def has_key_of(step: Step, head: Head) -> bool:
+    """Whether the key of `step` includes that of `head`. Fields with the same name are assumed to be the same."""
+    function = key_function_of(head)
+    fields = head.key if function is None else fields_read_by(function)
+    if isinstance(step, Write):
+        if isinstance(step.bolt, Sink) and not fields:
+            return True  # unknown, so the worker compares the values: see worker/failures/overtaking.py
+        keys = [tuple(step.bolt.key) if isinstance(step.bolt, Sink) else step.key]
+    else:
+        key_steps = [step.key_by] if isinstance(step, Head) and step.key_by else step.inputs
+        keys = [fields_read_by(key_by.function) for key_by in key_steps if key_by.function is not function]
+    names_its_key = head.shape.of in (tuple, Windowed, Joined)
+    return all((fields and set(fields) <= set(key)) or (names_its_key and "key" in key) for key in keys)
+
+
+def keeps_last_update(reader: Step) -> bool:
+    """Whether it is a sink that has the first field of a pair (key, value) as its key, and no other input."""
+    if not isinstance(reader, Write) or not isinstance(reader.bolt, Sink) or len(reader.inputs) > 1:
+        return False
+    return tuple(reader.bolt.key) == (reader.fields or PAIR)[:1] and not reader.bolt.needs_replaced_rows()

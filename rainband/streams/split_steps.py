@@ -1,0 +1,72 @@
+"""Runs the steps that `ordering.py` has moved out of a keyed bolt.
+
+The program has not asked for that hop, so its elements need not be serializable. For one that is not, the steps still
+run in the keyed bolt, and their own bolt only passes the results on.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from rainband import TopologyContext, Tuple
+from rainband.messaging.values import check_value
+from rainband.streams.bolts import PlainSteps, Steps
+from rainband.streams.elements import packed
+from rainband.streams.program import Program
+
+NOT_SENDABLE = (
+    "'{step}' runs inside this keyed step, because its input cannot be sent to another bolt: {reason}. If it is "
+    "retried, other keys can overtake it on their way to later state. To keep the order, return a serializable value"
+)
+
+
+class Processed(NamedTuple):
+    """Takes the place of an element for which the steps have run: their emits, each with its stream."""
+
+    emits: list[tuple[str, Any]]
+
+
+class SplitSteps(PlainSteps):
+    def execute(self, tup: Tuple) -> None:
+        if type(tup[0]) is Processed:
+            for stream, row in tup[0].emits:
+                self.emit(row, stream=stream)
+        else:
+            super().execute(tup)
+
+
+class Handover:
+    """Converts an element for the bolt that runs `program`."""
+
+    program: Program
+
+    def __init__(self, is_packed: bool) -> None:
+        self.is_packed = is_packed
+        self.steps: Any = None  # prepared when first needed, since a function may load a model
+        self.emits: list[tuple[str, Any]] = []
+
+    def prepare(self, context: TopologyContext) -> None:
+        self.context = context
+        self.pickle_types = frozenset(context.config["topology.pickle.types"])
+
+    def cleanup(self) -> None:
+        if self.steps is not None:
+            self.steps.cleanup()
+
+    def __call__(self, element: Any) -> Any:
+        value = packed(element) if self.is_packed else element
+        refusal = check_value(value, self.pickle_types)
+        if refusal is None:
+            return value
+        if self.steps is None:
+            self.steps = self.prepared_steps()
+            self.context.report_notice(NOT_SENDABLE.format(step=self.program.first.label, reason=refusal.reason))
+        self.emits = []
+        self.steps.chain.push(element)
+        return Processed(self.emits)
+
+    def prepared_steps(self) -> Steps:
+        steps = Steps()
+        vars(steps).update(program=self.program, emit=lambda row, stream="default": self.emits.append((stream, row)))
+        steps.prepare(self.context)
+        return steps

@@ -1,0 +1,170 @@
+"""Which steps share a bolt: a retry must not reorder state, and reservations apply to one bolt."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from rainband import Bolt, InvalidConfig, LocalCluster, Sink, State, StatefulBolt
+from rainband.config.resources import ASKED
+from rainband.streams import StreamBuilder, run_stream
+from rainband.windows import Last, Tumbling
+
+STATUSES = ["created", "paid", "shipped"]
+EVENTS = [{"id": number, "order": 7, "status": status} for number, status in enumerate(STATUSES)]
+WORLD = SimpleNamespace()
+
+
+@pytest.fixture
+def events():
+    vars(WORLD).update(errors=[], seen=[])
+    return StreamBuilder("orders").source(EVENTS)
+
+
+def checked(event):
+    if WORLD.errors:
+        raise WORLD.errors.pop()
+    return getattr(event, "left", event)
+
+
+def track(_, event):
+    return event["status"], event["status"]
+
+
+def tracked(stream):
+    return stream.key_by("order").map_with_state(track)
+
+
+class Table(Sink):
+    def __init__(self, *key):
+        self.key = key
+
+    def needs_replaced_rows(self):
+        return False
+
+    def write(self, tups, batch):
+        pass
+
+
+class Tracking(StatefulBolt):
+    last = State(None)
+
+    def execute(self, tup):
+        self.last = tup[0]
+
+
+def bolts_of(stream):
+    return stream.builder.create_topology().components
+
+
+KEYED = {
+    "first": lambda events: events.key_by("id").first(),
+    "map_with_state": lambda events: events.key_by("id").map_with_state(lambda _, event: (1, event)),
+    "latest_join": lambda events: events.key_by("id").latest_join(events.builder.source(EVENTS).key_by("id")),
+    "enrich": lambda events: events.enrich(dict.fromkeys, on="id"),
+}
+
+
+@pytest.mark.parametrize("keyed", KEYED)
+def test_a_retry_after_a_keyed_step_keeps_the_order_of_another_key(events, keyed):
+    WORLD.errors = [ConnectionError("reset")]
+    assert list(run_stream(tracked(KEYED[keyed](events).map(checked)))) == STATUSES
+
+
+@pytest.mark.parametrize(
+    ("follows", "splits"),
+    [
+        (lambda rows: rows.key_by("order").sum("id"), True),
+        (lambda rows: rows.key_by("order").window(Last(2), lateness_s=0).collect(), True),
+        (lambda rows: tracked(rows.key_by("id").first(name="again")), True),
+        (lambda rows: tracked(rows.branch(bool)[1]), True),
+        (lambda rows: rows.write(Table("order")), True),
+        (lambda rows: rows.builder.set_bolt("own", Tracking()).global_grouping(rows.component()[0]), True),
+        (lambda rows: rows.key_by("order", "id").map_with_state(track), False),
+        (lambda rows: rows.key_by("order").count(), False),
+        (lambda rows: rows.key_by("order").sum("id").write(Table("key")), False),
+        (lambda rows: rows.key_by("order").window(Tumbling(5), lateness_s=0).sum("id"), False),
+        (lambda rows: rows.write(Table("id")), False),
+        (lambda rows: rows.print(), False),
+    ],
+)
+def test_only_order_dependent_state_with_another_key_starts_a_bolt(events, follows, splits):
+    follows(events.key_by("id").first().map(checked))
+    assert (checked not in bolts_of(events)["first"].program.functions) == splits
+
+
+def test_other_bolts_keep_their_names_and_retry_options_carry_over(events):
+    tracked(events.key_by("id").first(max_retries=9, waits_out=(OSError,)).map(checked))
+    events.map(checked).print()
+    bolts = bolts_of(events)
+    assert list(bolts["checked"].program.inlets) == [("source", "default")]
+    assert (bolts["checked-2"].max_retries, bolts["checked-2"].waits_out) == (9, (OSError,))
+
+
+def test_the_function_sees_each_version_of_a_state_that_is_changed_in_place(events):
+    def gather(seen, event):
+        seen.append(event)
+        return seen, seen
+
+    sizes = events.key_by("order").map_with_state(gather, start=[]).map(len)
+    assert list(run_stream(sizes.key_by(bool).map_with_state(lambda _, size: (1, size)))) == [1, 2, 3]
+
+
+class Opaque:
+    def __init__(self, left):
+        self.left = left
+
+
+def test_an_element_that_cannot_be_sent_is_still_processed_with_a_notice(events):
+    opaque = events.key_by("id").map_with_state(lambda _, event: (1, Opaque(event) if event["id"] else event))
+    tracked(opaque.map(checked)).map(lambda status: WORLD.seen.append(status))
+    with LocalCluster(virtual_clock=True, raise_errors=True) as cluster:
+        running = cluster.submit(events.builder.create_topology())
+        running.wait_drained(10)
+        assert ["Opaque" in record.error for record in running.errors()] == [True]
+    assert WORLD.seen == STATUSES
+
+
+class Letters(Bolt):
+    def execute(self, tup):
+        WORLD.seen.append(tup["reason"])
+
+
+def test_readers_of_the_keyed_steps_dead_letters_get_those_of_the_function(events):
+    WORLD.errors = [KeyError("status")]
+    builder = events.builder
+    tracked(events.key_by("id").first(max_retries=0).map(checked))
+    builder.set_bolt("by-class", Letters()).shuffle_grouping("first", stream="dead_letters")
+    builder.stream("first", stream="dead_letters").to("by-step", Letters())
+    builder.stream("first", stream="dead_letters").map(lambda letter: WORLD.seen.append(letter["reason"]))
+    with LocalCluster(virtual_clock=True) as cluster:
+        cluster.submit(builder.create_topology()).wait_drained(10)
+    assert WORLD.seen == ["KeyError: 'status'"] * 3
+
+
+def test_a_dead_letter_of_the_fused_bolt_replays_after_the_split(events):
+    def job(**options):
+        rows = StreamBuilder("orders").source(EVENTS).key_by("id").first(max_retries=0, **options)
+        tracked(rows.map(checked)).map(lambda status: WORLD.seen.append(status))
+        return rows.builder.create_topology()
+
+    WORLD.errors = [KeyError("status")]
+    with LocalCluster(virtual_clock=True) as cluster:
+        assert cluster.submit(job(parallelism=2)).wait_drained(10).components["first"].dead_letters == 1
+        running = cluster.submit(job(), replace=True)
+        running.replay_dead_letters()
+        running.wait_drained(10)
+    assert sorted(WORLD.seen) == STATUSES
+
+
+def test_a_step_reserves_resources_for_its_own_bolt(events):
+    labels = events.map(dict).map(checked, cpu=2, resources={"gpu": 1}).map(str, parallelism=4)
+    labels.key_by(len).count(memory_mb=100).write(Table(), name="store", cpu=0.5)
+    planned = events.builder.create_topology().plan.components
+    assert {name: asked for name, one in planned.items() if (asked := one.config.get(ASKED))} == {
+        "checked": {"cpu": 2, "gpu": 1},
+        "count": {"memory_mb": 100},
+        "store": {"cpu": 0.5},
+    }
+    assert planned["checked"].tasks == 1
+    with pytest.raises(InvalidConfig, match="cpu of bolt 'repr'"):
+        bolts_of(events.map(repr, cpu="2"))
