@@ -230,6 +230,7 @@ class ConcurrentProcessor(Processor):
     def send_emits(self, call: OffLoopCall) -> None:
         """Deliver what a call has emitted. If it has not raised, ack its tuples."""
         tups = call.tups
+        self.task.run_queue.emitted.reset()
         for note in call.notes:
             note()
         trees: list[Tree] = []
@@ -246,6 +247,7 @@ class ConcurrentProcessor(Processor):
                 self.deliver(op, anchor)
             if anchor is not None:
                 self.task.run_queue.release(anchor)
+        self.task.check_emitted(len(tups))
         if call.error is None:
             self.stats.acked += len(tups)
             for tree in trees:

@@ -102,6 +102,7 @@ class ThreadCalls:
         assert tree is None or isinstance(tree, Tree)
         if tree is not None:
             tree.count += 1
+        task.run_queue.emitted.reset()
         error = self.end_transaction(call)
         if error is None:
             self.outage, self.pause_s = "", 0.0
@@ -116,6 +117,7 @@ class ThreadCalls:
             self.pause(error, again)
         else:
             is_settled = processor.settle(tups, self.own_trees, again, error, call.refusals)
+        task.check_emitted(len(tups))
         self.unblock(again.key if again is not None and is_settled else NO_KEY, tree)
         if is_out:
             task.input.prepend(tups)

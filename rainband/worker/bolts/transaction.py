@@ -99,8 +99,10 @@ class Transaction:
             self.retries.weigh(held, [emit.row for emit in call.emits if emit.row is not None])
 
     def finish_held(self, tups: list[Tuple], trees: list[Tree], call: HeldCall) -> None:
+        self.emitter.run_queue.emitted.reset()
         self.emitter.put_held(call)
         self.finish_tuples(tups, trees)
+        self.retries.task.check_emitted(len(tups))
 
     def finish_tuples(self, tups: list[Tuple], trees: list[Tree]) -> None:
         """Send the emits of a call as part of `trees` and of the trees of `tups`, then release all of these."""

@@ -22,7 +22,7 @@ from rainband.acker.tree import Tree
 from rainband.errors import EmitRefused
 from rainband.groupings.choosers import Chooser
 from rainband.topology.tuples import Source, make_tuple
-from rainband.worker.flow.bulk import Bulk
+from rainband.worker.flow.bulk import DEPTH, Bulk, size_of
 from rainband.worker.flow.task_runner import TaskRunner
 
 if TYPE_CHECKING:
@@ -133,7 +133,7 @@ class Target:
                 anchor.count += 1
             if not runner.ready:
                 self.run_queue.mark_ready(runner)
-            if credited and ((self.bulk.weigh(row) > 0 and self.bulk.is_full) or len(inbox) >= runner.inbox_room):
+            if credited and ((self.bulk.weigh(row) > 0 and self.count_large(row)) or len(inbox) >= runner.inbox_room):
                 runner.full = True
                 self.set_full(True)
             return
@@ -151,9 +151,16 @@ class Target:
         # No room. Keep the tuple and mark the target as full, so that its senders stop after the current call.
         if anchor is not None:
             anchor.count += 1
+        if self.bulk.watched > 0:
+            self.run_queue.emitted.add(row, size_of(row, DEPTH + 1), True)
         self.overflow.append((source, row, anchor))
         self.run_queue.overflowing[self.task] = self
         self.set_full(True)
+
+    def count_large(self, row: tuple[object, ...]) -> bool:
+        """Count a row that was just weighed for the call that has emitted it. Returns whether it fills the inbox."""
+        self.run_queue.emitted.add(row, self.bulk.row_bytes, self.full)
+        return self.bulk.is_full
 
     @property
     def has_credit(self) -> bool:
@@ -170,6 +177,7 @@ class Target:
                 outbox.ask_for_credit(self.task)
             self.bulk.sent.append((int(self.sent), int(size)))
             outbox.add_bytes(size)
+            self.run_queue.emitted.add(row, size, False)
 
     def take_back(self) -> str:
         """Remove the newest tuple from the inbox of the runner. Returns the stream that it was on."""

@@ -25,6 +25,10 @@ class TimerTrees:
         self.pending.remove(tree.root)
         self.watermarks.pop(int(tree.root), None)
 
+    def unfinished(self) -> list[Tree]:
+        trees = [self.pending.get(root) for root in self.watermarks]
+        return [tree for tree in trees if tree is not None]
+
     def lowest(self, watermark: float, begun_after: float) -> float:
         """`watermark`, or the time of the oldest pending tree that was started after `begun_after`, if there is one."""
         for root, found in self.watermarks.items():
