@@ -50,7 +50,7 @@ def test_sums_and_means_do_not_overflow(item, dtype, window):
     def results(name):
         keyed = numbers().map(lambda n: np.full(2, item, dtype)).key_by(len)
         stream = getattr(keyed if window is None else keyed.window(window, 0), name)()
-        return [result.value for result in run_stream(stream)]
+        return [result[1] for result in run_stream(stream)]
 
     assert [3 * item] * 2 in [total.tolist() for total in results("sum")]
     assert {(mean.dtype.name, *mean) for mean in results("mean")} == {("float64", item, item)}
