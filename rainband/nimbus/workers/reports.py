@@ -163,7 +163,7 @@ class WorkerReports:
         ages = {
             f"{heard.beat.host}:{slot.port}": now - heard.at
             for slot, heard in sorted(self.newest.items())
-            if heard.present and heard.beat.state is WorkerState.RUNNING
+            if heard.present and heard.beat.state is WorkerState.RUNNING and not heard.beat.loading
         }
         return {worker: age_s for worker, age_s in ages.items() if age_s >= STUCK_S}
 
@@ -258,6 +258,10 @@ class WorkerReports:
         has_halted = any(beat.failure for beat in filter(None, map(self.beat, entry.slots)))
         return self.running(entry) == len(entry.slots) and not self.write_error(entry) and not has_halted
 
+    def is_loading(self, entry: TopologyEntry) -> bool:
+        """Whether a worker that is not in a crash loop is loading a component. Its supervisor limits that time."""
+        return any(beat.loading and beat.failures <= 1 for beat in filter(None, map(self.beat, entry.slots)))
+
     def moved(self, entry: TopologyEntry) -> bool:
         """Whether every worker is running and knows the current assignment."""
         assert entry.assignment is not None
@@ -319,7 +323,7 @@ def is_repeated(beat: WorkerHeartbeat, last: WorkerHeartbeat) -> bool:
     """
     if beat.uptime_s != last.uptime_s:
         return False
-    names = "memory_left_bytes", "blocked_by", "over_memory", "positions", "part"
+    names = "memory_left_bytes", "blocked_by", "loading", "over_memory", "positions", "part"
     added = {name: getattr(last, name) for name in names}
     return msgspec.structs.replace(beat, **added) == last
 
