@@ -35,6 +35,7 @@ COMPARISONS = {
     "drpc": "benchmarks.drpc",
     "patterns": "benchmarks.patterns",
     "state-query": "benchmarks.state_query",
+    "embeddings": "benchmarks.embeddings",
     "enrich": "benchmarks.enrich.measure",
     "editor": "benchmarks.editing",
     "kafka-job": "benchmarks.kafka_job.measure",

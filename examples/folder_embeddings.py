@@ -1,7 +1,7 @@
 """Keep the embeddings of a folder of text files in pgvector, while files are added, edited, renamed and deleted.
 
 The model runs in the worker, on ONNX Runtime, and is downloaded from Hugging Face (90 MB) on its first use. It needs
-`pip install "rainband[postgres]" onnxruntime tokenizers huggingface-hub`, and the secret `database` with a URL:
+`pip install "rainband[postgres]" onnxruntime "tokenizers>=1" huggingface-hub`, and the secret `database` with a URL:
 
     rainband local examples/folder_embeddings.py --secrets DIR -- FOLDER
 """
@@ -13,7 +13,7 @@ from typing import Any
 import numpy as np
 import onnxruntime
 from huggingface_hub import hf_hub_download
-from tokenizers import Tokenizer
+from tokenizers import Padding, Tokenizer, Truncation
 
 from rainband import Topology, TopologyContext, Tuple
 from rainband.formats import Raw
@@ -49,9 +49,7 @@ def split(count_before: int, file: Tuple) -> tuple[int | None, list[Chunk]]:
 
 class Embed:
     def prepare(self, context: TopologyContext) -> None:
-        self.tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json"))
-        self.tokenizer.enable_truncation(TOKENS_MAX)
-        self.tokenizer.enable_padding()
+        self.tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json")).compile()
         # ONNX Runtime ignores OMP_NUM_THREADS, which has this worker's share of the cores. With 0, it takes them all.
         options = onnxruntime.SessionOptions()
         options.intra_op_num_threads = int(os.environ.get("OMP_NUM_THREADS", "0"))
@@ -66,7 +64,7 @@ class Embed:
 
     def embed(self, texts: list[str]) -> np.ndarray:
         """For each text, the mean of its tokens' vectors, scaled to length 1."""
-        encoded = self.tokenizer.encode_batch(texts)
+        encoded = self.tokenizer.encode_batch(texts, padding=Padding(), truncation=Truncation(TOKENS_MAX))
         ids = np.array([one.ids for one in encoded])
         mask = np.array([one.attention_mask for one in encoded])
         inputs = {"input_ids": ids, "attention_mask": mask, "token_type_ids": np.zeros_like(ids)}
