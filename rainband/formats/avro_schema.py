@@ -42,7 +42,9 @@ class AvroSchema:
             fix = "Pass it as a dict or as JSON text"
             raise UsageError(f"the schema of Avro() is not valid: {error}", fix) from None
         self.has_floats = any('"float"' in each for each in (text, *references))
-        self.holder = self._holder_of(json.loads(text))
+        is_record = isinstance(self.parsed, dict) and self.parsed["type"] == "record"
+        self.holder = self._holder_of(json.loads(text)) if references and not is_record else None
+        self.field_types = {name: _field_types(schema) for name, schema in self.named.items()}
         self.holders: dict[str, Any] = {}
 
     def encode(self, record: dict[str, Any], optional: Collection[str] = ()) -> tuple[Any, bytes]:
@@ -53,13 +55,16 @@ class AvroSchema:
         avro, stream, record = fastavro(), io.BytesIO(), deeply_plain(record)
         if self.has_floats:
             record = self._rounded(record, self.parsed, "")
+        datum, schema = ({"value": record}, self.holder) if self.holder else (record, self.parsed)
         try:
-            avro.validate({"value": record}, self.holder)
-            avro.schemaless_writer(stream, self.holder, {"value": record})
+            avro.validate(datum, schema)
+            avro.schemaless_writer(stream, schema, datum)
         except Exception as error:
             raise ValueError(f"it does not fit the schema: {' '.join(str(error).split())}") from None
         stream.seek(0)
-        kept = avro.schemaless_reader(stream, self.holder)["value"]
+        kept = avro.schemaless_reader(stream, schema)
+        if self.holder:
+            kept = kept["value"]
         if optional:
             record = {name: value for name, value in record.items() if name in kept or name not in optional}
         check_kept(record, kept)
@@ -74,6 +79,8 @@ class AvroSchema:
         """`value`, with the numbers in its `float` fields rounded to 32 bits."""
         if type(value) not in (float, int, Decimal, list, dict):
             return value
+        if isinstance(schema, str) and not isinstance(value, list | dict):
+            return nearest_single(value, name) if schema == "float" else value
         union = schema if isinstance(schema, list) else [schema]
         branches = [self.named.get(each, {"type": each}) if isinstance(each, str) else each for each in union]
         if isinstance(value, list):
@@ -92,7 +99,7 @@ class AvroSchema:
             return value
         if branches[0]["type"] == "map":
             return {key: self._rounded(item, branches[0]["values"], name) for key, item in value.items()}
-        types = _field_types(branches[0])
+        types = self.field_types[branches[0]["name"]]
         return {key: self._rounded(item, types.get(key, "null"), key) for key, item in value.items()}
 
     def _fits(self, value: dict[str, Any], branch: Any) -> bool:

@@ -53,17 +53,18 @@ def to_protobuf(kind: Any, record: dict[str, Any], optional: Collection[str] = (
 
 
 def _message(kind: Any, value: Any, name: str) -> Any:
-    message, descriptor = kind(), kind.DESCRIPTOR
+    descriptor = kind.DESCRIPTOR
     type_name = descriptor.full_name
+    if isinstance(value, dict) and type_name != STRUCT and (type_name != VALUE or _names_fields(value, descriptor)):
+        return _of_fields(kind, value)
+    message = kind()
     if type_name == STRUCT and isinstance(value, dict):
         message.update(value)
     elif type_name == LIST and isinstance(value, list):
         message.extend(value)
-    elif type_name == VALUE and not _names_fields(value, descriptor):
+    elif type_name == VALUE:
         holder = _class_of(descriptor.fields_by_name["list_value"].message_type)
         return _message(holder, [value], name).values[0]
-    elif isinstance(value, dict):
-        return _of_fields(kind, value)
     elif descriptor.file.name == WRAPPERS and value is not None:
         return _of_fields(kind, {"value": value})
     elif isinstance(value, datetime) and hasattr(message, "FromDatetime"):
@@ -76,9 +77,9 @@ def _message(kind: Any, value: Any, name: str) -> Any:
     return message
 
 
-def _names_fields(value: Any, descriptor: Any) -> bool:
+def _names_fields(value: dict[str, Any], descriptor: Any) -> bool:
     """Whether it spells out the message, as {"string_value": "tea"} does."""
-    return isinstance(value, dict) and bool(value) and all(key in descriptor.fields_by_name for key in value)
+    return bool(value) and all(key in descriptor.fields_by_name for key in value)
 
 
 def _of_fields(kind: Any, record: dict[str, Any]) -> Any:
@@ -97,6 +98,7 @@ def _of_fields(kind: Any, record: dict[str, Any]) -> Any:
     return message
 
 
+@cache
 def _holds_messages(field: Any) -> bool:
     kind = field.message_type
     if kind is not None and kind.GetOptions().map_entry:
