@@ -31,6 +31,7 @@ from rainband.messaging.decoding import decode_message
 from rainband.messaging.handshake import key_problem
 from rainband.messaging.keys import Keys
 from rainband.messaging.sockets import (
+    POLL_LIMIT,
     Context,
     Socket,
     WakeUp,
@@ -82,6 +83,7 @@ class RpcServer:
         self.dropped = 0
         self.refused = 0
         self.unroutable = 0
+        self.has_more = False  # the last poll may have left requests unread
         self._context = new_context()
         self._gate = make_authenticator(self._context, keys)
         self._router = make_socket(
@@ -99,8 +101,11 @@ class RpcServer:
     def poll(self, timeout_s: float, also: Sequence[Socket | int] = ()) -> list[tuple[bytes, int, Request]]:
         """Requests as (peer, request id, request). Waits up to `timeout_s` for one, for `also`, or for `wake`."""
         found: list[tuple[bytes, int, Request]] = []
+        messages = 0
         for parts in poll_and_receive(self._router, self._bell, timeout_s, also):
             self._read(parts, found)
+            messages += 1
+        self.has_more = messages >= POLL_LIMIT
         return found
 
     def _read(self, parts: list[bytes], found: list[tuple[bytes, int, Request]]) -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
+from math import inf
 
 from rainband.cluster.blobs import Blobs
 from rainband.cluster.store import Store
@@ -35,6 +36,7 @@ from rainband.nimbus.hosts.heartbeats import Heartbeats
 from rainband.nimbus.hosts.liveness import Liveness
 from rainband.nimbus.hosts.registry import SupervisorRegistry
 from rainband.nimbus.placement.drains import Drains, read_drained
+from rainband.nimbus.placement.rescheduler import Rescheduler
 from rainband.nimbus.reporting.queries import Queries
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.nimbus.workers.questions import WorkerQuestions
@@ -43,7 +45,6 @@ from rainband.records.checkpoints import PassPart
 from rainband.records.drains import Drain
 from rainband.records.heartbeats import ErrorRecord, SupervisorHeartbeat
 from rainband.records.history import SavedTotals
-from rainband.records.placement import TopologyStatus
 from rainband.records.requests import Failure, GetStatistics, Request, Response
 from rainband.records.statistics import Statistics
 from rainband.topology.plan import Plan
@@ -108,6 +109,7 @@ class NimbusCore:
         self._copies = EarlyCopies(topologies, self._load_checks)
         self._transitions = Transitions(topologies, self._copies, launch_s, now)
         self._commands = Commands(topologies, self._transitions)
+        self._rescheduler = Rescheduler(topologies)
         self._drains = Drains(drained, topologies, self._transitions)
         self._bad_hosts = BadHosts(topologies, launch_s, self.config["nimbus.supervisor.avoid.secs"])
         self.dead_hosts = DeadHosts(topologies)
@@ -150,12 +152,13 @@ class NimbusCore:
         except RainbandError as error:
             return Failure(error.code, error.message, error.fix)
 
-    def tick(self, now: float) -> list[str]:
+    def tick(self, now: float, read_until: float | None = None) -> list[str]:
         """Do everything that is due. Returns the supervisors that should get a HeartbeatWanted, sorted.
 
         If a write fails, that topology is unchanged. `troubles` has the reason, and the next call tries again.
+        While requests are waiting, leases expire only up to `read_until`: all earlier requests have been handled.
         """
-        self._advance(now)
+        self._advance(now, now if read_until is None else read_until)
         self._transitions.save(now)
         for known in self._topologies.selections.probed:
             if (prober := known.prober).is_due(known.entry, now):
@@ -168,9 +171,9 @@ class NimbusCore:
         self._topologies.to_notify.clear()
         return notified
 
-    def _advance(self, now: float) -> None:
+    def _advance(self, now: float, read_until: float) -> None:
         self.troubles.clear()
-        for supervisor in self._registry.expire(now):
+        for supervisor in self._registry.expire(read_until):
             if supervisor in self._registry.spared:
                 self.news.spared(supervisor)
             else:
@@ -180,15 +183,7 @@ class NimbusCore:
         self._copies.expire(now)
         self._transitions.advance(now)
         # This comes after the waits above, which may have freed slots for other topologies.
-        if self._registry.take_changed():
-            # Older topologies get free slots before newer ones.
-            for known in sorted(self._topologies.by_id.values(), key=lambda known: known.entry.row.number):
-                # A killed topology needs no new slots, because it only finishes its tuples.
-                if known.entry.row.status is TopologyStatus.KILLED:
-                    continue
-                # If the store refuses the write, try again next time.
-                if not self._topologies.attempt(known.entry.topology_id, partial(self._topologies.reschedule, known)):
-                    self._registry.changed = True
+        self._rescheduler.advance(now)
         self._topologies.attempt("drain", partial(self._drains.advance, now))
 
     def _silence(self, supervisor: str) -> None:
@@ -207,9 +202,9 @@ class NimbusCore:
         save = partial(save_positions, by_id.values(), self._store, self.epoch, now)
         self._topologies.attempt("the record of spout positions", save)
 
-    def ports_checked(self, check: PortCheck, all_refused: bool, now: float) -> None:
+    def ports_checked(self, check: PortCheck, all_refused: bool, now: float, read_until: float = inf) -> None:
         """Process the result of a check that `dead_hosts` has asked for."""
-        if self.dead_hosts.finished(check, all_refused, now):
+        if self.dead_hosts.finished(check, all_refused, now, read_until):
             self._registry.declare_dead(check.supervisor)
             self.news.refused(check.supervisor)
             self._silence(check.supervisor)
@@ -259,11 +254,11 @@ class NimbusCore:
         return self._registry.newer_epoch(beat, self._store.cluster_id, self.epoch)
 
     def _heartbeat(self, beat: SupervisorHeartbeat, now: float, wall: float) -> Response:
+        is_first = not self._registry.is_current(beat.supervisor, beat.incarnation)
         self._heartbeats.record(beat, now, wall)
-        self.dead_hosts.hear(beat.supervisor)
+        self.dead_hosts.hear(beat, is_first, now)
         self._topologies.attempt("drain", partial(self._drains.hear, beat))
         for known in self._topologies.on(beat.supervisor):
             self._autoscale(known, now, wall)
-        if self._registry.changed:
-            self._advance(now)  # so that the reply already contains the assignments for a new supervisor
-        return self._heartbeats.reply(beat, now)
+        self._rescheduler.advance(now)  # so that the reply already contains the assignments for a new supervisor
+        return self._heartbeats.reply(beat, now, self.dead_hosts.is_restarting(beat.supervisor))

@@ -33,6 +33,7 @@ from rainband.nimbus.bundle_replication import (
 from rainband.nimbus.checkpointing.manifest_writer import ManifestWriter
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.deploys.bundle_store import BundleStore
+from rainband.nimbus.hosts.backlog import RequestBacklog
 from rainband.nimbus.hosts.port_checker import PortChecker
 from rainband.nimbus.reporting import event_log
 from rainband.nimbus.reporting.audit import OrderLog
@@ -139,6 +140,7 @@ class NimbusService:
         self._manifests = ManifestWriter(opened.blobs, server.wake)
         self._ports = PortChecker(server.wake)
         self._ticked_at = clock.now()
+        self._backlog = RequestBacklog(clock.now())
         self._askers: dict[str, tuple[bytes, int]] = {}  # the clients that wait for states, by token
         self._held = HeldSubmits(self._copy)
         self._stopping = threading.Event()
@@ -201,6 +203,7 @@ class NimbusService:
                 self._askers[request.token] = peer, request_id
             else:
                 self._server.reply(peer, request_id, response)
+        self._backlog.add_batch(len(requests), self._server.has_more, len(self._peers), now)
         self._pass_states(now)
         # Questions about state change nothing, and the next one should not wait for a round of upkeep.
         only_states = requests and all(isinstance(request, GetStates | PassStates) for _, _, request in requests)
@@ -468,13 +471,14 @@ class NimbusService:
         """Do what is due at `now`, the start of the round, because later heartbeats may still be waiting to be read."""
         if self._nimbus is None:
             return
-        if self._nimbus.should_resign(now) and self._others():
+        read_until = self._backlog.read_until
+        if self._nimbus.should_resign(read_until) and self._others():
             self._opened.election.resign()
             self._step_down("no supervisor reaches this Nimbus, so a standby takes over")
             return
         for check, all_refused in self._ports.take_finished():
-            self._nimbus.ports_checked(check, all_refused, now)
-        for check in self._nimbus.dead_hosts.due(now):
+            self._nimbus.ports_checked(check, all_refused, now, read_until)
+        for check in self._nimbus.dead_hosts.due(now, read_until):
             self._ports.begin(check)
         for result in self._manifests.take_finished():
             if result.problem:
@@ -483,7 +487,7 @@ class NimbusService:
         self._push_confirmations(self._nimbus)
         for write in self._nimbus.checkpoints.manifests.due(now):
             self._manifests.begin(write)
-        for supervisor in self._nimbus.tick(now):
+        for supervisor in self._nimbus.tick(now, read_until):
             self._push(supervisor, HeartbeatWanted())
         for topology_id, question, supervisors in self._nimbus.worker_questions.take():
             for supervisor in sorted(supervisors):

@@ -18,7 +18,7 @@ from rainband.nimbus.checkpointing.savepoints import Savepoints
 from rainband.nimbus.entries import TopologyEntry, changes
 from rainband.nimbus.hosts.registry import SupervisorRegistry
 from rainband.nimbus.placement import assignments
-from rainband.nimbus.placement.capacity import Capacity
+from rainband.nimbus.placement.capacity import Capacity, Occupancy
 from rainband.nimbus.placement.scheduler import Schedule
 from rainband.nimbus.reporting import views
 from rainband.nimbus.reporting.event_log import EventLog
@@ -85,9 +85,12 @@ class Selections:
 
     def __init__(self, topologies: Collection[KnownTopology]) -> None:
         self.waiting = [known for known in topologies if known.entry.row.remaining_s is not None]
-        self.restored = [known for known in topologies if known.entry.row.start is not None]
         self.shared = [known for known in topologies if known.entry.state_url]
         self.probed = [known for known in topologies if known.entry.plan.config.get(INTERVAL) is not None]
+        self.restored_from: dict[str, list[KnownTopology]] = {}  # by the supervisors that sent their savepoints
+        for known in topologies:
+            for supervisor in known.entry.row.start.sent_by if known.entry.row.start is not None else ():
+                self.restored_from.setdefault(supervisor, []).append(known)
 
 
 class KnownTopologies:
@@ -111,7 +114,9 @@ class KnownTopologies:
         self.epoch = epoch
         self.counter = 0  # the number of the newest submit
         self.registry = registry
-        self.capacity = Capacity(self.entries, damaged, registry, drained)
+        self._occupancy = Occupancy(self.entries.values())
+        self.capacity = Capacity(self.entries, damaged, registry, drained, self._occupancy)
+        self.changed: set[str] = set(by_id)  # the ids whose placement `rescheduler.py` has yet to check
         self.savepoints = Savepoints()
         self.news = EventLog()
         self.to_notify: set[str] = set()  # the supervisors for which there is news
@@ -119,7 +124,6 @@ class KnownTopologies:
         self.damaged = damaged
         self.store = store
         self._each_error = each_error
-        self._by_supervisor: dict[str, list[KnownTopology]] | None = None  # made when it is needed
         self._selections: Selections | None = None
 
     @property
@@ -130,16 +134,14 @@ class KnownTopologies:
 
     def on(self, supervisor: str) -> Sequence[KnownTopology]:
         """The topologies that have a slot there."""
-        if self._by_supervisor is None:
-            self._by_supervisor = {}
-            for known in self.by_id.values():
-                for name in known.entry.supervisors:
-                    self._by_supervisor.setdefault(name, []).append(known)
-        return self._by_supervisor.get(supervisor, ())
+        return [self.by_id[topology_id] for topology_id in self._occupancy.by_supervisor.get(supervisor, ())]
 
     def find(self, name: str) -> KnownTopology:
         """The topology with this name or id. Raises TopologyNotFound or TopologyUnreadable."""
-        return self.by_id[views.find(self.entries, self.damaged, name).topology_id]
+        known = self.by_id.get(self._occupancy.by_name.get(name, name))
+        if known is None:
+            raise views.not_found(self.entries, self.damaged, name)
+        return known
 
     def unreadable(self) -> tuple[str, ...]:
         """The ids of the topologies that were set aside."""
@@ -161,7 +163,8 @@ class KnownTopologies:
 
     def restoring_from(self, supervisor: str) -> dict[str, Checkpoint]:
         """By name, the savepoints with files from this supervisor after which no checkpoint is complete yet."""
-        starts = [(known.entry.name, self.last_checkpoint(known.entry)) for known in self.selections.restored]
+        restored = self.selections.restored_from.get(supervisor, ())
+        starts = [(known.entry.name, self.last_checkpoint(known.entry)) for known in restored]
         return {name: start for name, start in starts if start is not None and supervisor in start.sent_by}
 
     def tell_scaling(self, entry: TopologyEntry, text: str) -> None:
@@ -195,15 +198,6 @@ class KnownTopologies:
         if not is_same or entry.assignment is None or self.registry.awaits():
             return False
         return self.schedule(entry, rebalance=True).slots == entry.where
-
-    def reschedule(self, known: KnownTopology) -> None:
-        """Place executors that have no slot. Running ones are not touched."""
-        entry = known.entry
-        schedule = self.schedule(entry, rebalance=False)
-        new = self.scheduled(entry, schedule)
-        if new is not entry:
-            self.write(entry, new)
-        known.missing, known.statistics.shortage = schedule.missing, schedule.shortage
 
     # Writing.
 
@@ -249,8 +243,11 @@ class KnownTopologies:
         """Update the memory to match what was written."""
         self.news.moved(old, new)
         self._selections = None
-        if old is None or new is None or self.by_id[new.topology_id].entry.supervisors != new.supervisors:
-            self._by_supervisor = None
+        if old is not None:
+            self._occupancy.remove(self.by_id[old.topology_id].entry)
+        if new is not None:
+            self._occupancy.add(new)
+            self.changed.add(new.topology_id)
         # Notify the supervisors that have lost tasks, and those that got some.
         for before, after in ((old, new), (new, old)):
             if before is not None and (after is None or before.assignment != after.assignment):

@@ -272,6 +272,7 @@ class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):
     resources: dict[str, float] | None = {}  # None: whatever is asked for, in a cluster for tests
     disk: DiskSpace | None = None
     worker_env: tuple[str, ...] = ()
+    is_cold_start: bool | None = None  # it adopted no workers, and every reply since has said `is_restarting`
 
 
 class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
@@ -301,6 +302,7 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     restoring: tuple[str, ...] = ()
     paces: dict[str, float] = {}
     unknown: tuple[str, ...] = ()
+    is_restarting: bool = False  # some hosts have not been heard since this supervisor's cold start
 
 
 class HeartbeatWanted(Record, frozen=True, tag="progress"):

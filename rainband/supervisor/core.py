@@ -205,6 +205,7 @@ class SupervisorCore:
         self.heartbeat_at = self.look_at = now
         self.waiting = False  # a heartbeat was sent and not answered yet
         self.heard = False  # whether Nimbus has answered since this supervisor started
+        self.is_cold_start = True  # see SupervisorHeartbeat
         self.replaced_at = math.inf  # since when another supervisor has been using our id
         self.trouble = ""
         self.load_checks: tuple[CheckLoad, ...] = ()
@@ -215,6 +216,8 @@ class SupervisorCore:
 
     def begin(self) -> list[SupervisorAction]:
         """Tell each slot which topology was assigned to it before this supervisor started."""
+        if not self.heard and any(view.slot.pid for view in self.slots.values()):
+            self.is_cold_start = False
         wanted = wanted_by_port(self.memory.assignments, self.memory.supervisor)
         return [WantTopology(port, wanted.get(port)) for port in self.slots]
 
@@ -286,6 +289,7 @@ class SupervisorCore:
             # A supervisor without work may join any cluster, so it does not name its old one.
             cluster_id=memory.cluster_id if memory.assignments else "",
             leader=(memory.cluster_id, memory.epoch),
+            is_cold_start=self.is_cold_start,
         )
 
     def answered(self, reply: HeartbeatReply, now: float) -> list[SupervisorAction]:
@@ -304,6 +308,7 @@ class SupervisorCore:
             self.load_checks = reply.load_checks
             actions.append(WantLoadChecks(reply.load_checks))
         self.copying, self.restoring = reply.copying, reply.restoring
+        self.is_cold_start &= reply.is_restarting
         first, self.heard = not self.heard, True
         before = (memory.cluster_id, memory.epoch)
         memory.cluster_id, memory.epoch = reply.cluster_id, reply.epoch

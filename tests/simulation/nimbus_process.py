@@ -38,6 +38,7 @@ class SimServer:
         self.process = process
         self.address = process.address
         self.answers: dict[int, Answer] = {}
+        self.has_more = False
 
     def reply(self, peer: bytes, request_id: int, response: Response) -> bool:
         process = self.process

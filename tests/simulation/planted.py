@@ -506,7 +506,7 @@ def writes_are_not_synced() -> None:
 
 @bug(topologies=2, supervisors=2, slots=2, workers=2)
 def slots_are_given_twice() -> None:
-    put(Capacity, "_others", lambda self, entry: [])
+    put(Capacity, "_taken_by_others", lambda self, running: set())
 
 
 @bug(faulty("kill_topology", "pause", every_s=0.5))

@@ -67,7 +67,12 @@ def the_last_candidate_leads() -> None:
 def time_spent_writing_counts_against_supervisors() -> None:
     real = NimbusService._tick
     put(service, "SLOW_S", service.STILL_S)
-    put(NimbusService, "_tick", lambda self, now: real(self, self.clock.now()))
+
+    def tick(self: NimbusService, now: float) -> None:
+        self._backlog.read_until = self.clock.now()
+        real(self, self.clock.now())
+
+    put(NimbusService, "_tick", tick)
 
 
 @bug(THREE, faults=("damage_row", "kill_nimbus"))
@@ -163,6 +168,8 @@ def what_failed_is_believed() -> None:
             real(self, old, new, *also)
         except RainbandError:
             if new is not None:
+                self._occupancy.remove(self.by_id[new.topology_id].entry)
+                self._occupancy.add(new)
                 self.by_id[new.topology_id].entry = new
             raise
 

@@ -199,3 +199,64 @@ def test_positions_survive_the_loss_of_their_host_together_with_nimbus():
     assert story.hosts == {"h2"}
     assert story.entry.positions == reached != {}
     story.finish()
+
+
+def reboot(story, *down_s):
+    for number, lasts in enumerate(down_s):
+        story.strike("crash_host", number, lasts)
+
+
+@pytest.mark.parametrize(
+    ("nimbus_down_s", "hosts_down_s"),
+    [(0, (3, 20, 20)), (1, (2, 28, 8)), (1, (12, 12, 2)), (8, (1, 18, 18))],
+    ids=["nimbus stays", "nimbus is first", "a spare is first", "workers run before nimbus"],
+)
+def test_a_cluster_that_restarts_keeps_its_placement(nimbus_down_s, hosts_down_s):
+    story = Story(**STATELESS)
+    reboot(story, *hosts_down_s)
+    if nimbus_down_s:
+        story.strike("kill_nimbus", lasts=nimbus_down_s)
+    story.wait(max(hosts_down_s) + 3)
+    story.finish()
+    assert story.entry.where == story.first
+
+
+def test_a_host_that_misses_a_restart_has_one_lease_and_one_that_dies_again_has_none():
+    story = Story(**STATELESS)
+    reboot(story, 4, FOREVER_S, 2)
+    story.strike("kill_nimbus", lasts=1.0)
+    story.wait(8)
+    story.strike("crash_host", 0)
+    story.wait(4)
+    assert story.hosts == {"h1", "h2"}
+    story.wait(20)
+    assert story.hosts == {"h2"}
+
+
+def test_a_supervisor_that_adopts_its_workers_is_a_witness():
+    story = Story(**STATELESS, supervisors=2)
+    story.strike("crash_host")
+    story.strike("kill_supervisor", 0, lasts=1.0)
+    story.wait(5)
+    assert story.hosts == {"h0"}
+
+
+def test_a_heartbeat_that_waits_behind_other_requests_is_not_silence():
+    story = Story(**STATELESS, lease_s=12.0)
+    leader = story.world.leader()
+    arrive, unread = leader.arrive, []
+
+    def queue_behind(source, request, answer):
+        if getattr(request, "supervisor", "") == "h1":
+            unread.append(request)
+        else:
+            arrive(source, request, answer)
+        leader.server.has_more = bool(unread)
+
+    leader.arrive = queue_behind
+    story.wait(20)
+    assert story.entry.where == story.first
+    leader.arrive, leader.server.has_more = arrive, False
+    arrive("h1", unread[-1], lambda reply: None)
+    story.finish()
+    assert story.entry.where == story.first

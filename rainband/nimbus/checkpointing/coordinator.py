@@ -129,6 +129,7 @@ class CheckpointCoordinator:
             known.not_written(self._topologies.troubles[topology_id])
             return None
         known.written(checkpoint)  # valid from now on
+        self.manifests.checkpoint_completed(topology)
         self.pace.completed(topology_id, checkpoint, now)
         return checkpoint
 

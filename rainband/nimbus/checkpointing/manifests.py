@@ -82,6 +82,12 @@ class Manifests:
         self._topologies = topologies
         self._is_enabled = is_enabled
         self._progress: dict[str, Progress] = {}
+        self._shared: list[KnownTopology] = []
+        self._unfinished: dict[str, KnownTopology] = {}  # those that may need a write, by id
+
+    def checkpoint_completed(self, known: KnownTopology) -> None:
+        if known.entry.topology_id in self._progress:
+            self._unfinished[known.entry.topology_id] = known
 
     def is_pending(self, known: KnownTopology) -> bool:
         """Whether its last checkpoint must not take effect yet."""
@@ -95,18 +101,21 @@ class Manifests:
         """Like `restoring_from`. The folder of a predecessor is all that a restore has until our first manifest."""
         return {
             known.entry.name: start
-            for known in self._topologies.selections.restored
-            if (start := known.entry.row.start) is not None and supervisor in start.sent_by
+            for known in self._topologies.selections.restored_from.get(supervisor, ())
+            if (start := known.entry.row.start) is not None
             if self.is_pending(known) and self._progress_of(known.entry).durable is None
         }
 
     def due(self, now: float) -> list[ManifestWrite]:
         """The writes to begin now. Each must be answered with `finished`."""
         shared = self._topologies.selections.shared if self._is_enabled else []
-        self._progress = {known.entry.topology_id: self._progress_of(known.entry) for known in shared}
+        if shared is not self._shared:  # some entry has changed
+            self._shared = shared
+            self._progress = {known.entry.topology_id: self._progress_of(known.entry) for known in shared}
+            self._unfinished = {known.entry.topology_id: known for known in shared}
         writes = []
-        for known in shared:
-            progress = self._progress[known.entry.topology_id]
+        for topology_id, known in list(self._unfinished.items()):
+            progress = self._progress[topology_id]
             if now >= progress.writing_since + WRITE_S:
                 progress.problem = f"the storage has not responded for {WRITE_S:g} s"
             if progress.problem and self.is_pending(known):
@@ -115,6 +124,8 @@ class Manifests:
             if is_free and (write := self._next_write(known, progress)) is not None:
                 progress.writing_since = now
                 writes.append(write)
+            elif is_free:
+                del self._unfinished[topology_id]
         return writes
 
     def finished(self, result: WriteResult, now: float) -> KnownTopology | None:

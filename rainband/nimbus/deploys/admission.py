@@ -113,12 +113,16 @@ def suitable_supervisors(
     That is the latest release on which it runs already, since an earlier one may not read its checkpoints. Otherwise it
     is the release of the plan, or the latest one if an upgrade has left no supervisor with that.
     """
-    able = [beat for beat in supervisors if versions_fit(plan, beat) or _is_upgraded(plan, beat)]
+    able = [beat for beat in supervisors if can_run(plan, beat)]
     used = set(map(release_of, running_on))
     preferred = [beat for beat in able if release_of(beat) in used] or _fitting(plan, able) or able
     release = max(map(release_of, preferred), key=_release, default="")
     alike = [beat for beat in able if release_of(beat) == release]
     return _fitting(plan, alike) or alike
+
+
+def can_run(plan: Plan, supervisor: SupervisorHeartbeat) -> bool:
+    return versions_fit(plan, supervisor) or _is_upgraded(plan, supervisor)
 
 
 def release_of(supervisor: SupervisorHeartbeat) -> str:

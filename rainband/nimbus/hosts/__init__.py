@@ -8,5 +8,6 @@ keep failing, and `broken_links` names hosts that cannot reach each other.
 
 Invariants
 - Heartbeats are not stored. So a new leader declares no supervisor dead for one lease, unless its worker ports refuse.
+- No supervisor is declared dead while its heartbeat may be waiting unread (`backlog`).
 - A Nimbus that hears no supervisor takes no tasks from any, and resigns if there is a standby.
 """

@@ -6,6 +6,10 @@
 
 Only a refusal proves that no process is there, because the kernel accepts connections for a busy or frozen worker.
 Timeouts, resets and all other errors are silence, for which the lease applies.
+
+Refusals count only while another supervisor, the *witness*, is heard. Otherwise a firewall in front of this Nimbus may
+be what refuses. A supervisor that has started without workers may be the first host of a restarting cluster. So for one
+lease, it is no witness against hosts that have not been heard since.
 """
 
 from __future__ import annotations
@@ -14,6 +18,7 @@ from dataclasses import dataclass
 from math import inf
 
 from rainband.nimbus.topologies import KnownTopologies
+from rainband.records.heartbeats import SupervisorHeartbeat, WorkerState
 
 OVERDUE_BEATS = 1.25
 WITNESS_BEATS = 2.0
@@ -50,21 +55,52 @@ class DeadHosts:
         self._registry = topologies.registry
         self._suspects: dict[str, Suspect] = {}
         self._in_flight: set[str] = set()
+        self._cold_starts: dict[str, float] = {}  # when each was first heard, while the cluster may be restarting
+        self._witnessed_at = -inf  # the last heartbeat of any other supervisor
         self.deadline = inf  # for the next call of `due`
 
-    def hear(self, supervisor: str) -> None:
-        self._suspects.pop(supervisor, None)
+    def hear(self, beat: SupervisorHeartbeat, is_first: bool, now: float) -> None:
+        """`is_first`: this leader has not heard that supervisor process before."""
+        name = beat.supervisor
+        self._suspects.pop(name, None)
+        if is_first:
+            self._cold_starts.pop(name, None)
+            if self._is_cold_start(beat):
+                self._cold_starts[name] = now
+        if name in self._cold_starts and not self._awaits_hosts(self._cold_starts[name], now):
+            del self._cold_starts[name]
+        if name not in self._cold_starts:
+            self._witnessed_at = now
 
-    def due(self, now: float) -> list[PortCheck]:
-        """The checks to begin now."""
-        if not self._has_witness(now):
+    def is_restarting(self, supervisor: str) -> bool:
+        """Whether other hosts may still be starting together with this one."""
+        return supervisor in self._cold_starts
+
+    def _is_cold_start(self, beat: SupervisorHeartbeat) -> bool:
+        if beat.is_cold_start is not None:
+            return beat.is_cold_start
+        has_workers = any(worker.state is WorkerState.RUNNING for worker in beat.workers)
+        return bool(self._topologies.on(beat.supervisor)) and not has_workers  # a supervisor before 0.6.0
+
+    def _awaits_hosts(self, since: float, now: float) -> bool:
+        registry = self._registry
+        if now >= since + registry.liveness.lease_s:
+            return False
+        return bool(registry.spared) or registry.last_heard(registry.liveness.longest_silent()) < since
+
+    def due(self, now: float, read_until: float = inf) -> list[PortCheck]:
+        """The checks to begin now. Heartbeats that have arrived after `read_until` may still be unread."""
+        if not self._registry.has_heard or not self._is_recent(self._registry.heard_at, now):
             self._suspects, self.deadline = {}, inf
             return []
         liveness = self._registry.liveness
         overdue_s = OVERDUE_BEATS * self._registry.beat_s
-        silent = sorted({*liveness.silent_since(now - overdue_s), *self._registry.spared})
+        silent = sorted({*liveness.silent_since(min(now, read_until) - overdue_s), *self._registry.spared})
+        witnessed_since = self._witnessed_since(now) if silent else inf
         self._suspects = {
-            name: self._suspects.get(name) or Suspect(now, now) for name in silent if self._topologies.on(name)
+            name: self._suspects.get(name) or Suspect(now, now)
+            for name in silent
+            if self._registry.last_heard(name) >= witnessed_since and self._topologies.on(name)
         }
         self.deadline = now + CHECK_S if silent else liveness.oldest() + overdue_s
         checks = []
@@ -74,7 +110,7 @@ class DeadHosts:
                 checks.append(self._check_of(name, now))
         return checks
 
-    def finished(self, check: PortCheck, all_refused: bool, now: float) -> bool:
+    def finished(self, check: PortCheck, all_refused: bool, now: float, read_until: float) -> bool:
         """Record the result of a check. Returns whether its host is dead."""
         self._in_flight.discard(check.supervisor)
         suspect = self._suspects.get(check.supervisor)
@@ -82,12 +118,21 @@ class DeadHosts:
             return False
         suspect.check_at = check.began_at + (CHECK_S if all_refused else RECHECK_S)
         suspect.refused_at = min(suspect.refused_at, now) if all_refused else inf
-        return check.began_at >= suspect.refused_at + REFUSED_S and self._has_witness(now)
+        if min(check.began_at, read_until) < suspect.refused_at + REFUSED_S:
+            return False
+        return self._registry.last_heard(check.supervisor) >= self._witnessed_since(now)
 
-    def _has_witness(self, now: float) -> bool:
-        """Whether some supervisor is heard. Otherwise a firewall in front of this Nimbus may be what refuses."""
-        registry = self._registry
-        return registry.has_heard and now < registry.heard_at + WITNESS_BEATS * registry.beat_s
+    def _witnessed_since(self, now: float) -> float:
+        """There is a witness against the hosts that have been heard at or after this time."""
+        if self._is_recent(self._witnessed_at, now):
+            return -inf
+        last_heard = self._registry.last_heard
+        return min(
+            [at for name, at in self._cold_starts.items() if self._is_recent(last_heard(name), now)], default=inf
+        )
+
+    def _is_recent(self, heard_at: float, now: float) -> bool:
+        return now < heard_at + WITNESS_BEATS * self._registry.beat_s
 
     def _check_of(self, name: str, now: float) -> PortCheck:
         entries = [known.entry for known in self._topologies.on(name)]

@@ -52,7 +52,7 @@ class Heartbeats:
         for known in self._topologies.on(beat.supervisor):
             self._record_workers(beat, known, restarted, now, wall)
 
-    def reply(self, beat: SupervisorHeartbeat, now: float) -> HeartbeatReply:
+    def reply(self, beat: SupervisorHeartbeat, now: float, is_restarting: bool) -> HeartbeatReply:
         topologies, supervisor = self._topologies, beat.supervisor
         topologies.to_notify.discard(supervisor)  # the reply contains everything that a push would announce
         assigned = sorted(topologies.on(supervisor), key=lambda known: known.entry.topology_id)
@@ -79,6 +79,7 @@ class Heartbeats:
             ended=tuple([one for one in gone if number_in(one) <= topologies.counter]),
             unknown=tuple([one for one in gone if number_in(one) > topologies.counter]),
             restoring=tuple(restoring),
+            is_restarting=is_restarting,
         )
 
     def _lacking_blobs(self, supervisor: str, restoring: Mapping[str, Checkpoint], now: float) -> tuple[str, ...]:
@@ -102,13 +103,14 @@ class Heartbeats:
 
         Nobody there knows any more which generation its last workers had entered, or which fencing tokens they had.
         """
-        for topology_id, entry in list(self._topologies.entries.items()):
-            if beat.supervisor not in entry.supervisors or topology_id in beat.known:
+        for known in self._topologies.on(beat.supervisor):
+            entry = known.entry
+            if entry.topology_id in beat.known:
                 continue
             if entry.plan.has_state:
                 self._checkpoints.begin_generation(entry, self._topologies.last_checkpoint(entry), wall)
             elif entry.assignment is not None:
-                positions = self._topologies.by_id[topology_id].positions  # those on its disk are gone too
+                positions = known.positions  # those on its disk are gone too
                 new = replace(
                     entry, assignment=assignments.newer(entry.assignment, self._topologies.epoch, positions=positions)
                 )

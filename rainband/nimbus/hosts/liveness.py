@@ -55,6 +55,10 @@ class Liveness:
         """The living supervisors that have not been heard after this time."""
         return list(takewhile(lambda name: self._heard[name] <= at, self._heard))
 
+    def longest_silent(self) -> str:
+        """The living supervisor that was heard least recently, or '' if none is alive."""
+        return next(iter(self._heard), "")
+
     def oldest(self) -> float:
         """When the supervisor that has been silent for longest was heard, or infinity if none is alive."""
         return next(iter(self._heard.values()), float("inf"))

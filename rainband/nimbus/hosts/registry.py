@@ -1,6 +1,7 @@
 """Records which supervisors are alive, what each reported last, and which slots they offer. Pure.
 
-`changed` is set when the scheduler should run again. A heartbeat without news does not set it.
+`changed` is set when the scheduler should run again, and `changed_hosts` has the supervisors whose liveness, address or
+offer has changed. A heartbeat without news sets neither.
 
 A Nimbus that hears no supervisor at all is *isolated*, and its own network may be at fault. Leases still expire then,
 so those hosts get no new work. But they are *spared*: they keep their tasks until a full lease after the isolation.
@@ -8,7 +9,8 @@ so those hosts get no new work. But they are *spared*: they keep their tasks unt
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Set
+from math import inf
 from typing import NamedTuple
 
 from rainband.cluster.store import EPOCH_MAX
@@ -37,6 +39,14 @@ class AvoidedHost(NamedTuple):
     until: float
 
 
+class HostPool(NamedTuple):
+    """The living supervisors that have the same Python and packages as `sample`, and all their slots."""
+
+    sample: SupervisorHeartbeat
+    names: set[str]
+    slots: set[Slot]
+
+
 class SupervisorRegistry:
     """The heartbeats by supervisor id, with the times of the first and the newest one. They are `beat_s` apart."""
 
@@ -48,6 +58,10 @@ class SupervisorRegistry:
         self.spared: set[str] = set()
         self._spared_until = liveness.began
         self.changed = True
+        self.changed_hosts: set[str] = set()
+        self.releases: set[str] = set()  # of all supervisors that this leader has heard
+        self._expected = set(liveness.names())  # alive, but not heard by this leader yet
+        self._pools: list[HostPool] | None = None  # made when they are needed
         self._newest: dict[str, SupervisorHeartbeat] = {}
         self._first: dict[str, float] = {}
         self._last: dict[str, float] = {}
@@ -66,7 +80,8 @@ class SupervisorRegistry:
         if not is_name(name):
             raise Refused(f"{name[:80]!r} is not a valid supervisor id", f"An id must match {NAME_RULE}")
         if len(beat.ports) > PORTS_MAX or any(not 0 < port < 65536 for port in beat.ports):
-            raise Refused(f"supervisor {name}: its ports must be from 1 to 65535, {PORTS_MAX} at most")
+            fix = f"Use at most {PORTS_MAX:,} ports, each between 1 and 65535"
+            raise Refused(f"supervisor {name} has an invalid list of ports", fix)
         if name not in self._newest and len(self._newest) >= SUPERVISORS_MAX and not self._forget_one():
             raise Refused(f"there are already {SUPERVISORS_MAX} supervisors")
         before = self._newest.get(name)
@@ -83,6 +98,7 @@ class SupervisorRegistry:
             self._spared_until = now + self.liveness.lease_s
         self.has_heard, self.heard_at = True, now
         self._newest[name] = beat
+        self._expected.discard(name)
         self._last[name] = now
         if len(self._ever) < SUPERVISORS_MAX:
             self._ever.add(name)
@@ -91,8 +107,16 @@ class SupervisorRegistry:
         else:
             self.spared.discard(name)
             revived = self.liveness.hear(name, now)
-            self.changed |= revived or before is None or offered_by(before) != offered_by(beat)
+            if revived or before is None or offered_by(before) != offered_by(beat):
+                self.releases.add(release_of(beat))
+                self._mark_changed(name)
         return restarted
+
+    def _mark_changed(self, *names: str) -> None:
+        if names:
+            self.changed, self._pools = True, None
+            self.changed_hosts.update(names)
+            self._expected.difference_update([name for name in names if not self.liveness.alive(name)])
 
     def is_isolated(self, now: float) -> bool:
         """Whether no supervisor at all has been heard for a while."""
@@ -100,7 +124,8 @@ class SupervisorRegistry:
 
     def declare_dead(self, name: str) -> None:
         """End the lease of a supervisor whose workers are known to be gone."""
-        self.changed |= self.liveness.stop(name) or name in self.spared
+        if self.liveness.stop(name) or name in self.spared:
+            self._mark_changed(name)
         self.spared.discard(name)
 
     def pause(self, seconds: float) -> None:
@@ -147,11 +172,11 @@ class SupervisorRegistry:
 
     def awaits(self) -> bool:
         """Whether an expected supervisor has not reported yet, so that there may be more slots than known."""
-        return self.awaits_any(self.liveness.names())
+        return bool(self._expected)
 
     def awaits_any(self, supervisors: Iterable[str]) -> bool:
         """Whether one of these is expected, and has not reported to this leader yet."""
-        return any(self.liveness.alive(name) and name not in self._newest for name in supervisors)
+        return not self._expected.isdisjoint(supervisors)
 
     def expire(self, now: float) -> list[str]:
         """The supervisors whose lease has just expired. Forgets those that have been dead for long."""
@@ -159,13 +184,13 @@ class SupervisorRegistry:
         if self.is_isolated(now):
             self.spared.update(dead)
         elif self.spared and now >= self._spared_until:
+            self._mark_changed(*self.spared)
             self.spared.clear()
-            self.changed = True
         over = [key for key, avoided in self._avoided.items() if now >= avoided.until]
         for key in over:
             del self._avoided[key]
         self.changed |= bool(over)
-        self.changed |= bool(dead)
+        self._mark_changed(*dead)
         if self._oldest + REMEMBER_DEAD_S < now:
             for name in [name for name, last in self._last.items() if now > last + REMEMBER_DEAD_S]:
                 if not self.liveness.alive(name):
@@ -199,11 +224,28 @@ class SupervisorRegistry:
     def newest(self, name: str) -> SupervisorHeartbeat | None:
         return self._newest.get(name)
 
+    def last_heard(self, name: str) -> float:
+        return self._last.get(name, -inf)
+
+    def pools(self) -> list[HostPool]:
+        if self._pools is None:
+            by_versions: dict[object, HostPool] = {}
+            for beat in self.alive_heartbeats():
+                pool = by_versions.setdefault((beat.python, *beat.packages.items()), HostPool(beat, set(), set()))
+                pool.names.add(beat.supervisor)
+                pool.slots.update([Slot(beat.supervisor, port) for port in beat.ports])
+            self._pools = list(by_versions.values())
+        return self._pools
+
+    def is_presumed_alive(self, name: str) -> bool:
+        """Whether a supervisor keeps its tasks although this leader has no current heartbeat of it."""
+        return name in self._expected or (name in self.spared and not self.liveness.alive(name))
+
     def hosts(self) -> dict[str, str]:
         return {name: beat.host for name, beat in self._newest.items()}
 
     def usable(
-        self, entry: TopologyEntry, taken: set[Slot], closed: Container[str] = (), running_on: Iterable[str] = ()
+        self, entry: TopologyEntry, taken: Set[Slot], closed: Set[str] = frozenset(), running_on: Iterable[str] = ()
     ) -> set[Slot]:
         """The slots that this topology may use: free ones with the right versions, and its own that are alive.
 
@@ -211,23 +253,15 @@ class SupervisorRegistry:
         ones count as gone, so that a topology can leave the last one with its versions for an upgraded one. It also
         leaves its own slots on supervisors with another release than the latest of those that it is `running_on`.
         """
-        slots = set()
-        beats = [beat for beat in self.alive_heartbeats() if beat.supervisor not in closed]
-        chosen = suitable_supervisors(entry.plan, beats, filter(None, map(self._newest.get, running_on)))
-        suitable = {beat.supervisor for beat in chosen}
-        for beat in beats:
-            if chosen and release_of(beat) != release_of(chosen[0]):
-                continue
-            own = {slot.port for slot in entry.slots if slot.supervisor == beat.supervisor}
-            fitting = beat.supervisor in suitable
-            slots |= {Slot(beat.supervisor, port) for port in beat.ports if fitting or port in own}
-        for slot in entry.slots:
-            if self.liveness.alive(slot.supervisor):
-                is_expected = slot.supervisor not in self._newest
-            else:
-                is_expected = slot.supervisor in self.spared
-            if is_expected:
-                slots.add(slot)
+        pools = [pool for pool in self.pools() if not pool.names <= closed]
+        current = filter(None, map(self._newest.get, running_on))
+        suitable = suitable_supervisors(entry.plan, [pool.sample for pool in pools], current)
+        slots = {slot for slot in entry.slots if self.is_presumed_alive(slot.supervisor)}
+        for pool in pools:
+            if pool.sample in suitable:
+                slots |= pool.slots - taken
+            elif not suitable or release_of(pool.sample) == release_of(suitable[0]):
+                slots |= pool.slots & entry.slots
         return {slot for slot in slots if slot.supervisor not in closed} - taken
 
     def held(self, topology_ids: Container[str]) -> set[Slot]:

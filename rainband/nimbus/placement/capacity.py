@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Set
+from collections.abc import Collection, Iterable, Mapping, Set
 from dataclasses import dataclass, replace
 
 from rainband.config.resources import REQUIRED, Amounts, total, without
@@ -15,6 +15,31 @@ from rainband.nimbus.reporting import views
 from rainband.records.placement import Executor, Slot
 
 
+class Occupancy:
+    """The slots in use, and the topology ids by name and by supervisor, so that no request has to scan all."""
+
+    def __init__(self, entries: Iterable[TopologyEntry]) -> None:
+        self.by_name: dict[str, str] = {}
+        self.by_supervisor: dict[str, list[str]] = {}
+        self.slots: set[Slot] = set()
+        for entry in entries:
+            self.add(entry)
+
+    def add(self, entry: TopologyEntry) -> None:
+        self.by_name[entry.name] = entry.topology_id
+        self.slots |= entry.slots
+        for supervisor in entry.supervisors:
+            self.by_supervisor.setdefault(supervisor, []).append(entry.topology_id)
+
+    def remove(self, entry: TopologyEntry) -> None:
+        self.by_name.pop(entry.name, None)
+        self.slots -= entry.slots
+        for supervisor in entry.supervisors:
+            self.by_supervisor[supervisor].remove(entry.topology_id)
+            if not self.by_supervisor[supervisor]:
+                del self.by_supervisor[supervisor]
+
+
 @dataclass(frozen=True)
 class Capacity:
     """Reads the objects of the core directly. `drained` supervisors get no new workers."""
@@ -23,24 +48,33 @@ class Capacity:
     damaged: Collection[str]
     registry: SupervisorRegistry
     drained: Collection[str]
+    occupancy: Occupancy
+
+    def named(self, name: str) -> TopologyEntry | None:
+        return self.entries.get(self.occupancy.by_name.get(name, ""))
+
+    def on(self, supervisor: str) -> list[TopologyEntry]:
+        return [self.entries[topology_id] for topology_id in self.occupancy.by_supervisor.get(supervisor, ())]
+
+    def is_full(self) -> bool:
+        return all(pool.slots <= self.occupancy.slots for pool in self.registry.pools())
 
     def usable(self, entry: TopologyEntry, *, leaving: bool = False) -> set[Slot]:
         """The slots that it may use: free ones with the right versions, its own, and those of the topology it replaces.
 
         It keeps its slots on drained supervisors until it is `leaving`, which needs paused spouts.
         """
-        taken = {slot for other in self._others(entry) for slot in other.slots}
+        running = self.named(entry.name) or entry
+        taken = self._taken_by_others(running)
         # Topologies that cannot be read still run in their slots, which are known from the supervisors.
         if self.damaged:
             taken |= self.registry.held({key.partition("/")[2] for key in self.damaged})
         closed = set(self.drained) - (set() if leaving else entry.supervisors)
-        running_on = [one for known in self.entries.values() if known.name == entry.name for one in known.supervisors]
-        found = self.registry.usable(entry, taken, closed, running_on)
+        found = self.registry.usable(entry, taken, closed, running.supervisors)
         found = {slot for slot in found if slot.supervisor not in self.drained or slot in entry.slots}
         if avoided := self.registry.avoided_by(entry.name):
-            in_use = {slot for known in self.entries.values() if known.name == entry.name for slot in known.slots}
             # A host that may have been repaired is better than none.
-            return {slot for slot in found if slot.supervisor not in avoided or slot in in_use} or found
+            return {slot for slot in found if slot.supervisor not in avoided or slot in running.slots} or found
         return found
 
     def schedule(self, entry: TopologyEntry, *, rebalance: bool) -> Schedule:
@@ -64,7 +98,8 @@ class Capacity:
     def after(self, entry: TopologyEntry, schedule: Schedule) -> Capacity:
         """What would be left after this move."""
         moved = assignments.with_schedule(entry, schedule, self.registry, {}, 0)
-        return replace(self, entries={**self.entries, entry.topology_id: moved})
+        entries = {**self.entries, entry.topology_id: moved}
+        return replace(self, entries=entries, occupancy=Occupancy(entries.values()))
 
     def check(self, entry: TopologyEntry, workers: int) -> None:
         """Raises Refused unless there are slots for so many workers, and the resources for its plan."""
@@ -76,7 +111,7 @@ class Capacity:
     def check_new(self, entry: TopologyEntry) -> None:
         """Raises Refused if resources are missing. For slots, a new topology may wait."""
         if not self.registry.awaits():
-            self._check_resources(entry, self.registry.usable(entry, set(), self.drained))
+            self._check_resources(entry, self.registry.usable(entry, set(), set(self.drained)))
 
     def _check_resources(self, entry: TopologyEntry, usable: Set[Slot]) -> None:
         if entry.plan.resources and (shortage := self.place(entry, usable, rebalance=True).shortage):
@@ -109,9 +144,10 @@ class Capacity:
             return own
         if beat.resources is None:
             return asked
-        free = without(beat.resources, total([other.resources_on(supervisor) for other in self._others(entry)]))
+        others = [other for other in self.on(supervisor) if other.name != entry.name]
+        free = without(beat.resources, total([other.resources_on(supervisor) for other in others]))
         # What runs keeps running, even if its supervisor has come back with less.
         return free if rebalance else free | {name: max(free.get(name, 0.0), own[name]) for name in own}
 
-    def _others(self, entry: TopologyEntry) -> list[TopologyEntry]:
-        return [other for other in self.entries.values() if other.name != entry.name]
+    def _taken_by_others(self, running: TopologyEntry) -> set[Slot]:
+        return self.occupancy.slots - running.slots

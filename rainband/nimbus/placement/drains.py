@@ -191,5 +191,6 @@ def leaving(capacity: Capacity) -> list[TopologyEntry]:
     """The topologies on drained supervisors. Those without another slot come first: the rest can move closer."""
     if not (drained := set(capacity.drained)):
         return []
-    found = [e for e in capacity.entries.values() if e.supervisors & drained and e.row.status != TopologyStatus.KILLED]
+    by_id = {entry.topology_id: entry for name in drained for entry in capacity.on(name)}
+    found = [entry for entry in by_id.values() if entry.row.status is not TopologyStatus.KILLED]
     return sorted(found, key=lambda entry: (not entry.supervisors <= drained, len(entry.slots), entry.row.number))

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from rainband.build import VERSION
 from rainband.config.resources import total
 from rainband.errors import (
+    RainbandError,
     Refused,
     TopologyExists,
     TopologyNotFound,
@@ -25,21 +26,15 @@ from rainband.records.requests import Done
 from rainband.records.statistics import ClusterSummary, TopologySummary
 
 
-def find(entries: Mapping[str, TopologyEntry], damaged: Mapping[str, str], name: str) -> TopologyEntry:
-    """The topology with this name or id. (No name is also the id of another topology.)
-
-    Raises TopologyNotFound, or TopologyUnreadable if it was set aside. `damaged` has the reasons, by key.
-    """
-    for entry in entries.values():
-        if name in (entry.name, entry.topology_id):
-            return entry
+def not_found(entries: Mapping[str, TopologyEntry], damaged: Mapping[str, str], name: str) -> RainbandError:
+    """The error for a name that no readable topology has. `damaged` says why rows were set aside, by key."""
     if aside := unreadable(damaged, name):
         fix = "Its workers keep running. Restore the state of Nimbus, or kill it"
         reason = damaged[f"topology/{aside}"]
-        raise TopologyUnreadable(f"the stored state of {aside} cannot be read: {reason}", fix)
+        return TopologyUnreadable(f"the stored state of {aside} cannot be read: {reason}", fix)
     names = sorted(entry.name for entry in entries.values())
     running = f"Running: {', '.join(names[:10])}" if names else "No topology is running"
-    raise TopologyNotFound(f"no topology is named {name[:80]!r}", did_you_mean(name, names) or running)
+    return TopologyNotFound(f"no topology is named {name[:80]!r}", did_you_mean(name, names) or running)
 
 
 def name_in_use(name: str, entry: TopologyEntry) -> TopologyExists:
@@ -122,12 +117,15 @@ def cluster(
 ) -> ClusterSummary:
     """The `nimbuses` (the leader first), the supervisors, and which of their slots are in use."""
     used: dict[str, dict[int, str]] = {}
+    reservations: dict[str, list[dict[str, float]]] = {}
     for entry in entries:
+        for supervisor in entry.supervisors:
+            reservations.setdefault(supervisor, []).append(entry.resources_on(supervisor))
         for slot in entry.slots:
             used.setdefault(slot.supervisor, {})[slot.port] = entry.name
     supervisors = []
     for one in registry.summaries(used, now):
-        reserved = total([entry.resources_on(one.supervisor) for entry in entries])
+        reserved = total(reservations.get(one.supervisor, []))
         supervisors.append(replace(one, reserved=reserved, draining=one.supervisor in drained))
     return ClusterSummary(
         leader=nimbuses[0],

@@ -284,7 +284,7 @@ def test_supervisors_with_odd_names_are_refused(name: str) -> None:
 @pytest.mark.parametrize("port", [0, -1, 65536])
 def test_supervisors_with_odd_ports_are_refused(port: int) -> None:
     nimbus = make()
-    assert "ports must be" in refusal(ask(nimbus, heartbeat(ports=(port,))))
+    assert "invalid list of ports" in refusal(ask(nimbus, heartbeat(ports=(port,))))
     cluster = ask(nimbus, GetCluster())
     assert isinstance(cluster, ClusterSummary)
     assert cluster.supervisors == ()
