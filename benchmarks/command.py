@@ -42,6 +42,7 @@ COMPARISONS = {
     "steady": "benchmarks.steady.measure",
     "steady-setups": "benchmarks.steady.setups",
     "lone-row": "benchmarks.lone_row",
+    "hop": "benchmarks.hop",
     "large-state": "benchmarks.large_state",
     "moving-state": "benchmarks.moving_state",
     "many-keys": "benchmarks.many_keys",

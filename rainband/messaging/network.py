@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence, Set
+from functools import cache
 from typing import Protocol
 
 import zmq
@@ -33,6 +34,17 @@ from rainband.messaging.sockets import (
 FRAMES_QUEUED_MAX = 1024
 RECEIVE_LIMIT = 256
 UNWANTED_LOOKS = 10
+LARGE_FRAME_BYTES = 128 << 10
+REUSED_BYTES = 31 << 20  # glibc adapts to blocks of up to 32 MiB
+
+
+@cache
+def reuse_large_blocks() -> None:
+    """Make malloc keep freed memory for the next large value, because fresh pages cost more than all its copies.
+
+    Freeing one large block raises glibc's dynamic mmap and trim thresholds: see mallopt(3). No page of it is touched.
+    """
+    bytes(REUSED_BYTES)
 
 
 class Network(Protocol):
@@ -119,6 +131,8 @@ class ZmqNetwork:
             socket = self._connect(address)
             if socket is None:
                 return False
+        if len(frame) > LARGE_FRAME_BYTES:
+            reuse_large_blocks()
         try:
             socket.send(frame, zmq.NOBLOCK)
         except zmq.Again:
@@ -148,6 +162,8 @@ class ZmqNetwork:
             # Most passes find nothing, and raising Again takes three times as long as asking.
             while len(found) < limit and zmq.zmq_poll(asked, 0):
                 found.append(receive(zmq.NOBLOCK))
+                if len(found[-1]) > LARGE_FRAME_BYTES:
+                    reuse_large_blocks()
         except zmq.Again:
             pass
         return found

@@ -7,20 +7,32 @@ import struct
 from msgspec.msgpack import Ext, encode
 
 LONG_BYTES = 1 << 16
-ITEMS_MAX = 15  # of an array whose header is one byte. Longer ones are not searched
-ARRAY, BIN_32, EXT_32 = 0x90, 0xC6, 0xC9
+ITEMS_MAX = 15  # of an array or a map whose header is one byte. Longer ones are not searched
+MAP, ARRAY, BIN_32, EXT_32 = 0x80, 0x90, 0xC6, 0xC9
 
 
 def bytes_header(size: int) -> bytes:
     return struct.pack(">BI", BIN_32, size)
 
 
-def pieces_of(value: object, depth: int = 2) -> list[bytes]:
+def pieces_of(value: object, depth: int = 3) -> list[bytes]:
     """Joined, they equal `encode(value)`. Buffers other than bytes are copied, because they may change."""
     if type(value) is list and depth > 0 and len(value) <= ITEMS_MAX:
-        return [bytes([ARRAY | len(value)]), *[piece for item in value for piece in pieces_of(item, depth - 1)]]
+        return [bytes([ARRAY | len(value)]), *_pieces_of_each(value, depth)]
+    if type(value) is dict and depth > 0 and len(value) <= ITEMS_MAX:
+        return [bytes([MAP | len(value)]), *_pieces_of_each([part for pair in value.items() for part in pair], depth)]
     if type(value) is bytes and len(value) >= LONG_BYTES:
         return [bytes_header(len(value)), value]
     if type(value) is Ext and type(value.data) is bytes and len(value.data) >= LONG_BYTES:
         return [struct.pack(">BIb", EXT_32, len(value.data), value.code), value.data]
     return [encode(value)]
+
+
+def _pieces_of_each(items: list[object], depth: int) -> list[bytes]:
+    return [piece for item in items for piece in pieces_of(item, depth - 1)]
+
+
+def end_of_longest(pieces: list[bytes]) -> int:
+    """Where the longest piece ends, once they are joined."""
+    sizes = list(map(len, pieces))
+    return sum(sizes[: sizes.index(max(sizes)) + 1])

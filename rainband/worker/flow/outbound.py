@@ -13,13 +13,13 @@ from rainband.acker.tree import Tree, TreeGroup
 from rainband.errors import ValueRefused
 from rainband.messaging.frames import ACKS, CREDIT, DATA
 from rainband.messaging.link import MESSAGE_BYTES_MAX, Link
-from rainband.messaging.pieces import bytes_header
+from rainband.messaging.pieces import bytes_header, end_of_longest
 from rainband.messaging.values import encode_large_rows, encode_rows
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.outbox import BATCH_BYTES, Outbox, TupleBatch
 from rainband.worker.flow.read_times import ReadStamps, read_at
 from rainband.worker.flow.run_queue import RunQueue
-from rainband.worker.flow.wire import READ_STAMP, IdBuffer, UnconfirmedAcks
+from rainband.worker.flow.wire import ALIGNMENT, PADDING, READ_STAMP, IdBuffer, UnconfirmedAcks
 
 if TYPE_CHECKING:
     from rainband.worker.trees.tracker import TreeTracker
@@ -117,7 +117,14 @@ class Outbound:
             None,
         ]
         # The rows take the place of that None, without being copied into the message.
-        head = encode(parts)[:-1] + bytes_header(sum([len(piece) for piece in pieces]))
+        rows_header = bytes_header(sum([len(piece) for piece in pieces]))
+        head = encode(parts)[:-1] + rows_header
+        if len(pieces) > 1:
+            # An array that ends at an aligned position starts at one too, so its receiver need not copy it.
+            array_end = end_of_longest(pieces)
+            while (len(head) + array_end) % ALIGNMENT:
+                columns.further_roots[READ_STAMP - 1 - len(columns.further_roots)] = PADDING
+                head = encode(parts)[:-1] + rows_header
         # The link keeps the roots until the message is confirmed, for `roots_of`.
         link.send_pieces(DATA, [head, *pieces], (runs, columns.further_roots) if runs else None)
 

@@ -11,7 +11,8 @@ emits c, which belongs to the trees 200 and 300. All go to task 9:
     edge state       77                  from this an EdgeIdGenerator makes the edge of each run whose root is not 0
     further roots    {1: [300]}          by the position of the run. A run with the same several roots as an earlier one
                                          has the root 0, no edge, and here the position of that run. With state, the
-                                         position READ_STAMP has the time at which the first run was read
+                                         position READ_STAMP has the time at which the first run was read. The positions
+                                         just below it are padding, which aligns a large array
     plain rows       as messaging/packing.py writes them
     other rows       as messaging/values.py encodes them. A batch has rows of one sort only
 
@@ -35,6 +36,8 @@ from rainband.messaging.packing import number_at, put_number
 
 ASK: Final = 0
 READ_STAMP: Final = (1 << 31) - 1  # no run has this position, so workers of earlier releases ignore the entry
+ALIGNMENT: Final = 8
+PADDING: Final = 255  # an entry with this value takes seven bytes, so a few of them reach any alignment
 ID_BYTES: Final = 8
 LENGTH_BYTES: Final = 2
 REPORT_BYTES: Final = 2 * ID_BYTES

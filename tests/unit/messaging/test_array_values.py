@@ -94,3 +94,13 @@ def test_arrow_buffers_travel_as_their_bytes() -> None:
         assert check_value(value) is None
         assert there_and_back([value])[0].equals(value)
     assert check_value(arrow.array([1])) is not None
+
+
+@pytest.mark.parametrize("dtype", ["int16", "float32", "complex128", "longdouble"])
+@pytest.mark.parametrize("items", [3, 40_000])
+def test_arrays_are_aligned_wherever_they_stand(dtype, items):
+    array = pytest.importorskip("numpy").arange(items).astype(dtype)
+    for shift in range(16):
+        _, back = there_and_back(("x" * shift, array))
+        assert (back.flags.aligned, back.flags.writeable) == (True, False)
+        assert (back == array).all()
