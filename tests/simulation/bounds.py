@@ -117,7 +117,9 @@ class Bounds:
                     if was is None and root not in process.observer.oracle.roots:
                         self.world.wrong("D8", f"acker {task} has an entry for {root:#x}, which nobody emitted")
                     elif was is not None and was[0] is entry and bucket >= was[1]:
-                        since = was[2]
+                        queued_at = process.observer.oracle.queued_at.get(root)
+                        is_touched = queued_at is not None and self.world.now() <= queued_at + LOOK_S
+                        since = ran_s if is_touched else was[2]
                     entries[process.incarnation, task, root] = (entry, bucket, since)
                     if ran_s > since + longest_s:
                         self.world.wrong("D8", f"acker {task} has known {root:#x} for {ran_s - since:.1f} s")

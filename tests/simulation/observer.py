@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
+from rainband.acker.tree import TreeGroup
 from rainband.records.placement import TopologyStatus
 from rainband.topology.components import ManualBolt
 from rainband.topology.streams import DEAD_LETTERS
@@ -58,6 +59,25 @@ class Observer:
         return self.incarnation * 1000 + self.lives[task]
 
     # What the simulation tells
+
+    def watch(self, worker: Worker) -> None:
+        """Tell the oracle of the tuples whose timeouts the worker restarts because they are queued."""
+        self.worker = worker
+        waiting_tuples = worker.queue_waits.waiting_tuples
+
+        def observed(bolts):
+            tups = list(waiting_tuples(bolts))
+            rows = [(tup._source, tup.values, tup._anchor) for tup in tups]
+            for target in worker.run_queue.overflowing.values():
+                rows += target.overflow
+            for source, row, anchor in rows:
+                trees = anchor.leaves() if isinstance(anchor, TreeGroup) else [anchor]
+                self.oracle.queued_at.update({tree.root: self.now() for tree in trees if tree is not None})
+                if source.stream != DEAD_LETTERS:
+                    self.oracle.waits_in_queue(self.oracle.emissions[row[1]], self.now())
+            return tups
+
+        worker.queue_waits.waiting_tuples = observed
 
     def placed(self) -> dict[int, int]:
         """Placement numbers by task, as the worker believes now."""

@@ -128,6 +128,7 @@ class Oracle:
         self.belated = 0  # emits of bolts for rows that already had their verdict
         self.executions = 0
         self.timeouts = 0
+        self.queued_at: dict[int, float] = {}  # when a worker last restarted the timeout of each root
         self.roots: set[int] = set()
         self.order: dict[tuple[int, int, int, int, int, str], int] = {}
         self.key_task: dict[tuple[str, str, int], int] = {}
@@ -284,6 +285,12 @@ class Oracle:
     def touched(self, emission: Emission, now: float) -> None:
         for attempt in emission.attempts:
             attempt.touched = now
+
+    def waits_in_queue(self, emission: Emission, now: float) -> None:
+        """D4: only a tuple that has not been executed yet may have its timeout restarted for it."""
+        if OPEN not in emission.state.values():
+            self.wrong("D4", f"uid {emission.uid} is kept from timing out, but waits for no task")
+        self.touched(emission, now)
 
     def overdue(self, incarnation: int, task: int, now: float, calm_since: float, quiet_since: float) -> None:
         """D4, for the rows a living spout task waits for, without faults since `calm_since`.

@@ -227,7 +227,7 @@ class WorkerProcess:
             survivors,
         )
         if self.observer is not None:
-            self.observer.worker = self.worker
+            self.observer.watch(self.worker)
         if self.world.options.crowded:
             loop = self.worker.loop
             loop.read_tuples, loop.share, loop.room_limit_min = 1, 0, 1
