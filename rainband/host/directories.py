@@ -132,6 +132,14 @@ def forget_executing(home: Path, port: int) -> None:
     (home / f"{EXECUTING}-{port}").unlink(missing_ok=True)
 
 
+def was_executing(home: Path, port: int) -> bool:
+    """Whether the worker that has crashed on this port has recorded a row that it was executing."""
+    try:
+        return bool((home / f"{EXECUTING}-{port}").read_bytes().strip(b"\0"))
+    except OSError:
+        return False
+
+
 def is_placed(home: Path, slot: Slot) -> bool:
     """Whether the assignment in a home has a task on the slot.
 

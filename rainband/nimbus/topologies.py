@@ -31,6 +31,20 @@ from rainband.topology.plan import Plan
 
 
 @dataclass
+class FailureHistory:
+    """What `hosts/bad_hosts.py` remembers about the workers of one topology."""
+
+    fewest: dict[Slot, int] = field(default_factory=dict)  # failures that each worker has reported to this leader
+    crashing_since: dict[Slot, float] = field(default_factory=dict)
+    unwritten_since: dict[Slot, float] = field(default_factory=dict)  # of the workers that cannot write their state
+    moves: Counter[Executor] = field(default_factory=Counter)
+    moved_at: dict[Executor, float] = field(default_factory=dict)
+    left_at: dict[str, float] = field(default_factory=dict)  # when a failing worker last left each supervisor
+    failed_slots: dict[Slot, float] = field(default_factory=dict)  # when it left them, without avoiding their host
+    troubled_at: float = 0.0  # when a worker last failed
+
+
+@dataclass
 class KnownTopology:
     """One topology: its `entry` as it is stored, and what only this leader knows."""
 
@@ -48,12 +62,7 @@ class KnownTopology:
     due: float | None = None  # when its wait ends at the latest, even with pending tuples
     # Since when each supervisor has reported during the wait: see `pauses.paused_and_empty`.
     heard_since: dict[str, float] = field(default_factory=dict)
-    # For `bad_hosts.py`:
-    fewest_failures: dict[Slot, int] = field(default_factory=dict)  # that each worker has reported to this leader
-    unwritten_since: dict[Slot, float] = field(default_factory=dict)  # of the workers that cannot write their state
-    moves: Counter[Executor] = field(default_factory=Counter)  # away from bad hosts
-    failed_slots: set[Slot] = field(default_factory=set)  # that it has left without avoiding their host
-    troubled_at: float = 0.0  # when a worker last failed
+    failures: FailureHistory = field(default_factory=FailureHistory)
 
     def __post_init__(self) -> None:
         self.statistics = TopologyStatistics(self.reports)
@@ -224,6 +233,8 @@ class KnownTopologies:
         if instead_of is not None:
             known.statistics.follow(self.by_id[instead_of.topology_id].statistics)
             self._update_memory(instead_of, None)
+            if not instead_of.is_rescaling:
+                self.registry.stop_avoiding(entry.name)
         self.by_id[entry.topology_id] = known
         self._update_memory(None, entry)
         return known

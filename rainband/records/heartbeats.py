@@ -238,6 +238,7 @@ class WorkerHeartbeat(Record, frozen=True):
     failures: int = 0  # how often in a row a worker here has crashed or could not be started
     unreached: tuple[str, ...] = ()  # the addresses of the peers that have long confirmed none of its messages
     loading: str = ""  # the component that it is importing, opening or preparing, once that takes a while
+    row_crashes: int = 0  # how many of the `failures` happened while a recorded row was being executed
 
 
 class DiskSpace(Record, frozen=True):

@@ -82,6 +82,7 @@ class SlotState:
     terminated: bool = False
     killed: bool = False
     cause: str = ""
+    row_crashes: int = 0  # those of the `crashes` that are attributed to a row
 
 
 # Events: the observations of the shell.
@@ -153,6 +154,7 @@ class WorkerExited:
     cause: str
     from_outside: bool = False
     never_ran: bool = False
+    in_row: bool = False  # it was executing a row, which is a suspect now
 
 
 @dataclass(frozen=True, slots=True)
@@ -414,6 +416,7 @@ def _died(slot: SlotState, event: WorkerExited, now: float, limits: SlotTimeouts
     notices = () if event.never_ran else (AnnounceDeath(slot.topology),)
     when = f"in {wait:g} s" if wait else "now"
     line = LogLine(f"worker {slot.pid} of {slot.topology} died after {lived:.1f} s: {cause}; restarting {when}")
+    slot = replace(slot, row_crashes=(0 if forgiven else slot.row_crashes) + event.in_row)
     slot = replace(slot, pid=0, crashes=before + 1, restarts=slot.restarts + 1, killed=False, cause=cause)
     if wait > 0:
         slot = replace(slot, state=SlotPhase.BACKING_OFF, due=now + wait)

@@ -19,7 +19,7 @@ from typing import Protocol
 import msgspec
 
 from rainband.errors import Refused
-from rainband.host.directories import forget_executing, read_plan, stacks_path
+from rainband.host.directories import forget_executing, read_plan, stacks_path, was_executing
 from rainband.host.exit_codes import NEVER_RAN_CODE
 from rainband.host.heartbeat_budget import ERRORS_BYTES_MAX, PositionTurns, first_errors, share_positions
 from rainband.host.loop_progress import LoopProgress
@@ -355,13 +355,19 @@ class SlotController:
         if from_outside and not self.slot.killed and self.slot.topology:
             # Somebody else killed the process, so the row that it was executing is not to blame.
             forget_executing(self.supervisor.disk.home(self.slot.topology), self.port)
+        never_ran = end.code == NEVER_RAN_CODE
+        in_row = not never_ran and self._was_executing()
         # This announces the death, and may start the next worker.
-        self.feed(slot.WorkerExited(pid, end.cause, from_outside, end.code == NEVER_RAN_CODE), now)
+        self.feed(slot.WorkerExited(pid, end.cause, from_outside, never_ran, in_row), now)
         # The state machine needed the record to announce the death. It may also have started the next worker.
         if self.process is None:
             self._remember(None)
         if expected:
             self.beat = None
+
+    def _was_executing(self) -> bool:
+        topology = self.slot.topology
+        return topology is not None and was_executing(self.supervisor.disk.home(topology), self.port)
 
     def _reap(self, process: WatchedProcess) -> ProcessExit:
         """How the process ended. If the kernel killed it because memory ran out, the cause says so."""
@@ -529,7 +535,7 @@ class SlotController:
         return msgspec.structs.replace(
             beat, state=state, errors=tuple(self.errors_sent), restarts=current.restarts, note=current.cause,
             blocked_by=self.blocked_by, over_memory=over.reason if over and over.topology == topology else "",
-            failures=current.crashes + current.failures, loading=loading,
+            failures=current.crashes + current.failures, row_crashes=current.row_crashes, loading=loading,
         )  # fmt: skip
 
     def report_delivered(self) -> None:

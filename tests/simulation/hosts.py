@@ -58,6 +58,7 @@ class Host:
         self.ports = ports
         self.clock = HostClock(world, address, offset)
         self.powered = True
+        self.has_deadly_rows = False  # each crash here leaves the record of a row
         self.bad_until = self.full_until = 0.0
         self.memory = SupervisorMemory(name, "token", ports)
         self.homes: dict[str, Assignment | None] = {}
@@ -168,6 +169,9 @@ class SimSlotController(SlotController):
         self.process = cast(Any, Handle(process, child=True))
         self._remember(WorkerRecord(topology, process.identity, restarts=self.slot.restarts))
         return slot.WorkerStarted(process.pid)
+
+    def _was_executing(self) -> bool:
+        return self.supervisor.machine.has_deadly_rows
 
     def _end_of_log(self) -> str:
         return ""

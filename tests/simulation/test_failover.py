@@ -3,6 +3,7 @@
 import pytest
 
 from rainband.nimbus.entries import read_entries
+from rainband.nimbus.hosts import bad_hosts
 from rainband.records.requests import GetStatistics
 from simulation.faults import Fault
 from simulation.options import Options
@@ -122,13 +123,42 @@ def test_an_outage_of_shared_storage_moves_nothing():
     story.finish()
 
 
-def test_a_worker_that_fails_on_every_host_stops_moving():
+def test_a_worker_that_fails_on_every_host_moves_seldom_and_to_untried_hosts_first(monkeypatch):
+    monkeypatch.setattr(bad_hosts, "RETRY_S", 45.0)
     story = Story(**STATELESS, supervisors=6)
-    for host in story.world.hosts:
+    story.world.leader().service.nimbus._bad_hosts._avoid_s = 1.0
+    for host in story.world.hosts[:5]:
         host.bad_until = float("inf")
     story.strike("bad_host")
-    story.wait(70)
+    story.wait(60)
     assert max(placement.number for placement in story.entry.assignment.placements) == 1 + 3
+    story.wait(20)
+    assert story.hosts == {"h0", "h5"}
+    story.finish()
+
+
+@pytest.mark.parametrize(("has_deadly_rows", "hosts"), [(True, {"h0", "h1"}), (False, {"h0", "h2"})])
+def test_crashes_that_rows_cause_do_not_count_against_their_host(has_deadly_rows, hosts):
+    story = Story(**STATELESS)
+    host = story.world.hosts[1]
+    host.has_deadly_rows = has_deadly_rows
+    for _ in range(16):
+        for process in list(host.processes.values()):
+            process.kill(from_outside=False)
+        story.wait(1)
+    assert story.hosts == hosts
+    story.finish()
+
+
+def test_a_deploy_clears_the_marks_of_bad_hosts():
+    story = Story(**STATELESS)
+    story.strike("bad_host", lasts=3.0)
+    story.wait(15)
+    assert "bad_host" in story.findings()
+    story.strike("replace")
+    story.wait(10)
+    assert story.entry.row.version == 2
+    assert "bad_host" not in story.findings()
     story.finish()
 
 

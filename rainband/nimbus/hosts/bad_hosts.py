@@ -1,8 +1,11 @@
 """Moves workers away from hosts that are alive but cannot run them. Pure.
 
     the worker of wc on b fails four times in a row     its tasks move to a free slot on another host, and wc avoids b
-    they fail on three more hosts                       they stay, because the fault is in the code
-    ten minutes have passed                             wc may get workers on b again
+    they fail on three more hosts                       they stay, because the fault is probably in the code
+    ten minutes have passed                             wc may use b again. If they still fail, they move once more
+
+A crash that a row caused says nothing about the host, and a move would lose the list of suspect rows there. Such a
+worker moves only if it is still crashing after ten minutes, and its host is not avoided.
 
 Other workers stay on the host. Nothing is stored, so the next leader finds a bad host out for itself.
 """
@@ -10,21 +13,24 @@ Other workers stay on the host. Nothing is stored, so the next leader finds a ba
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping, Set
+from math import inf
 
 from rainband.metrics.diagnosis import sentence
 from rainband.metrics.proofs import degraded
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.hosts.registry import AvoidedHost, SupervisorRegistry
+from rainband.nimbus.placement.scheduler import Schedule
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.health import Finding
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import Slot
 
-FAILURES_MIN = 4  # a row that crashes its worker is dead-lettered after three, by a count that stays on the host
+FAILURES_MIN = 4
 UNWRITTEN_S = 5.0
 MOVES_MAX = 3  # of one executor, until its topology has run without a failure for CALM_S
 CALM_S = 600.0
+RETRY_S = 600.0  # between further moves
 REASON_CHARS_MAX = 300
 DISK_FULL = re.compile("no space left|disk is full|quota exceeded", re.IGNORECASE)
 
@@ -44,11 +50,11 @@ class BadHosts:
         overdue = known.reports.overdue(entry.slots, now, self._launch_s)
         troubled = _troubled_workers(known, now)
         if not troubled and not overdue:
-            if now >= known.troubled_at + CALM_S:
-                known.moves.clear()
-                known.failed_slots.clear()
+            if now >= known.failures.troubled_at + CALM_S:
+                known.failures.moves.clear()
+                known.failures.left_at.clear()
             return
-        known.troubled_at = now
+        known.failures.troubled_at = now
         if entry.phase not in (Phase.RUNNING, Phase.MOVING) or self._topologies.is_pinned(entry):
             return
         late = dict.fromkeys(overdue, f"did not start within {self._launch_s:g} s")
@@ -59,30 +65,47 @@ class BadHosts:
 
     def _move(self, known: KnownTopology, reasons: Mapping[Slot, str], suspects: Container[str], now: float) -> bool:
         """Move the workers in `reasons` to free slots that are not on `suspects`. Returns whether any has moved."""
-        topologies, entry = self._topologies, known.entry
-        exhausted = {entry.where.get(executor) for executor, moves in known.moves.items() if moves >= MOVES_MAX}
+        topologies, entry, history = self._topologies, known.entry, known.failures
+        exhausted = {
+            entry.where.get(executor)
+            for executor, moves in history.moves.items()
+            if moves >= MOVES_MAX and now < history.moved_at[executor] + RETRY_S
+        }
         movable = [slot for slot in sorted(reasons) if slot not in exhausted and self._reports(slot, now)]
         if not movable:
             return False
         usable = topologies.capacity.usable(entry)
-        untried = usable - entry.slots - known.failed_slots
-        free = {slot for slot in untried if slot.supervisor not in suspects and self._reports(slot, now)}
+        failed = {slot for slot, at in history.failed_slots.items() if now < at + RETRY_S}
+        others = usable - entry.slots - failed
+        free = {slot for slot in others if slot.supervisor not in suspects and self._reports(slot, now)}
         leaving = movable[: len(free)]
-        if not leaving:
+        schedule = self._place(known, (usable & entry.slots).difference(leaving), free, len(leaving))
+        if schedule is None:
             return False
-        staying = (usable & entry.slots).difference(leaving)
-        schedule = topologies.capacity.place(entry, staying | free, rebalance=False)
-        if not schedule.slots:  # the other hosts lack the resources
-            return False
+        blamed = [slot for slot in leaving if not _is_fault_of_rows(known.reports.beat(slot))]
         topologies.write(entry, topologies.scheduled(entry, schedule))
-        known.moves.update([executor for executor, slot in entry.where.items() if slot in leaving])
+        moved = [executor for executor, slot in entry.where.items() if slot in leaving]
+        history.moves.update(moved)
+        history.moved_at |= dict.fromkeys(moved, now)
         for slot in leaving:
             topologies.news.failed_on(entry, slot, reasons[slot])
-            if slot.supervisor in suspects:
+            history.left_at[slot.supervisor] = now
+            if slot.supervisor in suspects and slot in blamed:
                 self._registry.avoid(entry.name, slot.supervisor, AvoidedHost(reasons[slot], now + self._avoid_s))
             else:
-                known.failed_slots.add(slot)
+                history.failed_slots[slot] = now
         return True
+
+    def _place(self, known: KnownTopology, staying: Set[Slot], free: Set[Slot], needed: int) -> Schedule | None:
+        """Prefer untried hosts, then those that were tried longest ago. None if the hosts lack slots or resources."""
+        tried_at = {slot: known.failures.left_at.get(slot.supervisor, -inf) for slot in free}
+        for latest in sorted(set(tried_at.values())):
+            offered = {slot for slot in free if tried_at[slot] <= latest}
+            if len(offered) >= needed:
+                schedule = self._topologies.capacity.place(known.entry, staying | offered, rebalance=False)
+                if schedule.slots:
+                    return schedule
+        return None
 
     def _reports(self, slot: Slot, now: float) -> bool:
         return self._registry.liveness.alive(slot.supervisor) and not self._registry.silent_s([slot.supervisor], now)
@@ -91,10 +114,13 @@ class BadHosts:
 def _troubled_workers(known: KnownTopology, now: float) -> dict[Slot, WorkerHeartbeat]:
     """The workers that are down or cannot write their state. Also records since when."""
     beats = {slot: beat for slot in known.entry.slots if (beat := known.reports.beat(slot)) is not None}
-    known.fewest_failures = {
-        slot: min(beat.failures, known.fewest_failures.get(slot, beat.failures)) for slot, beat in beats.items()
+    history = known.failures
+    crashing = [slot for slot, beat in beats.items() if beat.failures >= FAILURES_MIN]
+    history.crashing_since = {slot: history.crashing_since.get(slot, now) for slot in crashing}
+    history.fewest = {slot: min(beat.failures, history.fewest.get(slot, beat.failures)) for slot, beat in beats.items()}
+    history.unwritten_since = {
+        slot: history.unwritten_since.get(slot, now) for slot in beats if beats[slot].write_error
     }
-    known.unwritten_since = {slot: known.unwritten_since.get(slot, now) for slot in beats if beats[slot].write_error}
     return {
         slot: beat
         for slot, beat in beats.items()
@@ -104,15 +130,22 @@ def _troubled_workers(known: KnownTopology, now: float) -> dict[Slot, WorkerHear
 
 def _failure(known: KnownTopology, slot: Slot, beat: WorkerHeartbeat, now: float) -> str:
     """Why a troubled worker should leave its host, or ''."""
+    history = known.failures
     # Workers also fail to start because no Nimbus answers, so this leader must have seen one of the failures.
-    keeps_failing = beat.failures >= FAILURES_MIN and beat.failures > known.fewest_failures[slot]
+    keeps_failing = beat.failures >= FAILURES_MIN and beat.failures > history.fewest[slot]
     if keeps_failing and beat.state is WorkerState.CRASHED:
+        if _is_fault_of_rows(beat) and now < history.crashing_since[slot] + RETRY_S:
+            return ""
         errors = [one.error for one in known.reports.errors() if (one.host, one.port) == (beat.host, slot.port)]
         cause = (errors[-1] if errors else beat.note).partition("\n")[0]
         return f"failed {beat.failures} times in a row: {cause[:REASON_CHARS_MAX]}"
-    if beat.write_error and now >= known.unwritten_since[slot] + UNWRITTEN_S and _only_host_fails(known, slot, beat):
+    if beat.write_error and now >= history.unwritten_since[slot] + UNWRITTEN_S and _only_host_fails(known, slot, beat):
         return beat.write_error[:REASON_CHARS_MAX]
     return ""
+
+
+def _is_fault_of_rows(beat: WorkerHeartbeat | None) -> bool:
+    return beat is not None and not beat.write_error and beat.failures - beat.row_crashes < FAILURES_MIN
 
 
 def _only_host_fails(known: KnownTopology, slot: Slot, beat: WorkerHeartbeat) -> bool:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from rainband.config.resources import REQUIRED, Amounts, total, without
 from rainband.errors import Refused
+from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.hosts.registry import SupervisorRegistry
 from rainband.nimbus.placement import assignments, packing
@@ -72,7 +73,7 @@ class Capacity:
         closed = set(self.drained) - (set() if leaving else entry.supervisors)
         found = self.registry.usable(entry, taken, closed, running.supervisors)
         found = {slot for slot in found if slot.supervisor not in self.drained or slot in entry.slots}
-        if avoided := self.registry.avoided_by(entry.name):
+        if (avoided := self.registry.avoided_by(entry.name)) and not _is_deploy(running, entry):
             # A host that may have been repaired is better than none.
             return {slot for slot in found if slot.supervisor not in avoided or slot in running.slots} or found
         return found
@@ -151,3 +152,9 @@ class Capacity:
 
     def _taken_by_others(self, running: TopologyEntry) -> set[Slot]:
         return self.occupancy.slots - running.slots
+
+
+def _is_deploy(running: TopologyEntry, entry: TopologyEntry) -> bool:
+    """Whether `entry` is a new version, which may well run where the old one has failed."""
+    has_rescaled_successor = running.row.successor is not None and running.phase is not Phase.REPLACING
+    return entry.topology_id != running.topology_id and not has_rescaled_successor

@@ -128,7 +128,12 @@ class WorkerReports:
             if beat.incarnation == NO_WORKER:
                 # Keep the counters of the last worker, and only record that it is gone.
                 beat = msgspec.structs.replace(
-                    last.beat, state=beat.state, restarts=beat.restarts, note=beat.note, failures=beat.failures
+                    last.beat,
+                    state=beat.state,
+                    restarts=beat.restarts,
+                    note=beat.note,
+                    failures=beat.failures,
+                    row_crashes=beat.row_crashes,
                 )
             elif last.beat.incarnation != beat.incarnation:
                 if self._has_checkpoints and last.beat.pid == beat.pid:

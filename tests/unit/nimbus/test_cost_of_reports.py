@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from kit.clusters import beat, heartbeat
+from kit.clusters import beat, heartbeat, word_count
 from rainband.cluster.blobs import MemoryBlobs
 from rainband.cluster.memory_store import MemoryStore
 from rainband.nimbus.core import NimbusCore
@@ -63,3 +63,27 @@ def test_a_report_costs_the_same_in_a_large_cluster(paused, has_state):
     small = lines_per_report(1, 4, paused, has_state)
     assert lines_per_report(1, 40, paused, has_state) < 1.1 * small
     assert lines_per_report(10, 4, paused, has_state) < 1.1 * small
+
+
+def calls_per_host_after_a_restart(hosts):
+    """A third of the topologies wait for slots."""
+    store, calls = MemoryStore(), []
+    core = NimbusCore(store, MemoryBlobs(), {}, 0.0, require_bundle=False)
+    for number in range(hosts):
+        core.handle(heartbeat(f"s{number}", ports=(6700, 6701)), 0.0, 0.0)
+    for number in range(hosts * 3 // 2):
+        core.handle(Submit(f"t{number}", word_count(f"t{number}", 2).encode()), 0.0, 0.0)
+    core, before = NimbusCore(store, MemoryBlobs(), {}, 0.0, require_bundle=False), sys.getprofile()
+    sys.setprofile(lambda *event: calls.append(None))
+    try:
+        for number in range(hosts):
+            known = {one.entry.topology_id: (1, 1) for one in core._topologies.on(f"s{number}")}
+            assert not core.handle(heartbeat(f"s{number}", ports=(6700, 6701), known=known), 0.0, 0.0).assignments
+            core.tick(0.0)
+    finally:
+        sys.setprofile(before)
+    return len(calls) / hosts
+
+
+def test_a_restart_costs_the_same_for_each_host_in_a_large_cluster():
+    assert calls_per_host_after_a_restart(32) < 1.1 * calls_per_host_after_a_restart(4)

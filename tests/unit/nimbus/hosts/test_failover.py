@@ -8,6 +8,8 @@ from kit.clusters import WALL, beat, heartbeat, word_count
 from rainband.cluster.blobs import MemoryBlobs
 from rainband.cluster.memory_store import MemoryStore
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.hosts import bad_hosts
+from rainband.nimbus.hosts.backlog import RequestBacklog
 from rainband.nimbus.hosts.port_checker import refuses
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import WorkerState
@@ -133,12 +135,51 @@ def test_only_the_failing_topology_avoids_a_host_and_only_for_a_while():
     text = "It avoids supervisor b, where a worker failed 4 times in a row: exit code 70."
     cluster.run(1)
     assert cluster.findings() == {"bad_host": text}
-    cluster.submit("wc", replace=True, wait_s=0.0)
-    assert cluster.hosts() == "aa"
+    cluster.handle(Rebalance("wc", 0.0, parallelism={"split": 9}))
+    assert (cluster.entry().row.number, cluster.hosts()) == (4, "aa")
+    assert "bad_host" in cluster.findings()
     cluster.run(20)
     cluster.handle(Rebalance("wc", 0.0))
     assert cluster.hosts() == "ab"
     assert "bad_host" not in cluster.findings()
+
+
+def test_a_deploy_may_use_the_hosts_that_the_old_version_avoids():
+    cluster = Cluster(slots=2)
+    cluster.crash("b")
+    cluster.submit("wc", config={"topology.workers": 5}, replace=True, wait_s=0.0)  # refused
+    assert "bad_host" in cluster.findings()
+    cluster.submit("wc", config={"topology.workers": 4}, replace=True, wait_s=0.0)
+    assert cluster.hosts() == "aabb"
+    assert "bad_host" not in cluster.findings()
+
+
+def test_a_worker_that_rows_keep_crashing_moves_late_and_blames_no_host(monkeypatch):
+    monkeypatch.setattr(bad_hosts, "RETRY_S", 20)
+    cluster = Cluster()
+    for failures in range(1, 25):
+        assert cluster.hosts() == "ab"
+        cluster.run(1, b=crashed(failures) | {"row_crashes": failures - 1})
+    assert cluster.hosts() == "aa"
+    assert "bad_host" not in cluster.findings()
+
+
+def test_an_older_supervisor_without_its_workers_is_no_witness():
+    cluster = Cluster()
+    cluster.restart()
+    cluster.handle(heartbeat("a", ports=cluster.ports))
+    cluster.run(29, heard="a", refusing="b")
+    assert cluster.hosts() == "ab"
+    cluster.run(1, heard="a", refusing="b")
+    assert cluster.hosts() == "aa"
+
+
+def test_a_nimbus_that_never_empties_its_queue_still_gets_past_each_deadline():
+    backlog, reached = RequestBacklog(0.0), set()
+    for second in range(1, 61):
+        backlog.add_batch(256, True, 16, second)
+        reached.add(backlog.read_until)
+    assert reached == {0, 20, 40}
 
 
 def test_a_restart_of_its_supervisor_clears_a_bad_host():
