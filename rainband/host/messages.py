@@ -76,6 +76,7 @@ class CheckpointDone(Record, frozen=True, tag="checkpoint_done"):
     is_copied: bool = False
     damaged: tuple[str, ...] = ()
     pace_s: float = 0.0
+    short_messages: bool = False  # the next part needs no heartbeat
 
 
 # Questions of clients go to the workers as they are, and so do their answers to the supervisor.

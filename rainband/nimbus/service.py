@@ -218,7 +218,8 @@ class NimbusService:
         self._answer(request, peer)
         if (nimbus := self._nimbus) is not None:
             self._push_confirmations(nimbus)
-            nimbus.checkpoints.pace.spent(self.clock.now() - began_at)
+            if request.part.pace_s or request.part.shared_pace_s:
+                nimbus.checkpoints.pace.spent(self.clock.now() - began_at)
 
     def _push_confirmations(self, nimbus: NimbusCore) -> None:
         for supervisor, confirmation in nimbus.checkpoints.take_confirmations():

@@ -113,7 +113,7 @@ class CheckpointPart(Record, frozen=True):
 
 
 class PassPart(Record, frozen=True, tag="pass_part"):
-    """From a supervisor to Nimbus, at a fast pace: a part without the rest of a heartbeat. It gets no answer.
+    """From a supervisor to Nimbus: a part without the rest of a heartbeat. It gets no answer.
 
     If it is lost, the next heartbeat has the same part.
     """
@@ -127,7 +127,7 @@ class PassPart(Record, frozen=True, tag="pass_part"):
 
 class PacedCheckpoint(Record, frozen=True, tag="paced_checkpoint"):
     """From Nimbus to the workers, after a `PassPart`: this checkpoint is complete, and the next may follow `pace_s`
-    after its start. If it is lost, the answer to the next heartbeat says the same.
+    after its start (0: the usual interval). If it is lost, the answer to the next heartbeat says the same.
     """
 
     generation: int

@@ -304,6 +304,7 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     paces: dict[str, float] = {}
     unknown: tuple[str, ...] = ()
     is_restarting: bool = False  # some hosts have not been heard since this supervisor's cold start
+    short_messages: tuple[str, ...] = ()  # the topologies whose parts may be sent as `PassPart`, at any pace
 
 
 class HeartbeatWanted(Record, frozen=True, tag="progress"):

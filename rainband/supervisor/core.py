@@ -335,6 +335,7 @@ class SupervisorCore:
                 of in reply.copying,
                 reply.damaged.get(of, ()),
                 reply.paces.get(of, 0.0),
+                of in reply.short_messages,
             )
             for of, number in reply.checkpoints.items()
         }

@@ -290,3 +290,18 @@ def test_a_heartbeat_that_waits_behind_other_requests_is_not_silence():
     arrive("h1", unread[-1], lambda reply: None)
     story.finish()
     assert story.entry.where == story.first
+
+
+@pytest.mark.parametrize("kind", [SHARED, LOCAL])
+def test_checkpoints_at_the_usual_interval_use_short_messages_that_may_be_lost(kind, monkeypatch):
+    monkeypatch.setattr("rainband.worker.checkpointing.pace.allows_fast_pace", lambda plan: False)
+    story, lost = Story(**kind), []
+    (known,) = story.world.leader().service.nimbus._topologies.by_id.values()
+    assert known.checkpoints.has_short_parts
+    story.world.push = lambda source, host, push: lost.append(push.checkpoint)
+    story.wait(6)
+    del story.world.push
+    assert {done.pace_s for done in lost if done} == {0.0}
+    assert len({done.number for done in lost if done}) > 1
+    story.strike("kill_worker")
+    story.finish()

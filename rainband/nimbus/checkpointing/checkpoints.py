@@ -38,6 +38,7 @@ class TopologyCheckpoints:
         self._reached: Counter[int] = Counter()  # how many of the `parts` have each number
         self._slots: tuple[Assignment | None, list[Slot]] = None, []
         self.recent: deque[CheckpointSummary] = deque(maxlen=RECENT)
+        self.has_short_parts = False  # its workers use the short messages
         self.tries = 0  # to store a complete checkpoint, since the last one that was stored
         self.refusal = ""
         self.completed = self.dropped = 0

@@ -67,7 +67,7 @@ class CheckpointCoordinator:
                 durable[topology_id] = entry, last
             if names := self._savepoints.damaged_in(topology_id, last):
                 damaged[topology_id] = names
-            if pace_s := self._pace_s(entry, last, now):
+            if (pace_s := self._pace_s(entry, last, now)) is not None:
                 paces[topology_id] = pace_s
         confirmed = self._savepoints.complete(durable, now)  # this may choose a savepoint, whose files are then wanted
         return HeartbeatReply(
@@ -75,7 +75,8 @@ class CheckpointCoordinator:
             state_wanted=self._savepoints.wanted(supervisor),
             copying=self._copies.sources(),
             damaged=damaged,
-            paces=paces,
+            paces={topology_id: pace_s for topology_id, pace_s in paces.items() if pace_s},
+            short_messages=tuple(paces),
         )
 
     def add_report(self, topology: KnownTopology, slot: Slot, worker: WorkerHeartbeat, now: float, wall: float) -> None:
@@ -97,6 +98,7 @@ class CheckpointCoordinator:
         is_current = self._topologies.registry.is_current(request.supervisor, request.incarnation)
         if not is_current or topology is None or slot not in topology.entry.slots:
             return Done()
+        topology.checkpoints.has_short_parts = True
         if self._add_part(topology, slot, request.part, now, wall) and self.is_durable(topology):
             self._confirm(topology, now)
         return Done()
@@ -135,18 +137,22 @@ class CheckpointCoordinator:
 
     def _confirm(self, topology: KnownTopology, now: float) -> None:
         entry, last = topology.entry, topology.checkpoints.last
-        if last is not None and (pace_s := self._pace_s(entry, last, now)):
+        pace_s = self._pace_s(entry, last, now)
+        if last is not None and pace_s is not None and (pace_s or topology.checkpoints.has_short_parts):
             push = HeartbeatWanted(entry.topology_id, checkpoint=PacedCheckpoint(last.generation, last.number, pace_s))
             self.confirmations += [(supervisor, push) for supervisor in sorted(entry.supervisors)]
         else:
             self._topologies.to_notify |= entry.supervisors
 
-    def _pace_s(self, entry: TopologyEntry, last: Checkpoint | None, now: float) -> float:
-        """The pace that follows a topology's last checkpoint. 0 while its workers must hear more than its number."""
+    def _pace_s(self, entry: TopologyEntry, last: Checkpoint | None, now: float) -> float | None:
+        """The pace that follows a topology's last checkpoint, or 0 for the usual interval.
+
+        None while its workers must hear more than its number, so that short messages will not do.
+        """
         if last is None or last.plan or entry.assignment is None or last.generation != entry.assignment.generation:
-            return 0.0
+            return None
         if entry.row.status is not TopologyStatus.ACTIVE or entry.topology_id in self._copies.sources():
-            return 0.0
+            return None
         if entry.row.lacks_manifests:  # a short confirmation could overtake the assignment with the mark of the gap
-            return 0.0
-        return 0.0 if self._savepoints.damaged_in(entry.topology_id, last) else self.pace.grant(last, now)
+            return None
+        return None if self._savepoints.damaged_in(entry.topology_id, last) else self.pace.grant(last, now)

@@ -45,6 +45,7 @@ class StateKeeper:
         self.checkpoints: WorkerCheckpoints | None = None
         self.disk: DiskState | None = None
         self.gap_marks: GapMarks | None = None
+        self.short_messages = False  # see CheckpointDone
         self.told_part: CheckpointPart | None = None
         if wiring.plan.has_state and surroundings.state_files is not None:
             interval_s = float(wiring.config["topology.checkpoint.interval.secs"])
@@ -130,6 +131,7 @@ class StateKeeper:
         if (checkpoints := self.checkpoints) is not None:
             checkpoints.uploading, checkpoints.is_copied = frozenset(done.uploading), done.is_copied
             checkpoints.pace.grant(done.pace_s)
+            self.short_messages = done.short_messages and not self.surroundings.keeps_interval
             if self.has_marked_gap(checkpoints):  # or else the next answer of Nimbus confirms it again
                 checkpoints.confirm(done.number, now)
             checkpoints.replace_damaged(done.damaged)
@@ -142,7 +144,7 @@ class StateKeeper:
             return False
 
     def confirm_paced(self, done: PacedCheckpoint, now: float) -> None:
-        """The same for the short message of a fast pace, which may overtake assignments, or be overtaken."""
+        """The same for a short message, which may overtake assignments, or be overtaken."""
         checkpoints = self.checkpoints
         if checkpoints is not None and done.generation == checkpoints.assignment.generation:
             if done.number > checkpoints.confirmed:
@@ -157,9 +159,9 @@ class StateKeeper:
         return self.checkpoints is not None and self.checkpoints.part is not self.told_part
 
     def take_paced_part(self) -> CheckpointPart | None:
-        """The part that is news, if it can be reported without a heartbeat, because Nimbus has granted a pace."""
+        """The part that is news, if Nimbus allows reporting it without a heartbeat."""
         checkpoints = self.checkpoints
-        if checkpoints is None or not self.has_news or not checkpoints.pace.granted_s:
+        if checkpoints is None or not self.has_news or not (self.short_messages or checkpoints.pace.granted_s):
             return None
         self.told_part = checkpoints.part
         return checkpoints.part

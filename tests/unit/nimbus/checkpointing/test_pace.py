@@ -39,10 +39,10 @@ class Cluster:
         assert reply.checkpoints == {assignment.topology_id: number}
         return reply.paces.get(assignment.topology_id)
 
-    def pass_parts(self, number, incarnation=1, generation=0):
+    def pass_parts(self, number, incarnation=1, generation=0, pace_s=0.1):
         assignment = self.assignments[0]
         for slot in assignment.slots():
-            part = CheckpointPart(number, generation, (), (), pace_s=0.1)
+            part = CheckpointPart(number, generation, (), (), pace_s=pace_s)
             self.handle(PassPart(slot.supervisor, incarnation, assignment.topology_id, slot.port, part))
         confirmations = self.core.checkpoints.take_confirmations()
         return {supervisor: push.checkpoint for supervisor, push in confirmations}
@@ -59,9 +59,10 @@ def test_a_worker_of_an_earlier_release_keeps_all_at_the_interval():
     assert Cluster().report(1, [0.0, 0.1]) is None
 
 
-def test_parts_without_heartbeats_are_stored_and_confirmed_to_all_hosts():
+@pytest.mark.parametrize("pace_s", [0.1, 0.0], ids=["fast", "usual interval"])
+def test_parts_without_heartbeats_are_stored_and_confirmed_to_all_hosts(pace_s):
     cluster = Cluster()
-    assert cluster.pass_parts(1) == dict.fromkeys(["s0", "s1"], PacedCheckpoint(0, 1, 0.1))
+    assert cluster.pass_parts(1, pace_s=pace_s) == dict.fromkeys(["s0", "s1"], PacedCheckpoint(0, 1, pace_s))
     assert cluster.stored() == [1]
 
 
