@@ -43,6 +43,7 @@ from rainband.records.questions import Answer, AskStacks, Question, StacksText, 
 from rainband.records.requests import (
     Done,
     Failure,
+    GetAllStatistics,
     GetErrors,
     GetHistory,
     GetStatistics,
@@ -181,7 +182,7 @@ class Engine:
             return History(())
         if isinstance(request, GetLogs):
             return Logs()
-        if isinstance(request, GetStatistics | GetErrors | GetTopology | ListTopologies):
+        if isinstance(request, GetStatistics | GetAllStatistics | GetErrors | GetTopology | ListTopologies):
             self.report()
         answer = self.nimbus.handle(request, now, wall)
         if isinstance(answer, Failure):

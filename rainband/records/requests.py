@@ -18,7 +18,7 @@ from rainband.records.logs import FoundLogs, GetLogs, Logs
 from rainband.records.questions import Answers, GetAnswers
 from rainband.records.record import Record, Sender, Token
 from rainband.records.states import GetStates, PassStates, States
-from rainband.records.statistics import ClusterSummary, Errors, Statistics, Topologies, TopologySummary
+from rainband.records.statistics import AllStatistics, ClusterSummary, Errors, Statistics, Topologies, TopologySummary
 
 
 class Upload(Record, frozen=True, tag="upload"):
@@ -174,6 +174,12 @@ class GetStatistics(Record, frozen=True, tag="get_statistics"):
     name: str
 
 
+class GetAllStatistics(Record, frozen=True, tag="get_all_statistics"):
+    """Ask for the statistics of the topologies whose names sort `after` this one."""
+
+    after: str = ""
+
+
 class GetErrors(Record, frozen=True, tag="get_errors"):
     name: str
     component: str | None = None
@@ -210,7 +216,7 @@ Request = Union[
     SupervisorHeartbeat, Upload, Download, Submit, Kill, Activate, Deactivate, Rebalance, Drain,
     ListTopologies, GetStatistics, GetErrors, GetTopology, GetAnswers, GetHistory,
     GetCluster, TakeSavepoint, StateCopied, GetCheckpoints, GetLogs, FoundLogs, CheckLoad, GetVersions, CopyEarly,
-    GetStates, PassStates, GetBackup, Restore, ScheduleReport, PassPart, GetLeftStaged,
+    GetStates, PassStates, GetBackup, Restore, ScheduleReport, PassPart, GetLeftStaged, GetAllStatistics,
 ]
 Order = Submit | Kill | Activate | Deactivate | Rebalance | Drain | TakeSavepoint | GetAnswers | GetBackup
 """The requests that can change something or show users' data. Each says `by` whom it is, for the audit log."""
@@ -248,5 +254,5 @@ class Failure(Record, frozen=True, tag="failure"):
 Response = Union[
     Done, Failure, HeartbeatReply, Piece, Topologies, TopologySummary, Statistics, Errors, Answers, History,
     ClusterSummary, Savepoint, Checkpoints, Logs, LoadChecked, Versions, DrainProgress, CopiedEarly, States,
-    TopologyBackup,
+    TopologyBackup, AllStatistics,
 ]

@@ -293,6 +293,13 @@ class Statistics(Record, frozen=True, tag="statistics"):
     labels: dict[str, str] = {}  # for components of SQL: the user's tables and views that each one runs
 
 
+class AllStatistics(Record, frozen=True, tag="all_statistics"):
+    """Sorted by name. `has_more`: the rest did not fit into this message."""
+
+    topologies: tuple[Statistics, ...] = ()
+    has_more: bool = False
+
+
 class Errors(Record, frozen=True, tag="errors"):
     errors: tuple[ErrorRecord, ...] = ()
 

@@ -16,8 +16,8 @@ from rainband.errors import RainbandError, Refused, TopologyNotFound
 from rainband.records.as_json import to_json
 from rainband.records.logs import LogQuery, Logs
 from rainband.records.questions import Answers, GetAnswers, TappedTuple
-from rainband.records.requests import Done, GetCluster, ListTopologies, Request, Response
-from rainband.records.statistics import ClusterSummary, Statistics, Topologies, TopologySummary
+from rainband.records.requests import Done, GetAllStatistics, GetCluster, ListTopologies, Request, Response
+from rainband.records.statistics import AllStatistics, ClusterSummary, Statistics, Topologies, TopologySummary
 from rainband.topology.plan import Plan
 from rainband.ui.answers import ListedTopologies, ListedTopology, Settings, TopologyGraph
 from rainband.ui.planned import graph_of, settings_of
@@ -97,6 +97,8 @@ class ClusterView:
         self.clock: Clock = clock if clock is not None else SystemClock()
         self.states = StateRoute(control, self.clock)
         self._looks: dict[str, Look] = {}
+        self._all: dict[str, Statistics] = {}
+        self._all_at = float("-inf")
         self._lock = threading.Lock()
 
     def running(self, name: str) -> Running:
@@ -116,6 +118,21 @@ class ClusterView:
         if found.error is not None:
             raise found.error
         return found
+
+    def _all_statistics(self) -> dict[str, Statistics]:
+        """By name, at most FRESH_S old. Callers ask for the missing ones one by one."""
+        with self._lock:
+            if self.clock.now() - self._all_at >= FRESH_S:
+                found: dict[str, Statistics] = {}
+                has_more = True
+                # A Nimbus before 0.6.0 does not know this request, and one bad topology must not hide the others.
+                with contextlib.suppress(RainbandError):
+                    while has_more:
+                        page = self._call(GetAllStatistics(max(found, default="")), AllStatistics)
+                        found |= {statistics.name: statistics for statistics in page.topologies}
+                        has_more = page.has_more
+                self._all, self._all_at = found, self.clock.now()
+            return self._all
 
     def _newest(self, name: str) -> Look:
         try:
@@ -142,15 +159,17 @@ class ClusterView:
 
     def topologies(self) -> ListedTopologies:
         """One row for each topology."""
-        rows = [self._row(found) for found in self.summaries()]
+        summaries, by_name = self.summaries(), self._all_statistics()
+        rows = [self._row(found, by_name.get(found.name)) for found in summaries]
         return ListedTopologies(tuple([row for row in rows if row is not None]))
 
     def metrics(self) -> str:
         """All numbers in the format of Prometheus. Topologies that cannot be read, or have just ended, are left out."""
         found = []
-        for topology in self.summaries():
+        summaries, by_name = self.summaries(), self._all_statistics()
+        for topology in summaries:
             with contextlib.suppress(Refused):
-                found.append(self.look(topology.name).statistics)
+                found.append(by_name.get(topology.name) or self.look(topology.name).statistics)
         return exposition(self.cluster(), found, self.clock.wall())
 
     def graph(self, name: str) -> TopologyGraph:
@@ -178,12 +197,12 @@ class ClusterView:
     def _plan(self, name: str) -> Plan:
         return Plan.decode(self.running(name).summary().plan)
 
-    def _row(self, found: TopologySummary) -> ListedTopology | None:
+    def _row(self, found: TopologySummary, statistics: Statistics | None) -> ListedTopology | None:
         """The row of a topology, or None if it has ended in the meantime."""
         names = ("name", "topology_id", "status", "uptime_s", "workers", "workers_running", "executors", "tasks")
         summary = {name: getattr(found, name) for name in (*names, "slots_missing", "due_s")}
         try:
-            now = self.look(found.name).statistics
+            now = statistics or self.look(found.name).statistics
         except TopologyNotFound:
             return None
         except RainbandError as error:

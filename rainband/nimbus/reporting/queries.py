@@ -26,6 +26,7 @@ from rainband.records.questions import Answers, GetAnswers
 from rainband.records.requests import (
     Checkpoints,
     Done,
+    GetAllStatistics,
     GetCheckpoints,
     GetCluster,
     GetErrors,
@@ -35,7 +36,9 @@ from rainband.records.requests import (
     Response,
 )
 from rainband.records.states import GetStates, PassStates
-from rainband.records.statistics import Errors, Statistics, Topologies, TopologySummary
+from rainband.records.statistics import AllStatistics, Errors, Statistics, Topologies, TopologySummary
+
+PAGE_BYTES = 4 << 20  # a quarter of the largest message, because heartbeats wait while a page is computed
 
 
 class Queries:
@@ -68,6 +71,7 @@ class Queries:
             ListTopologies: self._list,
             GetTopology: self._topology,
             GetStatistics: self._statistics,
+            GetAllStatistics: self._all_statistics,
             GetErrors: self._errors,
             GetAnswers: self._ask_workers,
             GetStates: self._ask_for_states,
@@ -98,7 +102,19 @@ class Queries:
             wall=wall,
         )
 
-    def _statistics(self, request: GetStatistics, now: float, wall: float) -> Response:
+    def _all_statistics(self, request: GetAllStatistics, now: float, wall: float) -> Response:
+        names = sorted([entry.name for entry in self._topologies.entries.values() if entry.name > request.after])
+        page: list[Statistics] = []
+        size = 0
+        for name in names:
+            statistics = self._statistics(GetStatistics(name), now, wall)
+            size += len(msgspec.msgpack.encode(statistics))
+            if page and size > PAGE_BYTES:
+                break
+            page.append(statistics)
+        return AllStatistics(tuple(page), len(page) < len(names))
+
+    def _statistics(self, request: GetStatistics, now: float, wall: float) -> Statistics:
         known = self._topologies.find(request.name)
         entry, reports = known.entry, known.reports
         statistics = known.statistics.statistics(
