@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from rainband.error_kinds import BUG, SERVICE, TABLE_HAD_ROWS, names_service_error
-from rainband.records.heartbeats import ErrorRecord
+from rainband.error_kinds import BUG, DISK_FULL, SERVICE, TABLE_HAD_ROWS, names_service_error
+from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat
+from rainband.records.statistics import RebalanceOutcome, Statistics
 
 
 def outage_kind_in(outage: str, component_kind: str) -> str:
@@ -20,3 +21,19 @@ def with_code(record: ErrorRecord) -> ErrorRecord:
     if not record.code and not record.count and "had rows before this topology began" in record.error:
         return replace(record, code=TABLE_HAD_ROWS)
     return record
+
+
+def rebalance_outcome_of(statistics: Statistics) -> RebalanceOutcome:
+    """Its `rebalance_outcome`, which a Nimbus before 0.6.0 does not report."""
+    if statistics.rebalance_outcome is not None:
+        return statistics.rebalance_outcome
+    if statistics.scaling.startswith("was not rebalanced"):
+        return RebalanceOutcome.FAILED
+    return (
+        RebalanceOutcome.CUT_SHORT if statistics.scaling.endswith("no spout replays are lost") else RebalanceOutcome.OK
+    )
+
+
+def has_full_disk(beat: WorkerHeartbeat) -> bool:
+    """Its `disk_full`, which a worker before 0.6.0 does not report."""
+    return DISK_FULL.search(beat.write_error) is not None if beat.disk_full is None else beat.disk_full

@@ -170,13 +170,17 @@ def rebalance_command(
 ) -> None:
     """Change the number of workers or executors of topology NAME. Without -n and -e, redistribute its load.
 
-    No tuple is lost or replayed. Prints which tasks moved to another worker. A bolt that moves is prepared again. It
-    keeps its state, but loses its other attributes.
+    The spouts pause until no tuple is pending, for at most --wait. In a stateless topology, tuples that are still in
+    flight then may be replayed, or lost if their spout cannot replay them.
+
+    Prints which tasks moved to another worker. A bolt that moves is prepared again. It keeps its state, but loses its
+    other attributes.
 
     If -e asks for more executors than a component has tasks, it gets more tasks. All workers then restart, from a
     savepoint or from the spouts' positions.
     """
-    from rainband.records.statistics import CUT_SHORT
+    from rainband.legacy_texts import rebalance_outcome_of
+    from rainband.records.statistics import CUT_SHORT, RebalanceOutcome
     from rainband.topology.plan import Plan
 
     clock = SystemClock()
@@ -187,20 +191,21 @@ def rebalance_command(
     running.rebalance(workers=workers, parallelism=executors, wait_s=wait_s, timeout_s=timeout_s)
     seconds, statistics, after = round(clock.now() - began, 2), running.statistics(), running.summary()
     moved = moved_tasks(before, after.assignment)
+    plan, warnings = Plan.decode(after.plan), []
+    if workers is not None and workers > statistics.workers_wanted:
+        warnings.append(f"{workers} workers need at least {workers} executors, but {name} has {after.executors}")
+    warnings += side_effects(earlier, moved, plan)
+    if rebalance_outcome_of(statistics) is RebalanceOutcome.CUT_SHORT:
+        warnings.append(f"{CUT_SHORT}; next time, pass a longer --wait")
     if as_json:
         running_now = {"workers": statistics.workers_running, "seconds": seconds}
-        print_json({"name": name, "done": "rebalanced", **running_now, "moved": moved})
+        print_json({"name": name, "done": "rebalanced", **running_now, "moved": moved, "warnings": warnings})
         return
     print_text(f"{name} rebalanced in {seconds:.1f} s, {count(statistics.workers_running, 'worker')}")
-    if workers is not None and workers > statistics.workers_wanted:
-        print_note(f"{workers} workers need at least {workers} executors, but {name} has {after.executors}")
-    plan = Plan.decode(after.plan)
     is_rescaled = before is not None and before.topology_id != after.topology_id
     print_text(described_tasks(executors, plan) if is_rescaled else described_moves(moved, plan))
-    for note in side_effects(earlier, moved, plan):
-        print_note(note)
-    if statistics.scaling.endswith(CUT_SHORT):
-        print_note(f"{CUT_SHORT}; next time, pass a longer --wait")
+    for warning in warnings:
+        print_note(warning)
 
 
 def side_effects(earlier: Statistics, moved: Collection[str], plan: Plan) -> Iterator[str]:

@@ -44,6 +44,7 @@ from rainband.errors import (
     TopologyUnreadable,
     UsageError,
 )
+from rainband.legacy_texts import rebalance_outcome_of
 from rainband.metrics.health import crash_loop as crash_loop
 from rainband.records.checkpoints import Checkpoint, CheckpointSummary
 from rainband.records.deploys import GetVersions, Version, Versions
@@ -86,7 +87,7 @@ from rainband.records.requests import (
     TakeSavepoint,
 )
 from rainband.records.states import Showing
-from rainband.records.statistics import NOT_REBALANCED, Errors, Statistics, TopologySummary
+from rainband.records.statistics import Errors, RebalanceOutcome, Statistics, TopologySummary
 from rainband.topology.plan import Plan
 from rainband.topology.probing import ProbeRun
 
@@ -279,7 +280,7 @@ class Running:
         after = self._wait(is_rebalanced, timeout_s, "it was not rebalanced", awaits_loading)
         if any(component.tasks < executors.get(name, 0) for name, component in after.components.items()):
             raise Refused(f"{self.name} {after.scaling or 'keeps its tasks'}")
-        if after.scaling.startswith(NOT_REBALANCED):
+        if rebalance_outcome_of(after) is RebalanceOutcome.FAILED:
             raise Refused(f"{self.name} {after.scaling}")
         return after
 

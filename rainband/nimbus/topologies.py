@@ -27,6 +27,7 @@ from rainband.nimbus.workers.prober import INTERVAL, Prober
 from rainband.nimbus.workers.reports import WorkerReports
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.placement import Executor, Slot
+from rainband.records.statistics import RebalanceOutcome
 from rainband.topology.plan import Plan
 
 
@@ -176,8 +177,9 @@ class KnownTopologies:
         starts = [(known.entry.name, self.last_checkpoint(known.entry)) for known in restored]
         return {name: start for name, start in starts if start is not None and supervisor in start.sent_by}
 
-    def tell_scaling(self, entry: TopologyEntry, text: str) -> None:
-        self.by_id[entry.topology_id].statistics.scaling = text
+    def tell_scaling(self, entry: TopologyEntry, text: str, outcome: RebalanceOutcome = RebalanceOutcome.OK) -> None:
+        statistics = self.by_id[entry.topology_id].statistics
+        statistics.scaling, statistics.rebalance_outcome = text, outcome
         self.news.scaling(entry, text)
 
     # Scheduling.

@@ -239,6 +239,7 @@ class WorkerHeartbeat(Record, frozen=True):
     unreached: tuple[str, ...] = ()  # the addresses of the peers that have long confirmed none of its messages
     loading: str = ""  # the component that it is importing, opening or preparing, once that takes a while
     row_crashes: int = 0  # how many of the `failures` happened while a recorded row was being executed
+    disk_full: bool | None = None  # whether that is the cause of its `write_error`
 
 
 class DiskSpace(Record, frozen=True):

@@ -12,8 +12,7 @@ from rainband.records.placement import Assignment, TopologyStatus
 from rainband.records.probes import Probe
 from rainband.records.record import Record
 
-NOT_REBALANCED = "was not rebalanced"  # how `Statistics.scaling` begins if Nimbus has given up a rebalance
-CUT_SHORT = "the wait ended while tuples were in flight, and those that no spout replays are lost"  # or how it ends
+CUT_SHORT = "the wait ended while tuples were in flight, and those that no spout replays are lost"
 
 
 class TopologySummary(Record, frozen=True, tag="topology"):
@@ -221,6 +220,14 @@ class Diagnosis(Record, frozen=True):
     key: str = ""
 
 
+class RebalanceOutcome(StrEnum):
+    """How the last rebalance ended. OK also applies before the first one, and while one is in progress."""
+
+    OK = "ok"
+    FAILED = "failed"  # the topology is unchanged, and `Statistics.scaling` says why
+    CUT_SHORT = "cut_short"  # the workers restarted while tuples were in flight
+
+
 class Statistics(Record, frozen=True, tag="statistics"):
     """What a running topology has done so far. emitted = acked + failed + pending + lost: the tracked roots of all
     spouts.
@@ -291,6 +298,7 @@ class Statistics(Record, frozen=True, tag="statistics"):
     checkpoints: CheckpointStatistics | None = None  # None without state
     savepoint_age_s: float | None = None  # of the last scheduled savepoint; None without a schedule
     labels: dict[str, str] = {}  # for components of SQL: the user's tables and views that each one runs
+    rebalance_outcome: RebalanceOutcome | None = None  # None from a Nimbus before 0.6.0
 
 
 class AllStatistics(Record, frozen=True, tag="all_statistics"):

@@ -67,6 +67,7 @@ class ProcessExit:
     code: int | None
     cause: str
     from_outside: bool
+    out_of_memory: bool = False  # the kernel has killed it for that
 
 
 @dataclass(frozen=True, slots=True)

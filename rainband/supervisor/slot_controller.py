@@ -351,7 +351,7 @@ class SlotController:
             patience_s = LAST_BEAT_S if end.code in CRASHED_CODES else 0.0
             self._record_end(pid, self.slot.cause if self.slot.killed else end.cause, now + patience_s)
             self._take_unexplained(now)
-        from_outside = end.from_outside and KILLED_FOR_MEMORY not in end.cause
+        from_outside = end.from_outside and not end.out_of_memory
         if from_outside and not self.slot.killed and self.slot.topology:
             # Somebody else killed the process, so the row that it was executing is not to blame.
             forget_executing(self.supervisor.disk.home(self.slot.topology), self.port)
@@ -373,7 +373,8 @@ class SlotController:
         """How the process ended. If the kernel killed it because memory ran out, the cause says so."""
         end = process.reap()
         if end.from_outside and not self.slot.killed and self.oom_kills is not None and self.oom_kills.more():
-            return replace(end, cause=end.cause.removesuffix(processes.SENDER_UNKNOWN) + KILLED_FOR_MEMORY)
+            cause = end.cause.removesuffix(processes.SENDER_UNKNOWN) + KILLED_FOR_MEMORY
+            return replace(end, cause=cause, out_of_memory=True)
         return end
 
     def _record_end(self, pid: int, cause: str, due: float) -> None:

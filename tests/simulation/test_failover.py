@@ -155,7 +155,7 @@ def test_a_deploy_clears_the_marks_of_bad_hosts():
     story.strike("bad_host", lasts=3.0)
     story.wait(15)
     assert "bad_host" in story.findings()
-    story.strike("replace")
+    story.world.client.want("t0", story.world.submission("t0", replace=True, wait_s=2.0))
     story.wait(10)
     assert story.entry.row.version == 2
     assert "bad_host" not in story.findings()

@@ -19,7 +19,7 @@ from rainband.nimbus.reporting import views
 from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import Activate, Deactivate, Done, GetLeftStaged, Kill, Rebalance, Response
-from rainband.records.statistics import CUT_SHORT, NOT_REBALANCED
+from rainband.records.statistics import RebalanceOutcome
 
 
 class Commands:
@@ -81,8 +81,8 @@ class Commands:
             self._capacity.check(new, views.workers_wanted_by(new))
         elif request.parallelism and entry.slots:
             self._capacity.check(new, 0)
-        if statistics.scaling.startswith(NOT_REBALANCED) or statistics.scaling.endswith(CUT_SHORT):
-            statistics.scaling = ""  # or the client would take it for the result of this one
+        if statistics.rebalance_outcome is not RebalanceOutcome.OK:  # the client would take it for this one's
+            statistics.scaling, statistics.rebalance_outcome = "", RebalanceOutcome.OK
         # Without this, the spouts would pause for nothing until all state has been copied to Nimbus.
         if entry.plan.has_state and self._topologies.stays_in_place(entry, new.plan):
             return Done(entry.topology_id, "no task has to move")

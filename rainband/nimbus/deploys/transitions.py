@@ -32,7 +32,7 @@ from rainband.nimbus.reporting.tallies import inherited
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.deploys import CopyEarly
 from rainband.records.placement import TopologyStatus
-from rainband.records.statistics import CUT_SHORT, NOT_REBALANCED
+from rainband.records.statistics import CUT_SHORT, RebalanceOutcome
 from rainband.records.tallies import summed
 from rainband.topology.plan import Plan
 
@@ -205,7 +205,7 @@ class Transitions:
             known.due = now + self._launch_s
         known.missing = schedule.missing
         if failure:
-            topologies.tell_scaling(entry, f"{NOT_REBALANCED}: {failure}")
+            topologies.tell_scaling(entry, f"was not rebalanced: {failure}", RebalanceOutcome.FAILED)
 
     def _rescale(self, known: KnownTopology, now: float) -> None:
         """Take the next step towards other numbers of tasks. If that is impossible, continue with the old ones."""
@@ -225,7 +225,7 @@ class Transitions:
         except Refused as error:
             status, _ = entry.step(TopologyEvent.CANCEL)
             self._write(known, entry.with_row(status=status, successor=None, remaining_s=None))
-            self._topologies.tell_scaling(entry, f"keeps its tasks: {error}")
+            self._topologies.tell_scaling(entry, f"keeps its tasks: {error}", RebalanceOutcome.FAILED)
 
     def _await_savepoint(self, known: KnownTopology, now: float) -> None:
         """Store the savepoint of a rescaling if it is complete. Raises Refused if there is no progress."""
@@ -254,6 +254,7 @@ class Transitions:
         if old.is_rescaling:
             new.statistics.continue_rescaled(known.statistics, old.plan, plan)
             if not plan.has_state and known.reports.running(old) and not known.reports.quiet:
-                decision = new.statistics.scaling.removesuffix(CUT_SHORT).removesuffix("; ")
-                self._topologies.tell_scaling(new.entry, f"{decision}; {CUT_SHORT}" if decision else CUT_SHORT)
+                decision = new.statistics.scaling
+                text = f"{decision}; {CUT_SHORT}" if decision else CUT_SHORT
+                self._topologies.tell_scaling(new.entry, text, RebalanceOutcome.CUT_SHORT)
         self._topologies.news.replaced(old, new.entry)

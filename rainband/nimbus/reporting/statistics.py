@@ -23,7 +23,7 @@ from rainband.records.heartbeats import EdgeCount, StreamCount, TaskCount, Worke
 from rainband.records.history import SavedTotals
 from rainband.records.placement import Slot, TopologyStatus
 from rainband.records.probes import Probe
-from rainband.records.statistics import Statistics
+from rainband.records.statistics import RebalanceOutcome, Statistics
 from rainband.records.tallies import Tally, summed, tallies_of
 from rainband.topology.plan import Plan
 
@@ -35,6 +35,7 @@ class TopologyStatistics:
         self.reports = reports
         self.shortage = ""  # of the last try to place it
         self.scaling = ""
+        self.rebalance_outcome = RebalanceOutcome.OK
         self._given_up_before: dict[str, int] = {}
         self._forget_at = -inf  # what its predecessor has given up
 
@@ -120,6 +121,7 @@ class TopologyStatistics:
             counters=dict(sorted(counters.items())),
             streams=self._streams(),
             scaling=self.scaling,
+            rebalance_outcome=self.rebalance_outcome,
             probe=probe,
             edges=rates.edges(self._edges()),
             **rates.fields(),

@@ -177,6 +177,7 @@ class StateKeeper:
             "ended_generation": checkpoints.assignment.generation if checkpoints.is_damaged else -1,
             "is_damaged": checkpoints.is_damaged,
             "write_error": checkpoints.write_error,
+            "disk_full": checkpoints.disk_full if checkpoints.write_error else None,
             "state_progress": self.disk.chain.progress if self.disk is not None else 0,
         }
 

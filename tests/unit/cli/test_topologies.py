@@ -126,7 +126,8 @@ def test_submit_names_the_sinks_that_deliver_at_least_once() -> None:
     assert lines[-1].startswith("sink store: each row is written once")
 
 
-def test_what_scaling_does_to_the_rows_is_said(monkeypatch: pytest.MonkeyPatch, capsys) -> None:
+@pytest.mark.parametrize("flags", [[], ["--json"]])
+def test_what_scaling_does_to_the_rows_is_said(monkeypatch: pytest.MonkeyPatch, capsys, flags) -> None:
     builder = TopologyBuilder("t", {"topology.autoscale.workers.max": 2})
     builder.set_spout("rows", Forgetful())
     builder.set_bolt("step", Step()).shuffle_grouping("rows")
@@ -136,8 +137,9 @@ def test_what_scaling_does_to_the_rows_is_said(monkeypatch: pytest.MonkeyPatch, 
     with LocalCluster(virtual_clock=True) as cluster:
         cluster.submit(builder.create_topology())
         monkeypatch.setattr(options, "connect", lambda *given: cluster)
-        assert run(["rebalance", "t", "-e", "step=2"]) == 0
-    spout, bolt = capsys.readouterr().err.splitlines()
+        assert run(["rebalance", "t", "-e", "step=2", *flags]) == 0
+    printed = capsys.readouterr()
+    spout, bolt = json.loads(printed.out)["warnings"] if flags else printed.err.splitlines()
     assert "spout rows had no position, so it was reopened" in spout
     assert "rows may now overtake each other in step" in bolt
 

@@ -210,6 +210,13 @@ def test_a_worker_that_cannot_write_moves_once_another_host_proves_that_the_stor
         assert cluster.hosts() == hosts
 
 
+def test_a_full_disk_is_read_from_the_text_only_for_older_workers():
+    for disk_full, text, hosts in ((True, "?", "aa"), (False, "No space left", "ab"), (None, "No space left", "aa")):
+        cluster = Cluster()
+        cluster.run(7, b={"write_error": text, "disk_full": disk_full})
+        assert cluster.hosts() == hosts
+
+
 def test_failures_from_a_time_without_a_leader_move_nothing():
     cluster = Cluster()
     cluster.restart()
