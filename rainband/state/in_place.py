@@ -248,8 +248,11 @@ class InPlaceTable(Table):
                 self.rows.will_change(draft.row)  # which also keeps the row in memory until the next snapshot
                 self.note_change(draft.row)
                 draft.committed = len(draft.elements)
-            if draft.is_new or draft.committed == 0 or draft.value is self.default:
+            if draft.committed == 0 or draft.value is self.default:
                 self.close(draft)
+            elif draft.is_new:
+                self.store(draft)  # even if it equals the default, which the next call would have to copy again
+                draft.is_new, draft.replaces = False, None
             else:
                 logging = draft
         if logging is not None and self.calls_until_measured <= 0:
