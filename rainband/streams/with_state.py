@@ -22,6 +22,7 @@ class MapWithState(Steps, StatefulBolt, operator=StateOperator):
     """A key whose `state` is None has none, and gets a new one from `start`."""
 
     state = State[Any](None)
+    _slow_state_cure = "Pass in_place=True to map_with_state, which makes it an InPlaceState."
 
     def __init__(self, function: Callable[[Any, Any], Any], start: Any, ttl_s: float | None) -> None:
         self.function = function
