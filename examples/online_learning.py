@@ -9,18 +9,23 @@ from random import Random
 
 from river.linear_model import LogisticRegression
 
-from rainband import State, StatefulBolt, Tuple
+from rainband import InPlaceState, StatefulBolt, Tuple
 from rainband.streams import StreamBuilder
+
+
+def predict_and_learn(model: LogisticRegression, visit: Tuple) -> tuple[LogisticRegression, bool]:
+    features = {"interest": visit["interest"]}
+    is_right = model.predict_one(features) == visit["bought"]
+    model.learn_one(features, visit["bought"])
+    return model, is_right
 
 
 class Learn(StatefulBolt):
     outputs = ("shop", "is_right")
-    model = State(LogisticRegression())
+    model = InPlaceState(LogisticRegression(), predict_and_learn)  # a State would copy the model for each visit
 
     def execute(self, visit: Tuple) -> None:
-        features = {"interest": visit["interest"]}
-        self.emit([visit["shop"], self.model.predict_one(features) == visit["bought"]])
-        self.model.learn_one(features, visit["bought"])
+        self.emit([visit["shop"], self.model.apply(visit)])
 
 
 dice = Random(1)
