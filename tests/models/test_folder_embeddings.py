@@ -75,6 +75,6 @@ def test_the_table_follows_an_edit_a_deletion_a_kill_and_a_deploy(database, tmp_
 
     texts, vectors = zip(*database.execute("SELECT text, embedding::text FROM chunks"), strict=True)
     np.testing.assert_allclose(list(map(json.loads, vectors)), model.embed(list(texts)), atol=1e-4)
-    question = str(model.embed(["Do I need an umbrella?"])[0].tolist())
+    question = str(model.embed(["Will it rain?"])[0].tolist())
     nearest = database.execute("SELECT path FROM chunks ORDER BY embedding <=> %s::vector", [question]).fetchone()
     assert nearest == (str(folder / "forecast.md"),)

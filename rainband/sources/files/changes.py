@@ -93,7 +93,9 @@ class ChangeReader(Reader):
         self.source = source
         self.files = source.find(source.context)
         self.position = position
-        self.revision, self.is_snapshot, known = position or (0, True, ())
+        revision, is_snapshot, known = (0, True, ()) if position is None else position
+        self.revision: int = revision
+        self.is_snapshot: bool = is_snapshot
         self.known: dict[str, KnownFile] = {os.fsdecode(file[0]): tuple(file) for file in known}
         self.snapshot: set[str] = set()  # the paths of the first listing that have not been read
         self.changed_since: dict[Entry, float] = {}
@@ -132,6 +134,8 @@ class ChangeReader(Reader):
     def _list(self) -> None:
         listed, now = self.files.by_path(), self.source.context.now()
         is_first = self.list_at == -inf
+        if is_first and self.source.ends and not listed:
+            self.source.context.task.report_notice("no file matches the spout's path on this worker")
         self.snapshot = listed.keys() - self.known if is_first and self.is_snapshot else self.snapshot & listed.keys()
         self.list_at = now + max(REMOTE_FOLLOW_S if self.source.blocking else FOLLOW_S, len(listed) / LISTED_PER_S)
         changed = [one for path, one in listed.items() if path not in self.known or self.known[path][1] != _stamp(one)]
