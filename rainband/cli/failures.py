@@ -75,6 +75,10 @@ def late_rows(statistics: Statistics) -> list[str]:
     return [labelled(line.strip(), statistics) for line in lines]
 
 
+def slow_states(statistics: Statistics) -> list[str]:
+    return [component.slow_state for component in statistics.components.values() if component.slow_state]
+
+
 def evictions(statistics: Statistics) -> str:
     evicted = statistics.evicted
     return f"The store of dead letters and late rows was full, and has evicted {rows(evicted)}." if evicted else ""

@@ -18,7 +18,15 @@ from rainband.cli import options
 from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.debugging import Debugger
 from rainband.cli.exit_deadline import ExitDeadline
-from rainband.cli.failures import FirstErrors, describe_error, evictions, group_errors, late_rows, rows_lost
+from rainband.cli.failures import (
+    FirstErrors,
+    describe_error,
+    evictions,
+    group_errors,
+    late_rows,
+    rows_lost,
+    slow_states,
+)
 from rainband.cli.from_storm import StormTarget, storm_options
 from rainband.cli.output import format_table, print_json, print_note, print_text
 from rainband.cli.progress import has_end, status_line, wait_for_news, with_bar
@@ -342,7 +350,7 @@ def _summarise(
         for one in _components(statistics)
     ]
     print_text(format_table(rows, [name.replace("_", " ") for name in columns]))
-    for line in filter(None, [*late_rows(statistics), evictions(statistics)]):
+    for line in filter(None, [*late_rows(statistics), evictions(statistics), *slow_states(statistics)]):
         print_text(line)
     for error, count in group_errors(errors, statistics):
         is_shown = first_errors.tasks_that_noticed(error) or first_errors.by_component.get(error.component) == error

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from rainband.cli.failures import evictions, labelled, late_rows
+from rainband.cli.failures import evictions, labelled, late_rows, slow_states
 from rainband.cli.output import format_duration, one_line
 from rainband.metrics.diagnosis import sentence
 from rainband.records.heartbeats import EventClock
@@ -43,7 +43,7 @@ def explanations(now: Statistics) -> list[str]:
     texts += ["" if is_said else f"{now.diagnosis.text} {now.diagnosis.cure}", now.standstill]
     if all(finding.kind != "late_rows" for finding in now.health.findings):
         texts += late_rows(now)
-    texts += [evictions(now), now.scaling and sentence(f"Last decision: {now.scaling}")]
+    texts += [*slow_states(now), evictions(now), now.scaling and sentence(f"Last decision: {now.scaling}")]
     return [labelled(text, now) for text in dict.fromkeys(map(one_line, texts)) if text]
 
 

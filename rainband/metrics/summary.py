@@ -115,6 +115,7 @@ def component_statistics(
         degraded=without_passwords(next((total.degraded for total in totals if total.degraded), ""))[:OUTAGE_MAX],
         held_up=without_passwords(next((total.held_up for total in totals if total.held_up), "")),
         advice=" ".join(dict.fromkeys([total.advice for total in totals if total.advice])),
+        slow_state=next((total.slow_state for total in totals if total.slow_state), ""),
         throttled=any(total.throttled for total in totals),
         refused=without_passwords(next((total.refused for total in totals if total.refused), ""))[:OUTAGE_MAX],
         call_s=max((total.call_s for total in totals), default=0.0),

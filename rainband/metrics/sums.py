@@ -17,7 +17,7 @@ MOMENTARY = (
     "task", "component", "pending", "retrying", "queued", "finished", "concurrency", "hot_keys", "gauges",
     "event_clock", "state", "raising", "late_by_s", "outage", "call_s", "row_age_s", "call_age_s", "longest_call_s",
     "degraded", "throttled", "refused", "staged", "held_up", "advice",
-    "outage_kind", "held_results", "dead_letter_errors",
+    "outage_kind", "held_results", "dead_letter_errors", "slow_state",
 )  # fmt: skip
 SUMS: dict[type, tuple[str, ...]] = {
     TaskCount: tuple([name for name in TaskCount.__struct_fields__ if name not in MOMENTARY]),
@@ -56,7 +56,7 @@ def without_histograms(beat: WorkerHeartbeat) -> WorkerHeartbeat:
     tasks = [
         msgspec.structs.replace(
             count, latency={}, hot_keys={}, counters={}, gauges={}, histograms={}, outage="", degraded="",
-            throttled=False, refused="", delay={}, held_up="", advice="",
+            throttled=False, refused="", delay={}, held_up="", advice="", slow_state="",
         )
         for count in beat.tasks
     ]  # fmt: skip

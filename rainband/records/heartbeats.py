@@ -161,6 +161,7 @@ class TaskCount(Record, frozen=True):
     outage_kind: str = ""  # "service" if waiting may end the `outage`, or "bug"
     held_results: int = 0  # tuples whose calls have succeeded, but whose results wait for an earlier tuple
     dead_letter_errors: tuple[str, ...] = ()  # the exception classes that rows have used up their retries on
+    slow_state: str = ""  # which State takes most of a busy task's time to copy, and what to use instead
 
 
 class LinkCount(Record, frozen=True):
