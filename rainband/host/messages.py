@@ -64,6 +64,10 @@ class PeerDied(Record, frozen=True, tag="gone"):
     age_s: float = 0.0
 
 
+class PeerLoading(Record, frozen=True, tag="peer_loading"):
+    """To a worker, with each answer of Nimbus: rows may be waiting for a peer to load, so restart their timeouts."""
+
+
 class CheckpointDone(Record, frozen=True, tag="checkpoint_done"):
     """To a worker: checkpoint `number` of its topology is complete.
 
@@ -81,4 +85,4 @@ class CheckpointDone(Record, frozen=True, tag="checkpoint_done"):
 
 # Questions of clients go to the workers as they are, and so do their answers to the supervisor.
 FromWorker = Union[Hello, HeartbeatMessage, PartWritten, StillRestoring, Loading, Answer]
-ToWorker = Union[Assign, Stop, PeerDied, CheckpointDone, PacedCheckpoint, Question]
+ToWorker = Union[Assign, Stop, PeerDied, PeerLoading, CheckpointDone, PacedCheckpoint, Question]

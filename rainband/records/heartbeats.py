@@ -307,6 +307,7 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     unknown: tuple[str, ...] = ()
     is_restarting: bool = False  # some hosts have not been heard since this supervisor's cold start
     short_messages: tuple[str, ...] = ()  # the topologies whose parts may be sent as `PassPart`, at any pace
+    loading: tuple[str, ...] = ()  # the topologies of which a worker is loading a component
 
 
 class HeartbeatWanted(Record, frozen=True, tag="progress"):

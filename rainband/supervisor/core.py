@@ -24,7 +24,7 @@ from typing import Protocol
 
 import msgspec
 
-from rainband.host.messages import Assign, CheckpointDone, PeerDied, ToWorker
+from rainband.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading, ToWorker
 from rainband.messaging import frames, topology_numbers
 from rainband.records.deploys import CheckLoad
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted, SupervisorHeartbeat, WorkerHeartbeat
@@ -319,6 +319,9 @@ class SupervisorCore:
             actions.append(SaveMemory())
         if first or before[0] != memory.cluster_id:
             actions.append(SaveNimbus())
+        for port, view in self.slots.items():
+            if view.slot.topology in reply.loading and view.slot.state is SlotPhase.RUNNING:
+                actions.append(SendToWorker(port, PeerLoading()))
         return actions + self._confirm_checkpoints(reply)
 
     def _confirm_checkpoints(self, reply: HeartbeatReply) -> list[SupervisorAction]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from rainband.host.messages import Assign, CheckpointDone, PeerDied, Stop
+from rainband.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading, Stop
 from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot
@@ -76,6 +76,8 @@ class WorkerShell:
             self._take_assignment(message.assignment, now)
         elif isinstance(message, PeerDied):
             self.worker.peer_died(message.slot, message.incarnation, now, message.age_s)
+        elif isinstance(message, PeerLoading):
+            self.worker.tracker.all_reset_at = now
         elif isinstance(message, CheckpointDone):
             self.worker.keeper.confirm(message, now)
         elif isinstance(message, PacedCheckpoint):

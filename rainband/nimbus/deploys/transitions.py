@@ -82,7 +82,7 @@ class Transitions:
     def advance(self, now: float) -> None:
         """End the waits that are over."""
         for topology_id, due, known in self._waiting():
-            if known.entry.phase is Phase.MOVING and known.reports.is_loading(known.entry):
+            if known.entry.phase is Phase.MOVING and known.reports.is_loading():
                 known.due = now + self._launch_s
             elif now >= due or self._is_over(known, now):
                 self._topologies.attempt(topology_id, partial(self.end, known, now))

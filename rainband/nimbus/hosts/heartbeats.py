@@ -80,6 +80,7 @@ class Heartbeats:
             unknown=tuple([one for one in gone if number_in(one) > topologies.counter]),
             restoring=tuple(restoring),
             is_restarting=is_restarting,
+            loading=tuple([known.entry.topology_id for known in assigned if known.reports.is_loading()]),
         )
 
     def _lacking_blobs(self, supervisor: str, restoring: Mapping[str, Checkpoint], now: float) -> tuple[str, ...]:

@@ -70,6 +70,7 @@ class WorkerReports:
         self._left: dict[Slot, AbandonedSlot] = {}
         self._displaced: dict[Slot, WorkerHeartbeat] = {}
         self._again: set[Slot] = set()
+        self._loading: set[Slot] = set()
         self.retired_totals = RetiredTotals(SavedTotals())
         self.crash_loop = CrashLoop()
         self.retired_restarts = 0
@@ -96,6 +97,10 @@ class WorkerReports:
         alive, and the other one's report was the late one.
         """
         self.heard_at = now
+        if beat.loading and beat.failures <= 1:
+            self._loading.add(slot)
+        else:
+            self._loading.discard(slot)
         if self._decided is not None and self._may_change_conclusions(slot, beat):
             self._decided = None
         left = self._left.pop(slot, None)
@@ -263,9 +268,9 @@ class WorkerReports:
         has_halted = any(beat.failure for beat in filter(None, map(self.beat, entry.slots)))
         return self.running(entry) == len(entry.slots) and not self.write_error(entry) and not has_halted
 
-    def is_loading(self, entry: TopologyEntry) -> bool:
+    def is_loading(self) -> bool:
         """Whether a worker that is not in a crash loop is loading a component. Its supervisor limits that time."""
-        return any(beat.loading and beat.failures <= 1 for beat in filter(None, map(self.beat, entry.slots)))
+        return any(self.beat(slot) is not None for slot in self._loading)
 
     def moved(self, entry: TopologyEntry) -> bool:
         """Whether every worker is running and knows the current assignment."""

@@ -16,10 +16,11 @@ def after_a_minute(request=None, **fields):
     nimbus.handle(Submit("wc", word_count("wc", 1).encode()), 0.0, WALL)
     loading = beat("wc-1-1700000000", loading="count", in_flight=1, **fields)
     for second in range(1, 60):
-        nimbus.handle(heartbeat("a", loading), float(second), WALL + second)
+        reply = nimbus.handle(heartbeat("a", loading), float(second), WALL + second)
         nimbus.tick(float(second))
         if second == 5 and request is not None:
             nimbus.handle(request, 5.0, WALL + 5)
+    assert bool(reply.loading) == (loading.failures < 2)
     return nimbus.handle(GetStatistics("wc"), 60.0, WALL + 60)
 
 

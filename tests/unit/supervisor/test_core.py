@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 import msgspec
 import pytest
 
-from rainband.host.messages import Assign, CheckpointDone, PeerDied
+from rainband.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.records.questions import AskStacks
@@ -148,3 +148,10 @@ def test_what_a_stopping_worker_reads_is_needed(made: SupervisorCore, shell: She
     made.answered(reply(), 1.0)
     assert made.memory.assignments == {}
     assert made.needed() == {"wc"}
+
+
+def test_workers_are_told_while_a_peer_is_loading(made, shell):
+    answer, told = reply(assigned(1, 1)), core.SendToWorker(1, PeerLoading())
+    shell.do(made.answered(answer, 0.1))
+    assert told in made.answered(msgspec.structs.replace(answer, loading=("wc",)), 1.0)
+    assert told not in made.answered(answer, 2.0)

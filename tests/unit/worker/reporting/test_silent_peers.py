@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kit.bench import Bench, placing
 from kit.parts import ReliableNumbers, Sink
+from rainband.host.messages import PeerLoading
 from rainband.messaging.memory_network import Fate
 from rainband.topology.builder import TopologyBuilder
 from rainband.worker.reporting.diagnostics import (
@@ -13,6 +14,7 @@ from rainband.worker.reporting.diagnostics import (
     SilentPeers,
     WorkerDiagnostics,
 )
+from rainband.worker.shell import WorkerShell
 from rainband.worker.worker import Worker
 
 FIRST, SECOND = "127.0.0.1:6700", "127.0.0.1:6701"
@@ -116,3 +118,16 @@ def test_frames_that_could_not_be_read_are_told_now_and_then() -> None:
     told = ["received 899 malformed frames, most recently: not a rainband frame"]
     assert complaints.check(900, "not a rainband frame", 61.0) == told
     assert complaints.check(900, "not a rainband frame", 200.0) == []
+
+
+def test_rows_do_not_time_out_while_a_peer_is_loading():
+    bench, worker = apart(lambda source, target, frame: ())
+    shell = WorkerShell(lambda assignment, survivors: worker, lambda now: None, 1.0)
+    shell.begin(worker.assignment)
+    for is_loading in (True, False):
+        for _ in range(200):
+            bench.clock.advance(0.2)
+            if is_loading:
+                shell.obey(PeerLoading(), bench.clock.now())
+            bench.round()
+        assert (bench.total("numbers", "failed") == 0) == is_loading
