@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from benchmarks import browsing, control, latency, memory, startup, state, throughput
+from benchmarks import browsing, control, large_cluster, latency, memory, startup, state, throughput
 from benchmarks.harness import Cluster, Wish
 from benchmarks.results import Result
 
@@ -49,7 +49,7 @@ BENCHMARKS: dict[str, Benchmark] = {
     "cli": Benchmark(startup.command_line),
     "page": Benchmark(browsing.page),
     "scheduler": Benchmark(control.scheduler, workers=control.SUPERVISORS, supervisors=0),
-    "nimbus": Benchmark(control.nimbus, workers=control.TOPOLOGIES * control.WORKERS, supervisors=0),
+    "nimbus": Benchmark(large_cluster.nimbus, workers=large_cluster.WORKERS, supervisors=0),
 }
 
 

@@ -1,15 +1,21 @@
-"""A topology of a hundred executors, for a cluster whose supervisors are only simulated."""
+"""A small stateful topology, for a cluster whose supervisors are only simulated."""
 
 from __future__ import annotations
 
 import first
 
-from rainband import Topology, TopologyBuilder
+from rainband import State, StatefulBolt, Topology, TopologyBuilder, Tuple
 
 
-def topology(workers: str) -> Topology:
-    """As many executors as workers."""
+class Count(StatefulBolt):
+    count = State(0)
+
+    def execute(self, tup: Tuple) -> None:
+        self.count += 1
+
+
+def topology() -> Topology:
     builder = TopologyBuilder("crowd")
-    builder.set_spout("idle", first.Idle())
-    builder.set_bolt("end", first.End(), parallelism=int(workers) - 1).shuffle_grouping("idle")
+    builder.set_spout("idle", first.Idle(), parallelism=2)
+    builder.set_bolt("count", Count(), parallelism=4).fields_grouping("idle", first.Idle.outputs)
     return builder.create_topology()
