@@ -22,9 +22,10 @@ def report_settings(before: Plan | None, new: Plan, report: Callable[[str], None
     from rainband.checkpoints.new_columns import NewColumns, notice_of
     from rainband.client.kept_settings import changed_settings, kept_settings
     from rainband.config.masking import masked
+    from rainband.packaging.requirements import HASH
 
     def shown(value: object) -> str:
-        return "none" if value is None else one_line(json.dumps(value, ensure_ascii=False, default=str))
+        return "none" if value is None else one_line(HASH.sub("", json.dumps(value, ensure_ascii=False, default=str)))
 
     if before is None:
         return {}

@@ -82,7 +82,7 @@ def local_command(
     state: str | None,
     drop_state: tuple[str, ...],
     rename_state: tuple[str, ...],
-    requirements: str | None,
+    requirements: tuple[str, ...],
     wheels: str | None,
     secrets: str | None,
     config_file: str | None,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import site
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -22,32 +22,44 @@ NONE = "none"
 
 def requirements_options(command: Callable[..., Any]) -> Callable[..., Any]:
     wheels = "Install the requirements from this folder, offline."
-    packages = f"Packages that the topology needs (default: those in the script's header; {NONE}: install nothing)."
+    packages = (
+        "A requirements file or pyproject.toml with the packages that the topology needs (repeatable; default: those "
+        f"in the script's header; {NONE}: install nothing)."
+    )
     command = click.option("--wheels", metavar="DIR", help=wheels)(command)
-    return click.option("--requirements", metavar="FILE", help=packages)(command)
+    return click.option("--requirements", metavar="FILE", multiple=True, help=packages)(command)
 
 
-def install_requirements(target: str, named: str | None, wheels: str | None, *, submitting: bool) -> list[str]:
+def install_requirements(target: str, named: Sequence[str], wheels: str | None, *, submitting: bool) -> list[str]:
     """Make the packages of the topology FILE[:NAME] importable here. Returns them, pinned. Raises a RainbandError."""
-    from rainband.packaging.requirements import FOLDER, read_header, read_requirements
+    from rainband.packaging.requirements import FOLDER, HASH, read_header, read_requirements
     from rainband.supervisor import environments
 
     script = Path(target if target.endswith(".py") else target.rpartition(":")[0]).resolve()
     # streamparse installs a project's list only on the cluster.
-    file = Path(named) if named else _streamparse_list(script) if submitting else None
-    if named == NONE or not (file or script.is_file()):
+    default = _streamparse_list(script) if submitting else None
+    named = [name for name in named if name]
+    files = [] if named or default is None else [default]
+    for name in named:
+        files = [] if name == NONE else [*files, Path(name)]
+    if not files and (named or not script.is_file()):
         return []
-    lines = read_requirements(file) if file else read_header(script)
+    lines = [line for file in files for line in read_requirements(file)] if files else read_header(script)
+    origin = files[0] if files else script
     if wheels and not lines:
         raise UsageError("--wheels was given, but the topology requires no packages", "Add --requirements FILE")
     if not lines:
         return []
+    lines = list(dict.fromkeys(lines))  # uv rejects a second --index-url, even an equal one
     if not (named or wheels or environments.find_uv()):
-        print_note(f"warning: the packages that {file or script} lists are not installed without uv: pip install uv")
+        print_note(f"warning: the packages that {origin} lists are not installed without uv: pip install uv")
         return []
     if wheels:
+        if any(map(HASH.search, lines)):
+            print_note("warning: --wheels skips the check of hashes, which a wheel that you have built cannot match")
+            lines = [HASH.sub("", line) for line in lines]
         lines += ["--no-index", f"{FOLDER}{Path(wheels).resolve()}"]
-    if pinned := environments.resolve(lines, (file or script).parent):
+    if pinned := environments.resolve(lines, origin.parent):
         cache = Path(os.environ.get("XDG_CACHE_HOME") or "~/.cache").expanduser() / "rainband" / "environments"
         environment = environments.build(pinned, Path.cwd(), cache)
         sys.path.insert(0, str(environments.packages_of(environment)))

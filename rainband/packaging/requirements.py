@@ -1,11 +1,15 @@
-"""Reads which packages a topology needs, from a requirements file or a script's header (PEP 723), as lines for uv."""
+"""Reads which packages a topology needs, from a requirements file, pyproject.toml or a PEP 723 header, for uv."""
 
 from __future__ import annotations
 
+import os
 import re
 import tomllib
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
+
+import msgspec
 
 from rainband.config.text import decode_text
 from rainband.errors import UsageError
@@ -16,11 +20,74 @@ HEADER = re.compile(r"^# /// script\s*\n((?:#.*\n)*?)# ///\s*$", re.MULTILINE)
 SOURCE = re.compile(r"(--no-index|--index-url|--extra-index-url|--find-links|-i|-f)[ =]*(.*)")
 ITSELF = re.compile(r"rainband(?![\w.-])\s*(?:\[(.*?)\])?", re.IGNORECASE)
 PASSWORD = re.compile(r"://[^/\s:]*:(?!\$\{)[^/\s]*@")
+COMMENT = re.compile(r"(^|\s)#.*")
+HASH = re.compile(r"\s+--hash[ =]+(\w+:\w+)")
+NESTED = re.compile(r"(-r|--requirement|-c|--constraint)[ =]*(.+)")
+ONLY_IN_LOCKS = ("--require-hashes", "-e .", ".")  # the project itself is uploaded, and a lock lists what it needs
+
+
+class Project(msgspec.Struct):
+    dependencies: list[str] = []
+    dynamic: list[str] = []
+
+
+class PyProject(msgspec.Struct):
+    project: Project | None = None
+    tool: dict[str, Any] = {}
 
 
 def read_requirements(file: Path) -> list[str]:
-    """Raises UsageError."""
-    return _tidied(_text_of(file).splitlines(), file)
+    """The lines of a requirements file, or the dependencies in a pyproject.toml. Raises UsageError."""
+    if file.suffix == ".toml" or file.name in ("uv.lock", "poetry.lock"):
+        return _tidied(_dependencies_in(file), file)
+    return _lines_in(file, set())
+
+
+def _lines_in(file: Path, seen: set[Path]) -> list[str]:
+    """With the lines of the files that it includes."""
+    seen.add(file.resolve())
+    text = "\n".join([COMMENT.sub("", line).rstrip() for line in _text_of(file).splitlines()])
+    lines = _tidied(re.sub(r"\\(\n|$)", "", text).splitlines(), file)
+    is_locked = HASH.search(text) is not None
+    found = []
+    for line in lines:
+        if (nested := NESTED.fullmatch(line)) and "://" not in line:
+            other = (file.parent / os.path.expandvars(nested[2].strip("\"'"))).resolve()
+            if nested[1] in ("-c", "--constraint"):
+                found.append(f"-c {other}")
+            elif other not in seen:
+                found += _lines_in(other, seen)
+        elif not (is_locked and line in ONLY_IN_LOCKS):
+            found.append(line)
+    return found
+
+
+def _dependencies_in(file: Path) -> list[str]:
+    export = "Pass a requirements file instead, such as the output of uv export or poetry export"
+    try:
+        document = msgspec.toml.decode(_text_of(file), type=PyProject)
+    except msgspec.DecodeError as error:
+        raise UsageError(f"cannot read the dependencies in {file}: {error}", export) from None
+    if document.project is None or "dependencies" in document.project.dynamic:
+        raise UsageError(f"{file} does not list its dependencies under [project]", export)
+    needed = set(map(package_in, document.project.dependencies)) - {"rainband"}
+    # The default index may have somebody else's package of the same name.
+    if elsewhere := needed.intersection(map(package_in, document.tool.get("uv", {}).get("sources", ()))):
+        raise UsageError(f"{file} takes {min(elsewhere)} from [tool.uv.sources], which supervisors do not read", export)
+    return document.project.dependencies
+
+
+def package_in(line: str) -> str:
+    """The normalized name of the package that a line requires."""
+    return re.sub(r"[-_.]+", "-", re.split(r"[^\w.-]", line.strip())[0]).lower()
+
+
+def with_hashes(pins: Sequence[str], lines: Sequence[str]) -> list[str]:
+    """Each pin with the hashes that `lines` give for its package. uv checks them when it installs the package."""
+    hashes: dict[str, set[str]] = {}
+    for line in lines:
+        hashes.setdefault(package_in(line), set()).update(HASH.findall(line))
+    return [" --hash=".join([pin, *sorted(hashes.get(package_in(pin), ()))]) for pin in pins]
 
 
 def read_header(script: Path) -> list[str]:
@@ -46,7 +113,7 @@ def _text_of(file: Path) -> str:
 def _tidied(lines: Sequence[str], file: Path) -> list[str]:
     """Without comments, with absolute folders, and with the packages of rainband's extras in place of rainband."""
     found: list[str] = []
-    for line in filter(None, [re.sub(r"(^|\s)#.*", "", line).strip() for line in lines]):
+    for line in filter(None, [COMMENT.sub("", line).strip() for line in lines]):
         source = SOURCE.fullmatch(line)
         if PASSWORD.search(line):
             raise UsageError(f"{file} has a password in a URL, which Nimbus would store", "Put it into ~/.netrc")

@@ -23,7 +23,7 @@ from rainband.config.settings import Config
 from rainband.errors import Refused
 from rainband.extras import missing_extra, requirements_of
 from rainband.host.directories import CODE, write_file
-from rainband.packaging.requirements import SOURCE, folder_in
+from rainband.packaging.requirements import SOURCE, folder_in, with_hashes
 from rainband.topology.plan import Plan
 
 POINTER = "environment"  # in a home: the name of its environment
@@ -47,7 +47,7 @@ def resolve(lines: Sequence[str], directory: Path) -> list[str]:
         if not PORTABLE.match(pin):
             fix = "Build a wheel for it, require it by name, and pass its folder with --wheels"
             raise Refused(f"the requirement {pin!r} exists only on this machine", fix)
-    return [*filter(SOURCE.fullmatch, lines), *pins] if pins else []
+    return [*dict.fromkeys(filter(SOURCE.fullmatch, lines)), *with_hashes(pins, lines)] if pins else []
 
 
 def build(lines: Sequence[str], project: Path, cache: Path) -> Path:

@@ -1,5 +1,6 @@
 """Packages travel with a topology, by a real uv and a folder of wheels."""
 
+import hashlib
 import os
 import subprocess
 import sys
@@ -12,7 +13,7 @@ from rainband import Client
 from rainband.errors import Refused, UsageError
 from rainband.packaging.requirements import read_header, read_requirements
 from rainband.supervisor.embedded import EmbeddedCluster
-from rainband.supervisor.environments import resolve
+from rainband.supervisor.environments import build, packages_of, resolve
 
 JOB = """# /// script
 # dependencies = ["rainband", "greeting==1"]
@@ -70,7 +71,8 @@ def test_workers_get_the_packages_and_a_failed_build_changes_nothing(tmp_path):
             assert "cannot install the requirements" in done.stderr
         assert [topology.topology_id for topology in client.topologies()] == before
         (project / ".rainbandignore").unlink()
-        assert submit("--requirements", "newest.txt", "--replace").returncode == 0
+        (project / "pyproject.toml").write_text('[project]\nname = "job"\ndependencies = ["rainband"]')
+        assert submit("--requirements", "newest.txt", "--requirements", "pyproject.toml", "--replace").returncode == 0
         wait(lambda: seen.read_text() == "version 2")
     assert len(list(tmp_path.glob("cluster/*/environments/*"))) == 2
 
@@ -88,3 +90,37 @@ def test_mistakes_in_the_lists_are_named(tmp_path):
     (tmp_path / "job.py").write_bytes(b"\xef\xbb\xbf# /// script\r\n# dependencies = [numpy]\r\n# ///\r\n")
     with pytest.raises(UsageError, match="is not TOML"):
         read_header(tmp_path / "job.py")
+
+
+def test_the_hashes_of_a_locked_file_are_checked(tmp_path):
+    make_wheel(folder := tmp_path / "my locks", "My_Greeting", 1)
+    right, wrong = hashlib.sha256(next(folder.iterdir()).read_bytes()).hexdigest(), "0" * 64
+    (tmp_path / "all.txt").write_text("-r my locks/lock.txt")
+    (folder / "limits.txt").write_text("my-greeting<2")
+
+    def install(digest):
+        lines = ["--no-index", "-f .", "-c limits.txt", "--require-hashes", "-e .", "# from C:\\"]
+        for pin in "my.greeting==1 ; python_version > '3'", "rainband==0.5.0":
+            lines += [f"{pin} \\", f"  --hash=sha256:{wrong} \\", f"  --hash=sha256:{digest}", "  # via job"]
+        (folder / "lock.txt").write_text("\r\n".join(lines))
+        return build(resolve(read_requirements(tmp_path / "all.txt"), tmp_path), tmp_path, tmp_path / "cache")
+
+    assert (packages_of(install(right)) / "My_Greeting.py").exists()
+    with pytest.raises(Refused, match="Hash mismatch"):
+        install(wrong)
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        ("[project", "cannot read"),
+        ('project.dependencies = "numpy"', "Expected `array`"),
+        ('project.dynamic = ["dependencies"]', "does not list"),
+        ('tool.poetry.dependencies.numpy = "*"', "poetry export"),
+        ('project.dependencies = ["My_Lib>1"]\ntool.uv.sources.my-lib.path = "../lib"', "takes my-lib from"),
+    ],
+)
+def test_a_pyproject_that_cannot_be_followed_is_rejected(tmp_path, text, problem):
+    (tmp_path / "pyproject.toml").write_text(text)
+    with pytest.raises(UsageError, match=problem):
+        read_requirements(tmp_path / "pyproject.toml")
