@@ -27,6 +27,11 @@ def describe_upload(project: Path | None) -> str:
     return "no directory: the code is an installed package, which every host needs" if project is None else str(project)
 
 
+def print_left_behind(modules: Sequence[str], report: Callable[[str], None]) -> None:
+    if modules:
+        report(f"workers will not import {', '.join(modules)}; list any that they need in topology.worker.imports")
+
+
 def print_upload_size(project: Path, report: Callable[[str], None]) -> None:
     """Report the size of the upload if it is unusually large."""
     from rainband.packaging.project import measure_upload

@@ -34,6 +34,7 @@ from rainband.local.watcher import NewsWatcher
 from rainband.messaging.memory_network import MemoryHub
 from rainband.messaging.rpc import error_of
 from rainband.nimbus.core import NimbusCore
+from rainband.packaging.imports import import_set_up_modules
 from rainband.records.deploys import CheckLoad, LoadChecked
 from rainband.records.heartbeats import HeartbeatReply, WorkerState
 from rainband.records.history import History
@@ -157,6 +158,7 @@ class Engine:
 
         Raises Refused.
         """
+        import_set_up_modules(topology.plan)
         check = bool(self.run_options.check_values)
         recorder = Recorder(topology, self.clock, record=self.run_options.record, check=check)
         now, wall = self.clock.now(), self.clock.wall()

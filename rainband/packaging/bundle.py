@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from rainband.errors import InvalidTopology, UsageError, VersionMismatch
+from rainband.packaging.imports import WORKER_IMPORTS, worker_imports
 from rainband.topology import advice
 from rainband.topology.plan import ComponentPlan, Plan, StreamPlan
 from rainband.topology.streams import DEAD_LETTERS, LATE, with_key_fields
@@ -132,7 +133,19 @@ def project_of(topology: Topology) -> Path | None:
         roots.sort(key=lambda root: root not in (import_root("__main__"), Path.cwd()))
     if not roots and any(hasattr(kind, "__project__") for kind in kinds):  # shell components need their scripts
         return import_root("__main__") or Path.cwd()
+    if not roots:
+        roots = [root for module in worker_imports(topology.plan) if (root := _root_to_import(module))]
     return roots[0] if roots else None
+
+
+def _root_to_import(module: str) -> Path | None:
+    """Like `import_root`, for a module that this process need not have imported."""
+    from rainband.packaging.located import is_installed, locate
+
+    with contextlib.suppress(UsageError):
+        found = locate(module)
+        return None if is_installed(found.path) else found.root
+    return None
 
 
 def _check_reach(topology: Topology, root: Path, folders: list[str]) -> None:
@@ -360,7 +373,8 @@ def load_component(directory: Path, digest: str, python: str = "") -> Any:
         if not fix and isinstance(error, (ImportError, AttributeError)):
             fix = "Put its modules next to the topology's file, or install them on every host"
         message = f"its code cannot be loaded: {type(error).__name__}: {error}"
-        raise InvalidTopology(message, fix) from error
+        set_up = f"If set-up code must run first, list its module in {WORKER_IMPORTS}"
+        raise InvalidTopology(message, f"{fix}. {set_up}" if fix else set_up) from error
 
 
 def _check_python(built_with: str) -> None:

@@ -19,6 +19,10 @@ from importlib.machinery import (
 )
 from types import ModuleType
 
+from rainband.errors import InvalidTopology
+from rainband.topology.plan import Plan
+
+WORKER_IMPORTS = "topology.worker.imports"
 LOADERS = (
     (ExtensionFileLoader, EXTENSION_SUFFIXES),
     (SourceFileLoader, SOURCE_SUFFIXES),
@@ -45,3 +49,21 @@ def remove_from_path(directory: str) -> None:
     if directory in sys.path:
         sys.path.remove(directory)
     sys.path_importer_cache.pop(directory, None)
+
+
+def worker_imports(plan: Plan) -> list[str]:
+    listed = plan.config.get(WORKER_IMPORTS)
+    return list(listed) if isinstance(listed, list | tuple) else []
+
+
+def import_set_up_modules(plan: Plan) -> None:
+    """Import what must come before the components, in the listed order. Raises InvalidTopology."""
+    for name in worker_imports(plan):
+        fix = "List module names, such as myapp.setup, that are in the project or installed on every host"
+        if name.endswith(".py"):  # importing it would run the module, and then fail
+            raise InvalidTopology(f"{WORKER_IMPORTS}: {name!r} is a file name", fix)
+        try:
+            importlib.import_module(name)
+        except (Exception, SystemExit) as error:
+            problem = f"{WORKER_IMPORTS}: cannot import {name!r}: {type(error).__name__}: {error}"
+            raise InvalidTopology(problem, fix if isinstance(error, ModuleNotFoundError) else "") from error

@@ -18,6 +18,7 @@ class Snapshot:
     pickle: bytes
     digest: str
     modules: frozenset[str] = frozenset()
+    imported: frozenset[str] = frozenset()  # of those, the ones that loading the pickle imports
 
 
 @dataclass(frozen=True)

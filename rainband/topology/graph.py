@@ -74,6 +74,10 @@ class Topology:
         """The modules of all classes and functions that the components reference."""
         return sorted({module for taken in self._snapshots.values() for module in taken.modules})
 
+    def _imported_modules(self) -> set[str]:
+        """The modules that loading the pickles imports. A lambda is pickled by value, and does not need its own."""
+        return {name for taken in (*self._snapshots.values(), *self._groupings.values()) for name in taken.imported}
+
     def digest(self) -> str:
         """SHA-256 of the plan, which includes the digest of every component. Equal topologies have equal digests."""
         return self.plan.digest()

@@ -41,6 +41,7 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     """
 
     modules: set[str]
+    imported: set[str]
 
     def reducer_override(self, value: object) -> Any:
         if isinstance(value, (type, FunctionType, ModuleType)):
@@ -55,6 +56,10 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if isinstance(value, CACHED | NewType) and value.__module__ == "__main__":  # it would be pickled by its name
             return _by_value(value)
         reduced = super().reducer_override(value)
+        if isinstance(value, ModuleType):
+            self.imported.add(value.__name__)
+        elif reduced is NotImplemented and isinstance(value, (type, FunctionType, CACHED)):  # pickled by reference
+            self.imported.add(str(value.__module__))
         if isinstance(value, type(msgspec.Struct)) and reduced is not NotImplemented:
             return with_fields(value, reduced)
         return reduced
@@ -70,11 +75,12 @@ def with_cache(function: Any, parameters: Mapping[str, Any]) -> object:
     return functools.lru_cache(**parameters)(function)
 
 
-def _dumps(value: object, modules: set[str] | None = None) -> bytes:
-    """The pickle. The modules that it needs are added to `modules`."""
+def _dumps(value: object, modules: set[str] | None = None, imported: set[str] | None = None) -> bytes:
+    """The pickle. The modules of its code are added to `modules`, and those that loading it imports to `imported`."""
     with io.BytesIO() as file:
         pickler = _Pickler(file, PROTOCOL)
         pickler.modules = set() if modules is None else modules
+        pickler.imported = set() if imported is None else imported
         pickler.dump(value)
         return file.getvalue()
 
@@ -82,9 +88,10 @@ def _dumps(value: object, modules: set[str] | None = None) -> bytes:
 def take_snapshot(component: object) -> tuple[Snapshot | None, str]:
     """A snapshot, or None and the reason, which names the attribute that cannot be copied."""
     modules: set[str] = set()
+    imported: set[str] = set()
     try:
         classes = _script_classes()
-        data = _dumps(_WithClasses(classes, component) if classes else component, modules)
+        data = _dumps(_WithClasses(classes, component) if classes else component, modules, imported)
     except Exception as error:
         return None, _cannot_pickle(component, error)
     try:
@@ -92,7 +99,7 @@ def take_snapshot(component: object) -> tuple[Snapshot | None, str]:
         _check_unpickles(component)
     except Exception as error:
         return None, f"it can be pickled, but not unpickled ({_reason(error)})"
-    return Snapshot(original, data, hashlib.sha256(data).hexdigest(), frozenset(modules)), ""
+    return Snapshot(original, data, hashlib.sha256(data).hexdigest(), frozenset(modules), frozenset(imported)), ""
 
 
 def _script_classes() -> dict[str, bytes]:

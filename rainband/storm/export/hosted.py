@@ -11,7 +11,7 @@ from rainband import Spout, TopologyContext
 from rainband.clock import SystemClock
 from rainband.messaging.value_types import trust_code
 from rainband.packaging.bundle import import_path, load_component
-from rainband.packaging.imports import add_to_path
+from rainband.packaging.imports import add_to_path, import_set_up_modules
 from rainband.storm.export.bolts import BoltHost
 from rainband.storm.export.host import report
 from rainband.storm.export.package import HOME
@@ -35,6 +35,7 @@ def load(exact: bool) -> SpoutHost | BoltHost:
     task, token = plan.tasks[name][tasks.index(given["taskid"])], int(SystemClock().wall() * 1000)
     context = TopologyContext(plan, task, report_error=report, secrets=Secrets(env=os.environ), fencing_token=token)
     context._give_up = lambda values, reason, **_: storm.reportError(f"dead-lettered the row {values!r:.500}: {reason}")
+    import_set_up_modules(plan)
     component = load_component(Path(HOME), plan.components[name].digest, plan.python)
     return (SpoutHost if isinstance(component, Spout) else BoltHost)(component, context, exact)
 

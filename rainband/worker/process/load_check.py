@@ -18,6 +18,7 @@ import msgspec
 from rainband.errors import RainbandError
 from rainband.host.directories import LOAD_CHECK, LOAD_RESULT, write_file
 from rainband.packaging.bundle import load_component
+from rainband.packaging.imports import import_set_up_modules
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.topology.plan import Plan
 from rainband.worker.checkpointing.savepoints import check_savepoint
@@ -36,6 +37,10 @@ def load_everything(home: Path, nimbus: NimbusConnection) -> LoadResult:
     if request.is_early or request.warm_ups:
         os.nice(NICENESS)
     enter_code(home)
+    try:
+        import_set_up_modules(plan)
+    except RainbandError as error:
+        return LoadResult(error.message, error.fix)
     for name, component in sorted(plan.components.items()):
         try:
             if component.digest:
