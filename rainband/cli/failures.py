@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from rainband.cli.output import one_line
 from rainband.metrics.causes import by_cause
 from rainband.metrics.health import lateness_advice, rows
+from rainband.records.heartbeats import CLEANUP_CUT_OFF
 
 if TYPE_CHECKING:
     from rainband.client.running import Running
@@ -121,6 +122,8 @@ class FirstErrors:
         self.seen = seen
         self.latest = running.errors()
         for error in self.latest:
+            if error.code == CLEANUP_CUT_OFF:  # of an earlier worker, which ShutdownWatch reports
+                continue
             if error.count == 0 and error not in self.notices:
                 # Each task of a component may report the same notice.
                 is_repeat = bool(self.tasks_that_noticed(error) - {error.task})

@@ -11,6 +11,7 @@ from msgspec.structs import asdict
 
 from rainband.cli import options
 from rainband.cli.output import format_duration, format_table, one_line, print_json, print_note, print_text
+from rainband.cli.shutdowns import ShutdownWatch
 from rainband.clock import SystemClock
 from rainband.config.resources import (
     amount_text,
@@ -188,10 +189,11 @@ def rebalance_command(
     executors = options.parse_parallelism(parallelism)
     running = client.topology(name)
     before, earlier = running.summary().assignment, running.statistics()
+    shutdowns = ShutdownWatch(running)
     running.rebalance(workers=workers, parallelism=executors, wait_s=wait_s, timeout_s=timeout_s)
     seconds, statistics, after = round(clock.now() - began, 2), running.statistics(), running.summary()
     moved = moved_tasks(before, after.assignment)
-    plan, warnings = Plan.decode(after.plan), []
+    plan, warnings = Plan.decode(after.plan), shutdowns.report(None, timeout_s)
     if workers is not None and workers > statistics.workers_wanted:
         warnings.append(f"{workers} workers need at least {workers} executors, but {name} has {after.executors}")
     warnings += side_effects(earlier, moved, plan)
@@ -289,10 +291,13 @@ def kill_command(
             return
     clock = SystemClock()
     began = clock.now()
+    shutdowns = ShutdownWatch(running)
     running.kill(wait_s=wait_s, timeout_s=timeout_s, savepoint=savepoint)
     seconds = round(clock.now() - began, 2)
+    warnings = shutdowns.report(None if as_json else print_note, timeout_s)
     if as_json:
-        print_json({"name": name, "done": "killed", "seconds": seconds, "forgotten": lost, "savepoint": savepoint})
+        done = {"name": name, "done": "killed", "seconds": seconds, "forgotten": lost, "savepoint": savepoint}
+        print_json({**done, "warnings": warnings})
         return
     kept = f"; its whole state is in {savepoint}" if savepoint is not None else ""
     print_text(f"{name} killed after {seconds:.1f} s" + (f"; {lost}" if lost else kept))

@@ -77,12 +77,14 @@ from rainband.records.requests import (
     GetErrors,
     GetHistory,
     GetLeftStaged,
+    GetShutdowns,
     GetStatistics,
     GetTopology,
     Kill,
     Rebalance,
     Request,
     Response,
+    Shutdowns,
     Submit,
     TakeSavepoint,
 )
@@ -95,6 +97,7 @@ AFTER_WAIT_S = 30.0
 REBALANCE_S = 45.0  # longer than Nimbus waits for a savepoint, so that its reason arrives
 ANSWERS_S = 5.0
 ERRORS_SHOWN = 3
+SHUTDOWN_POLL_S = 0.05
 PROBE_POLL_S = 0.2
 
 R = TypeVar("R", bound=Response)
@@ -361,6 +364,18 @@ class Running:
             problem = f"{self.name} was killed, but rows that it has staged may not be committed to {tables}"
             fix = "For Iceberg and Delta Lake, the next sink on the table commits them, and so does: rainband staged"
             raise NotReached(problem, f"{fix} TABLE --commit")
+
+    def _shutdowns(self, timeout_s: float) -> Shutdowns:
+        """Wait at most this long for the workers that are shutting down."""
+        until = self._clock.now() + timeout_s
+        while True:
+            try:
+                found = self._call(GetShutdowns(self.name), Shutdowns)
+            except RainbandError:  # an older Nimbus does not know the request
+                return Shutdowns()
+            if not found.stopping or self._clock.now() >= until:
+                return found
+            self._pause(SHUTDOWN_POLL_S)
 
     def wait_replaced(self, topology_id: str, timeout_s: Seconds | None = None) -> Statistics:
         """Wait until the topology with this id, submitted with `replace`, has taken over from the old one.

@@ -35,6 +35,7 @@ from rainband.nimbus.hosts.dead_hosts import DeadHosts, PortCheck
 from rainband.nimbus.hosts.heartbeats import Heartbeats
 from rainband.nimbus.hosts.liveness import Liveness
 from rainband.nimbus.hosts.registry import SupervisorRegistry
+from rainband.nimbus.hosts.shutdowns import WorkerShutdowns
 from rainband.nimbus.placement.drains import Drains, read_drained
 from rainband.nimbus.placement.rescheduler import Rescheduler
 from rainband.nimbus.reporting.queries import Queries
@@ -45,7 +46,7 @@ from rainband.records.checkpoints import PassPart
 from rainband.records.drains import Drain
 from rainband.records.heartbeats import ErrorRecord, SupervisorHeartbeat
 from rainband.records.history import SavedTotals
-from rainband.records.requests import Failure, GetStatistics, Request, Response
+from rainband.records.requests import Failure, GetShutdowns, GetStatistics, Request, Response
 from rainband.records.statistics import Statistics
 from rainband.topology.plan import Plan
 
@@ -112,6 +113,7 @@ class NimbusCore:
         self._rescheduler = Rescheduler(topologies)
         self._drains = Drains(drained, topologies, self._transitions)
         self._bad_hosts = BadHosts(topologies, launch_s, self.config["nimbus.supervisor.avoid.secs"])
+        self._shutdowns = WorkerShutdowns(topologies)
         self.dead_hosts = DeadHosts(topologies)
         self._backups = Backups(topologies, self._copies, require_bundle, now)
         rate_max = self.config["nimbus.checkpoints.per.sec"]
@@ -131,6 +133,7 @@ class NimbusCore:
         return {
             SupervisorHeartbeat: self._heartbeat,
             PassPart: self.checkpoints.handle_part,
+            GetShutdowns: self._shutdowns.handle,
             Drain: self._drains.handle,
             **submits.handlers(),
             **self._commands.handlers(),
@@ -256,6 +259,7 @@ class NimbusCore:
     def _heartbeat(self, beat: SupervisorHeartbeat, now: float, wall: float) -> Response:
         is_first = not self._registry.is_current(beat.supervisor, beat.incarnation)
         self._heartbeats.record(beat, now, wall)
+        self._shutdowns.hear(beat, now)
         self.dead_hosts.hear(beat, is_first, now)
         self._topologies.attempt("drain", partial(self._drains.hear, beat))
         for known in self._topologies.on(beat.supervisor):

@@ -250,6 +250,17 @@ class DiskSpace(Record, frozen=True):
     total_bytes: int
 
 
+CLEANUP_CUT_OFF = "cleanup_cut_off"  # the code of a `SlotProcess.cut_off`
+
+
+class SlotProcess(Record, frozen=True):
+    """A worker process that exists, or one that was recently killed during its shutdown, as `cut_off` describes."""
+
+    topology_id: str
+    port: int
+    cut_off: ErrorRecord | None = None
+
+
 class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):
     """A supervisor and its workers. `known` maps topology ids to the (epoch, version) of the assignment applied.
 
@@ -276,6 +287,7 @@ class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):
     disk: DiskSpace | None = None
     worker_env: tuple[str, ...] = ()
     is_cold_start: bool | None = None  # it adopted no workers, and every reply since has said `is_restarting`
+    processes: tuple[SlotProcess, ...] = ()
 
 
 class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):

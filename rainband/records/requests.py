@@ -11,7 +11,7 @@ from rainband.records.backups import GetBackup, ScheduleReport, TopologyBackup
 from rainband.records.checkpoints import Checkpoint, CheckpointSummary, PassPart, Selection
 from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, KeptVersion, LoadChecked, Versions
 from rainband.records.drains import Drain, DrainProgress
-from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat
+from rainband.records.heartbeats import ErrorRecord, HeartbeatReply, SupervisorHeartbeat
 from rainband.records.history import History
 from rainband.records.lineage import Lineage
 from rainband.records.logs import FoundLogs, GetLogs, Logs
@@ -208,6 +208,19 @@ class GetLeftStaged(Record, frozen=True, tag="get_left_staged"):
     topology_id: str
 
 
+class GetShutdowns(Record, frozen=True, tag="get_shutdowns"):
+    """Ask about the stopped workers of a topology, which may no longer exist."""
+
+    name: str
+
+
+class Shutdowns(Record, frozen=True, tag="shutdowns"):
+    """How many workers are still `stopping`, and which were recently killed before their cleanup had finished."""
+
+    stopping: int = 0
+    cut_off: tuple[ErrorRecord, ...] = ()
+
+
 class GetCluster(Record, frozen=True, tag="get_cluster"):
     pass
 
@@ -216,7 +229,7 @@ Request = Union[
     SupervisorHeartbeat, Upload, Download, Submit, Kill, Activate, Deactivate, Rebalance, Drain,
     ListTopologies, GetStatistics, GetErrors, GetTopology, GetAnswers, GetHistory,
     GetCluster, TakeSavepoint, StateCopied, GetCheckpoints, GetLogs, FoundLogs, CheckLoad, GetVersions, CopyEarly,
-    GetStates, PassStates, GetBackup, Restore, ScheduleReport, PassPart, GetLeftStaged, GetAllStatistics,
+    GetStates, PassStates, GetBackup, Restore, ScheduleReport, PassPart, GetLeftStaged, GetShutdowns, GetAllStatistics,
 ]
 Order = Submit | Kill | Activate | Deactivate | Rebalance | Drain | TakeSavepoint | GetAnswers | GetBackup
 """The requests that can change something or show users' data. Each says `by` whom it is, for the audit log."""
@@ -254,5 +267,5 @@ class Failure(Record, frozen=True, tag="failure"):
 Response = Union[
     Done, Failure, HeartbeatReply, Piece, Topologies, TopologySummary, Statistics, Errors, Answers, History,
     ClusterSummary, Savepoint, Checkpoints, Logs, LoadChecked, Versions, DrainProgress, CopiedEarly, States,
-    TopologyBackup, AllStatistics,
+    TopologyBackup, Shutdowns, AllStatistics,
 ]

@@ -443,6 +443,7 @@ class Supervisor:
             packages=self.packages,
             public_key=self.keys.public.decode() if self.keys is not None else "",
             stopping=stopping,
+            processes=tuple([one for each in controllers for one in each.process_reports(self.clock.now())]),
             resources=self.resources,
             worker_env=processes.public_names(self.shares.whole_host),
             disk=self.disk_space,

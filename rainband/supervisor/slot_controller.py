@@ -37,7 +37,7 @@ from rainband.host.messages import (
 from rainband.logs.lines import Origin, as_text, topology_in
 from rainband.metrics.causes import thinned
 from rainband.records.checkpoints import CheckpointPart
-from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
+from rainband.records.heartbeats import CLEANUP_CUT_OFF, ErrorRecord, SlotProcess, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot
 from rainband.records.probes import AskProbe, LoopBlocked
 from rainband.records.questions import Answer, AskStacks, Question, StacksText
@@ -65,6 +65,7 @@ STACKS_DUMP_MAX_S = 3.0  # on a busy machine the signal may wait for a processor
 STACKS_CHARS_MAX = 8000
 IDLE_BEATS_TOLD = 4  # idle heartbeats in a row to forward at once, because Nimbus needs several to be sure
 OVER_MEMORY_S = 300.0  # for how long Nimbus is told that a worker was restarted for its memory
+CUT_OFF_S = 300.0  # for how long Nimbus is told that a cleanup was cut off
 ORPHAN_LOOKS = 40
 ORPHAN_LOOK_S = 0.05
 SYSTEM = "__system"
@@ -159,6 +160,7 @@ class SlotController:
         self.memory_limit: MemoryLimit | None = None
         self.over_memory: OverMemory | None = None
         self.progress: LoopProgress | None = None
+        self.cut_off: tuple[float, SlotProcess] | None = None  # with its time
         self.stacks: StacksWanted | None = None
         self.blocked_by = 0  # the task whose call keeps the worker's loop from its next pass
         self.load: Load | None = None
@@ -338,6 +340,8 @@ class SlotController:
         assert self.process is not None
         pid = self.process.pid
         end = self._reap(self.process)
+        if self.slot.terminated and self.slot.killed and end.code != 0:
+            self._record_cut_off(pid, now)
         self.process.close()
         self.process = None
         if self.progress is not None:
@@ -368,6 +372,22 @@ class SlotController:
     def _was_executing(self) -> bool:
         topology = self.slot.topology
         return topology is not None and was_executing(self.supervisor.disk.home(topology), self.port)
+
+    def _record_cut_off(self, pid: int, now: float) -> None:
+        """A worker has not stopped in time. One that had closed all its tasks has said so in its last heartbeat."""
+        if self.beat is None or self.beat.pid != pid or self.beat.state is not WorkerState.RUNNING:
+            return
+        supervisor, topology = self.supervisor, self.beat.topology_id
+        task = self.progress.current_task[0] if self.progress is not None else 0
+        component = next((count.component for count in self.beat.tasks if count.task == task), SYSTEM)
+        text = (
+            f"cleanup was cut off: worker {pid} was killed {supervisor.limits.shutdown_s:g} s after it was asked to "
+            "stop. To allow more time, raise supervisor.worker.shutdown.sleep.secs on the supervisors"
+        )
+        logger.warning("slot %d: %s", self.port, text, extra={"origin": Origin(topology_in(topology))})
+        where = component, task, supervisor.host, self.port
+        record = ErrorRecord(*where, supervisor.wall(), text, count=0, code=CLEANUP_CUT_OFF)
+        self.cut_off = now, SlotProcess(topology, self.port, record)
 
     def _reap(self, process: WatchedProcess) -> ProcessExit:
         """How the process ended. If the kernel killed it because memory ran out, the cause says so."""
@@ -538,6 +558,12 @@ class SlotController:
             blocked_by=self.blocked_by, over_memory=over.reason if over and over.topology == topology else "",
             failures=current.crashes + current.failures, row_crashes=current.row_crashes, loading=loading,
         )  # fmt: skip
+
+    def process_reports(self, now: float) -> list[SlotProcess]:
+        found = [SlotProcess(self.slot.topology, self.port)] if self.slot.pid and self.slot.topology else []
+        if self.cut_off is not None and now < self.cut_off[0] + CUT_OFF_S:
+            found.append(self.cut_off[1])
+        return found
 
     def report_delivered(self) -> None:
         """Forget the errors in the last `report`, which Nimbus has received."""
