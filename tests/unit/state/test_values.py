@@ -125,6 +125,15 @@ def test_shared_parts_and_cycles_keep_their_structure():
     assert first is second is not shared
 
 
+def test_a_graph_with_a_billion_paths_is_not_walked_along_each():
+    value = Plain(None)
+    for _ in range(30):
+        value = Plain(value)
+        value.twin = value.part
+    assert same(copied(value), value)
+    assert problem_of(value) == ""
+
+
 def test_classes_that_pickle_cannot_find_are_refused():
     class Local(Plain):
         pass
