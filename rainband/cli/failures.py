@@ -102,7 +102,8 @@ class FirstErrors:
         from rainband.metrics.retry_advice import for_dead_letters
 
         for name, component in statistics.components.items():
-            for advice in (component.advice, for_dead_letters(component)):
+            is_waiting = component.outage or component.held_up  # ordinary retries end by themselves
+            for advice in (component.advice if is_waiting else "", for_dead_letters(component)):
                 if advice and (line := f"{name}: {advice}") not in self.advised:
                     self.advised.add(line)
                     self.report(line)

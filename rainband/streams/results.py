@@ -58,8 +58,8 @@ def run_stream(stream: Stream[T], sources: Mapping[str, Iterable[Any]] | None = 
     builder = stream.builder
     name = builder.unused_name("results")
     last = [Step("results", stream.steps, Shape(), packed, name=name)]
-    if any(read.address[1] == "dead_letters" for read in reads_above(stream.steps)):
-        # Only a topology with state or a sink has that stream, and those may all be in branches that do not run.
+    if any(read.address[1] == "dead_letters" for read in reads_above(stream.steps)) or lists_errors(stream.steps):
+        # Both need a topology with state or a sink, and those may all be in branches that do not run.
         last.append(Write("to", (last[0],), Shape(), name=f"{name}.end", bolt=Discard(), fields=(), key=()))
     topology = builder.topology_for(stream, *last)
     unneeded = set(builder.spout_names()) - set(topology.components)
@@ -73,6 +73,10 @@ def run_stream(stream: Stream[T], sources: Mapping[str, Iterable[Any]] | None = 
     if like is not None and not emitted:  # an empty table has columns too
         fields = topology.plan.components[like[0]].streams[like[1]].fields
     return Results([unpacked(value) for (value,) in emitted], fields)
+
+
+def lists_errors(steps: Iterable[Step]) -> bool:
+    return any(step.gives_up_on or step.waits_out or lists_errors(step.inputs) for step in steps)
 
 
 def rows_for(topology: Topology, spout: str, elements: Any) -> Any:
