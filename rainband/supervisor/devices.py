@@ -57,11 +57,11 @@ def allocate(devices: Sequence[str], reserved: Mapping[int, float], held: Alloca
 
 def overcommitted(allocation: Allocation, reserved: Mapping[int, float]) -> dict[str, float]:
     """The devices of which more than the whole is reserved, with the excess."""
-    loads: defaultdict[str, float] = defaultdict(float)
+    usage: defaultdict[str, float] = defaultdict(float)
     for port, devices in allocation.items():
         for device, size in zip(devices, _sizes(min(reserved[port], len(devices))), strict=True):
-            loads[device] = round(loads[device] + size, DIGITS)
-    return {device: load - 1 for device, load in loads.items() if load > 1}
+            usage[device] = round(usage[device] + size, DIGITS)
+    return {device: load - 1 for device, load in usage.items() if load > 1}
 
 
 def _sizes(amount: float) -> list[float]:
@@ -70,7 +70,7 @@ def _sizes(amount: float) -> list[float]:
 
 def _pack(devices: Sequence[str], shares: Sequence[Share], vacated: Sequence[str]) -> Allocation:
     """Place the shares that are new or on `vacated` devices, each on the fullest device that has room for it."""
-    loads = dict.fromkeys(devices, 0.0)
+    usage = dict.fromkeys(devices, 0.0)
     sizes: defaultdict[int, dict[str, float]] = defaultdict(dict)  # by port and device
 
     def stays(share: Share) -> bool:
@@ -78,13 +78,13 @@ def _pack(devices: Sequence[str], shares: Sequence[Share], vacated: Sequence[str
 
     def best_for(share: Share) -> str:
         others = [device for device in devices if device not in sizes[share.port]]
-        fitting = [device for device in others if round(loads[device] + share.size, DIGITS) <= 1]
+        fitting = [device for device in others if round(usage[device] + share.size, DIGITS) <= 1]
         if fitting:
-            return max(fitting, key=lambda device: (loads[device], device == share.held))
-        return min(others, key=loads.__getitem__)
+            return max(fitting, key=lambda device: (usage[device], device == share.held))
+        return min(others, key=usage.__getitem__)
 
     for share in sorted(shares, key=stays, reverse=True):
         device = share.held if stays(share) else best_for(share)
-        loads[device] += share.size
+        usage[device] += share.size
         sizes[share.port][device] = share.size
     return {port: tuple(sorted(own, key=own.__getitem__, reverse=True)) for port, own in sizes.items()}
