@@ -62,15 +62,15 @@ class Ordering:
         for later in following:  # which grows
             if later.label in self.feeding_state or (self.depends_on_order(later) and not has_key_of(later, head)):
                 return True
-            # The results of a window are ordered by the watermark, and the last total is the same in any order.
-            if not is_time_window(later) and not self.is_upserted_total(later):
+            if not is_time_window(later):  # whose results are ordered by the watermark
                 following += [reader for reader in self.readers[later] if reader not in following]
         return False
 
     def depends_on_order(self, step: Step) -> bool:
         bolt: Any = getattr(step, "bolt", None)
         if isinstance(step, Write):
-            return bool(bolt.key) if isinstance(bolt, Sink) else isinstance(bolt, StatefulBolt)
+            # Before a sink, the keyed bolt must see the rows, to report their order: see worker/failures/overtaking.py.
+            return isinstance(bolt, StatefulBolt) and not isinstance(bolt, Sink)
         if not has_state(step) or getattr(bolt, "updates", None) == "latest":
             return False
         if getattr(bolt, "window", None) is not None:
@@ -79,7 +79,7 @@ class Ordering:
 
     def is_upserted_total(self, step: Step) -> bool:
         readers = self.readers[step]
-        return step.method in ("count", *TOTALS) and bool(readers) and all(map(keeps_last_update, readers))
+        return step.method in TOTALS and bool(readers) and all(map(keeps_last_update, readers))
 
 
 def has_user_function(step: Step) -> bool:
@@ -101,9 +101,7 @@ def has_key_of(step: Step, head: Head) -> bool:
     function = key_function_of(head)
     fields = head.key if function is None else fields_read_by(function)
     if isinstance(step, Write):
-        if isinstance(step.bolt, Sink) and not fields:
-            return True  # unknown, so the worker compares the values: see worker/failures/overtaking.py
-        keys = [tuple(step.bolt.key) if isinstance(step.bolt, Sink) else step.key]
+        keys = [step.key]
     else:
         key_steps = [step.key_by] if isinstance(step, Head) and step.key_by else step.inputs
         keys = [fields_read_by(key_by.function) for key_by in key_steps if key_by.function is not function]

@@ -77,13 +77,13 @@ def test_a_retry_after_a_keyed_step_keeps_the_order_of_another_key(events, keyed
         (lambda rows: rows.key_by("order").window(Last(2), lateness_s=0).collect(), True),
         (lambda rows: tracked(rows.key_by("id").first(name="again")), True),
         (lambda rows: tracked(rows.branch(bool)[1]), True),
-        (lambda rows: rows.write(Table("order")), True),
+        (lambda rows: rows.to("own", Tracking(), fields=["order"], key=["order"]), True),
         (lambda rows: rows.builder.set_bolt("own", Tracking()).global_grouping(rows.component()[0]), True),
         (lambda rows: rows.key_by("order", "id").map_with_state(track), False),
         (lambda rows: rows.key_by("order").count(), False),
         (lambda rows: rows.key_by("order").sum("id").write(Table("key")), False),
         (lambda rows: rows.key_by("order").window(Tumbling(5), lateness_s=0).sum("id"), False),
-        (lambda rows: rows.write(Table("id")), False),
+        (lambda rows: rows.write(Table("order")), False),
         (lambda rows: rows.print(), False),
     ],
 )
@@ -106,7 +106,7 @@ def test_the_function_sees_each_version_of_a_state_that_is_changed_in_place(even
         return seen, seen
 
     sizes = events.key_by("order").map_with_state(gather, start=[]).map(len)
-    assert list(run_stream(sizes.key_by(bool).map_with_state(lambda _, size: (1, size)))) == [1, 2, 3]
+    assert list(run_stream(sizes.key_by(bool).map_with_state(lambda _, size: (1, size)), burst=9)) == [1, 2, 3]
 
 
 class Opaque:

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kit.timed_rows import CONFIG, backlog, timed_cluster, timed_rows, trickle
+from kit.timed_rows import CONFIG, backlog, now, timed_cluster, timed_rows, trickle
 from rainband.streams import StreamBuilder
 from rainband.watermarks.hold_limit import HoldLimit
 from rainband.windows import Tumbling
@@ -24,7 +24,7 @@ def cluster():
 
 def fetch(row):
     WORLD.calls[row["n"]] += 1
-    if row["n"] == 0 and WORLD.calls[0] <= 5:
+    if row["n"] == 0 and now() < 3:  # until its last retry
         raise ValueError("not yet")
     return row["n"], WORLD.page
 
