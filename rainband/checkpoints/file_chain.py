@@ -139,6 +139,16 @@ class FileChain:
         """About the size of all its files."""
         return self.bytes_whole + self.bytes_since + (0 if self.disk is None else self.disk.chain_bytes)
 
+    @property
+    def _mirror_files(self) -> list[str]:
+        """Without `names`, the next checkpoint replaces the mirror."""
+        return self.mirror.names if self.mirror is not None and self.names else []
+
+    def stored_files(self) -> set[str]:
+        """The files that must exist now: those of both chains, and this worker's files of the fallback."""
+        own_spare = [name for name in self.spare if name.startswith(self.prefix)]
+        return {*self.files, *self._mirror_files, *self.reported, *own_spare}
+
     def begin(self, number: int, share: float = 1.0) -> bool:
         """Begin the file of checkpoint `number`. Returns whether it must have all rows."""
         is_new_chain = self._begins_chain(number)
@@ -150,7 +160,7 @@ class FileChain:
         needs_copy = is_new_chain and not self._switch_to_mirror()
         if is_new_chain:
             self.last_chain = sorted(self.reported)
-        if self.starts_over(needs_copy) or not self.damaged.isdisjoint(self.names):
+        if self.starts_over(needs_copy) or not self.damaged.isdisjoint([*self.names, *self._mirror_files]):
             self.names = []
         self.number, self.size = number, 0
         return not self.names

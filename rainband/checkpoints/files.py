@@ -14,6 +14,7 @@ import contextlib
 import pickle
 import secrets
 from collections.abc import Callable, Container, Iterable, Iterator
+from concurrent.futures import Future
 from pathlib import Path
 from typing import Any, Final, Protocol
 
@@ -21,6 +22,7 @@ import msgspec
 
 from rainband.checkpoints.pieces import BLOCK, COLUMNS, DamagedFile, Head, bodies_in, framed, head_of, headed
 from rainband.checkpoints.salvage import Salvage
+from rainband.checkpoints.storage import Listing
 from rainband.messaging.columns import has_only_types
 from rainband.state.disk.stored import GROUP_SHIFT, Block, decode_rows, rows_in
 from rainband.state.inputs import unpacked_inputs
@@ -80,6 +82,9 @@ class StateFiles(Protocol):
 
     def keep_only(self, prefix: str, names: frozenset[str]) -> None:
         """Delete all files whose names begin with `prefix`, except `names`. That may happen later."""
+
+    def list_files(self) -> Future[Listing]:
+        """Begin to list the folder. The result may be MissingFolder, or any error of the storage."""
 
 
 def packed(record: SavedColumns) -> SavedColumns | tuple[int, str, bytes]:
@@ -190,3 +195,8 @@ class MemoryStateFiles:
     def keep_only(self, prefix: str, names: frozenset[str]) -> None:
         for name in [name for name in self.files if name.startswith(prefix) and name not in names]:
             del self.files[name]
+
+    def list_files(self) -> Future[Listing]:
+        listing: Future[Listing] = Future()
+        listing.set_result(Listing(frozenset(self.files)))
+        return listing

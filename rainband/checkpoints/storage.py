@@ -1,6 +1,9 @@
 """Files with state, on this host or in any storage that fsspec supports. A separate thread writes them.
 
 A file appears only when it is complete. No checkpoint names it before it is durable.
+
+A shared folder that is missing may only be unmounted. So its files do not count as damaged, which would send the
+topology back to older state, and it is not created again, which would put files below the mount point.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 
 from rainband.buckets import (
     PART,
@@ -28,7 +32,17 @@ from rainband.errors import StoreError, UsageError
 
 DELETED_TOGETHER = 32  # objects, because each request costs money
 DELETED_BYTES = 4 << 20  # so much does not wait for more objects
-WRITES_PER_LISTING = 1000
+
+
+class MissingFolder(StoreError):
+    """The folder of a run at `topology.state.url` is not there, although the run has stored files in it."""
+
+
+class Listing(NamedTuple):
+    """The `names` of the files in a state folder, without their path. Deleting the `undeleted` ones had no effect."""
+
+    names: frozenset[str]
+    undeleted: frozenset[str] = frozenset()
 
 
 class WrittenBeside:
@@ -40,6 +54,7 @@ class WrittenBeside:
         self.root = root
         self._thread = ThreadPoolExecutor(1, "rainband-state")
         self._writes: dict[str, Future[None]] = {}
+        self._deleted: set[str] = set()  # since the last listing. Only for the thread that deletes and lists
 
     def write(self, name: str, data: bytes) -> None:
         self._writes[name] = self._thread.submit(self._put, name, data)
@@ -50,6 +65,8 @@ class WrittenBeside:
             return False
         del self._writes[name]
         error = write.exception()
+        if isinstance(error, MissingFolder):
+            raise error
         if error is not None:
             fix = "Nothing is lost, and the next checkpoint will retry"
             raise StoreError(f"cannot write the state file {name}: {error}", fix)
@@ -98,6 +115,17 @@ class HostStateFiles(WrittenBeside):
     def keep_only(self, prefix: str, names: frozenset[str]) -> None:
         self._thread.submit(self._clean, prefix, names)  # on any other thread, it could find a later file
 
+    def list_files(self) -> Future[Listing]:
+        return self._thread.submit(self._list)
+
+    def _list(self) -> Listing:
+        deleted, self._deleted = self._deleted, set()
+        try:
+            names = frozenset(os.listdir(self.root))
+        except FileNotFoundError:
+            names = frozenset()
+        return Listing(names, names & deleted)
+
     def _link(self, name: str, path: Path) -> int:
         """The next `_put` syncs the directory."""
         try:
@@ -125,6 +153,7 @@ class HostStateFiles(WrittenBeside):
         kept = set(map(os.path.basename, names))
         for name in os.listdir(self.root):
             if (self.root + name).startswith(prefix) and name not in kept:
+                self._deleted.add(name)
                 with contextlib.suppress(OSError):
                     os.unlink(self.root + name)
 
@@ -134,9 +163,11 @@ class RemoteStateFiles(WrittenBeside):
 
     A second thread deletes, so that no checkpoint waits for it. It only gets names that existed when `keep_only` was
     called, and no name is used twice, so it may be arbitrarily late.
+
+    With `creates_folder`, for a run that has no checkpoint yet, the first write creates the folder.
     """
 
-    def __init__(self, url: str, topology_id: str) -> None:
+    def __init__(self, url: str, topology_id: str, creates_folder: bool = True) -> None:
         try:
             self._files, root = file_system_at("topology.state.url", url)
         except UsageError:
@@ -145,16 +176,21 @@ class RemoteStateFiles(WrittenBeside):
             raise UsageError(f"topology.state.url: {url}: {error}", "See fsspec's documentation") from None
         WrittenBeside.__init__(self, f"{root.rstrip('/')}/{topology_id}/")
         self._cleaner = ThreadPoolExecutor(1, "rainband-cleaner")
-        self._write_count = 0
+        self._creates_folder = creates_folder
+        self._has_listed = False
         self._finished: deque[tuple[str, int]] = deque()  # names and sizes, from the thread that writes
         self._sizes: dict[str, int] = {}  # of the files that were written here and have not been deleted
         self._listed: set[str] = set()
+        self._undeleted: frozenset[str] = frozenset()
 
     def write(self, name: str, data: bytes) -> None:
-        if self._write_count % WRITES_PER_LISTING == 0:
-            self._cleaner.submit(self._list)
-        self._write_count += 1
+        if not self._has_listed:
+            self.list_files()
         super().write(name, data)
+
+    def list_files(self) -> Future[Listing]:
+        self._has_listed = True
+        return self._cleaner.submit(self._list)
 
     def keep_only(self, prefix: str, names: frozenset[str]) -> None:
         self._sizes.update([self._finished.popleft() for _ in range(len(self._finished))])
@@ -185,7 +221,14 @@ class RemoteStateFiles(WrittenBeside):
 
     def read(self, name: str) -> bytes:
         try:
-            data: bytes = self._files.cat_file(name)
+            try:
+                data: bytes = self._files.cat_file(name)
+            except FileNotFoundError:
+                self._check_folder()
+                data = self._files.cat_file(name)  # the folder may have been mounted just now
+        except MissingFolder as error:
+            fix = "The topology waits for its state files. If they are lost, submit it again from a savepoint"
+            raise MissingFolder(error.message, fix) from None
         except FileNotFoundError:
             raise DamagedFile(f"the state file {name} is missing") from None
         except Exception as error:
@@ -193,20 +236,54 @@ class RemoteStateFiles(WrittenBeside):
         return data
 
     def _put(self, name: str, data: bytes) -> None:
+        if not self._creates_folder and not has_buckets(self._files):
+            self._check_folder()  # because some drivers create the parents of a file
         try:
-            make_folders(self._files, self.root)
+            if self._creates_folder:
+                make_folders(self._files, self.root)
             store_file(self._files, name, data)
         except Exception:
             self._finished.extend([(name, len(data)), (name + PART, 0)])  # either may exist
             raise
         self._finished.append((name, len(data)))
+        self._creates_folder = False
 
-    def _list(self) -> None:
-        """Find what earlier workers and failed deletions have left behind. After an error, the next listing does."""
+    def _check_folder(self) -> None:
+        """Raises MissingFolder. A worker stores its gap mark before it reads, so in a bucket those do not count."""
+        if has_buckets(self._files):
+            if all(name.startswith("gap-") for name in self._names()):
+                raise MissingFolder(f"cannot find any state file in {self.root}")
+            return
+        try:
+            self._files.info(self.root.rstrip("/"))
+        except FileNotFoundError:
+            problem = f"cannot find the state folder {self.root}: mount it, or recreate it if it was deleted"
+            raise MissingFolder(problem, "Checkpoints wait until then") from None
+
+    def _names(self) -> frozenset[str]:
         self._files.invalidate_cache()
-        self._listed = set(map(str, self._files.ls(self.root, detail=False)))
+        try:
+            return frozenset([os.path.basename(path) for path in self._files.ls(self.root, detail=False)])
+        except FileNotFoundError:
+            if has_buckets(self._files):
+                return frozenset()
+            self._check_folder()
+            raise
+
+    def _list(self) -> Listing:
+        """Also find what earlier workers and failed deletions have left behind, for the next `keep_only`."""
+        deleted, self._deleted = self._deleted, set()
+        names = self._names()
+        failed = names & deleted
+        self._undeleted = (self._undeleted & names) | failed
+        # While deletions fail, retrying all of them would take ever longer, and hold up the listings.
+        postponed = sorted(self._undeleted)[DELETED_TOGETHER:] if failed else []
+        self._listed = {self.root + name for name in names.difference(postponed)}
+        return Listing(names, failed)
 
     def _delete(self, names: list[str]) -> None:
+        """The next listing shows what has failed. Errors would not, because s3fs ignores those of a bulk delete."""
+        self._deleted.update(map(os.path.basename, names))
         if has_buckets(self._files) and not any(map(glob.has_magic, names)):  # `rm` would take them for patterns
             with contextlib.suppress(Exception):  # not every store can delete in bulk
                 self._files.rm(names)

@@ -15,7 +15,8 @@ from servers.minio import Minio
 from kit.chaos import wait
 from kit.needs import started
 from rainband import LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder, TopologyContext, Tuple
-from rainband.checkpoints.storage import DELETED_TOGETHER, RemoteStateFiles
+from rainband.checkpoints.pieces import DamagedFile
+from rainband.checkpoints.storage import DELETED_TOGETHER, MissingFolder, RemoteStateFiles
 from rainband.sinks import FileSink, SqlSink
 
 ROWS, KEYS = 20_000, 10
@@ -80,6 +81,17 @@ def test_a_state_file_takes_one_request_and_many_are_deleted_together(minio):
     files._cleaner.shutdown()
     assert minio.relay.requests == {"PUT": DELETED_TOGETHER + 1, "POST": 1}
     assert fsspec.filesystem("s3").ls(files.root, refresh=True) == [newest, f"{files.root}b-0"]
+
+
+def test_an_emptied_bucket_is_written_again_but_is_no_reason_to_go_back(minio):
+    files = RemoteStateFiles(minio.url, "shop-1", creates_folder=False)
+    assert not files.list_files().result().names
+    files.adopt(f"{files.root}gap-a-1-1.task1", bytes, None)
+    with pytest.raises(MissingFolder):
+        files.read(f"{files.root}a-1")
+    files.adopt(f"{files.root}a-2", bytes, None)
+    with pytest.raises(DamagedFile):
+        files.read(f"{files.root}a-1")
 
 
 def test_state_goes_on_from_there(url: str, tmp_path: Path) -> None:

@@ -8,6 +8,7 @@
     on_hold          keeps a restored copy away from its sinks
     rewrites         starts the rewrite of owned tables after a return to older state
     gap_marks        marks the manifests in shared storage as outdated
+    file_watch       notices missing state files, and has them written again
     savepoints       redistributes the records of another topology among the tasks of this one
 
 With `topology.state.memory.mb`, `disk_state` drives three more modules. `disk_tables` puts the caches of state/disk in

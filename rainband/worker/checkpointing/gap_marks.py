@@ -33,5 +33,10 @@ class GapMarks:
             self.writing = mark
         return self.stored == mark
 
+    def store_again_if_missing(self, listed: frozenset[str]) -> None:
+        """The next `is_stored` writes it."""
+        if f"{self.stored}.{self.worker}" not in listed:
+            self.stored = ""
+
     def _name_of(self, mark: str) -> str:
         return f"{self.files.root}{mark}.{self.worker}"

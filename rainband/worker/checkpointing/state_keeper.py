@@ -9,12 +9,14 @@ from typing import Any
 import msgspec
 
 from rainband.checkpoints.snapshot import Restoring
+from rainband.checkpoints.storage import MissingFolder
 from rainband.errors import StoreError
 from rainband.host.messages import CheckpointDone
 from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.heartbeats import TaskCount
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.worker.checkpointing.disk_state import DiskState
+from rainband.worker.checkpointing.file_watch import FileWatch
 from rainband.worker.checkpointing.gap_marks import GapMarks
 from rainband.worker.checkpointing.on_hold import without_sinks
 from rainband.worker.checkpointing.pace import WorkerPace
@@ -46,6 +48,8 @@ class StateKeeper:
         self.disk: DiskState | None = None
         self.gap_marks: GapMarks | None = None
         self.short_messages = False  # see CheckpointDone
+        self.file_watch: FileWatch | None = None
+        self.watch_at = inf
         self.told_part: CheckpointPart | None = None
         if wiring.plan.has_state and surroundings.state_files is not None:
             interval_s = float(wiring.config["topology.checkpoint.interval.secs"])
@@ -87,6 +91,14 @@ class StateKeeper:
         requests = rewrite_requests(checkpoints.assignment.checkpoint, wiring)
         restore_tasks(chain(saved, requests), restoring, wiring, self.watermarks)
         checkpoints.pace.begin()
+        if self.gap_marks is not None and not checkpoints.on_hold:
+            self.file_watch = FileWatch(checkpoints, self.gap_marks, now)
+            self.watch_at = now
+
+    def note_crash(self, error: BaseException) -> None:
+        """Let the topology's health say what the worker is waiting for."""
+        if isinstance(error, MissingFolder) and self.checkpoints is not None:
+            self.checkpoints.write_error = error.message
 
     def close(self) -> None:
         if self.disk is not None:
@@ -117,6 +129,8 @@ class StateKeeper:
         if checkpoints is None:
             return inf
         has_more = self.disk is not None and self.disk.step(now)
+        if now >= self.watch_at and self.file_watch is not None:
+            self.watch_at = self.file_watch.step(now)
         checkpoints.step(now)
         if has_more:
             return now
@@ -124,7 +138,7 @@ class StateKeeper:
         wake_at = min(self.watermarks.wake_at, inf if self.disk is None else self.disk.wakes_at(now))
         if self.surroundings.virtual and checkpoints.is_writing:
             wake_at = min(wake_at, now + WRITING_LOOK_S)
-        return min(wake_at, checkpoints.due_at(now))
+        return min(wake_at, self.watch_at, checkpoints.due_at(now))
 
     def confirm(self, done: CheckpointDone, now: float) -> None:
         """Confirm a checkpoint that is complete in all workers, and take note of what Nimbus says about its files."""
@@ -176,8 +190,8 @@ class StateKeeper:
             "part": checkpoints.part,
             "ended_generation": checkpoints.assignment.generation if checkpoints.is_damaged else -1,
             "is_damaged": checkpoints.is_damaged,
-            "write_error": checkpoints.write_error,
             "disk_full": checkpoints.disk_full if checkpoints.write_error else None,
+            "write_error": checkpoints.write_error or (self.file_watch.folder_error if self.file_watch else ""),
             "state_progress": self.disk.chain.progress if self.disk is not None else 0,
         }
 

@@ -297,7 +297,8 @@ class WorkerProcess:
     def _state_files(self, assignment: Assignment) -> StateFiles:
         url = self.plan.config.get("topology.state.url")
         if isinstance(url, str):
-            return RemoteStateFiles(url, assignment.topology_id)
+            start = assignment.checkpoint
+            return RemoteStateFiles(url, assignment.topology_id, creates_folder=start is None or bool(start.plan))
         return HostStateFiles(self.home / STATE)
 
     # The loop

@@ -5,7 +5,8 @@ import threading
 
 import pytest
 
-from rainband.checkpoints.storage import HostStateFiles, RemoteStateFiles
+from rainband.checkpoints.pieces import DamagedFile
+from rainband.checkpoints.storage import HostStateFiles, MissingFolder, RemoteStateFiles
 from rainband.cluster.remote_bundles import RemoteBundles
 from rainband.cluster.savepoint_folder import SavepointFolder
 from rainband.errors import StoreError
@@ -100,3 +101,44 @@ def test_late_cleaning_delays_no_write_and_deletes_only_what_was_obsolete(tmp_pa
     may_clean.set()
     files._cleaner.shutdown()
     assert sorted(os.listdir(folder)) == ["a-0-2", "a-1-4", "a-1-5", "b-0-1"]
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_missing_shared_folder_is_neither_damaged_nor_created_again(tmp_path, is_restarted):
+    pytest.importorskip("fsspec")
+    files = RemoteStateFiles(f"{tmp_path}/mount", "shop-1")
+    assert put(files, "a-1", b"rows")
+    (tmp_path / "mount").rename(tmp_path / "share")
+    if is_restarted:
+        files = RemoteStateFiles(f"{tmp_path}/mount", "shop-1", creates_folder=False)
+    for use in lambda: files.read(files.root + "a-1"), lambda: put(files, "a-2", b""), files.list_files().result:
+        with pytest.raises(MissingFolder, match="mount it, or recreate it"):
+            use()
+    assert os.listdir(tmp_path) == ["share"]
+    (tmp_path / "share").rename(tmp_path / "mount")
+    assert files.read(files.root + "a-1") == b"rows"
+    with pytest.raises(DamagedFile):
+        files.read(files.root + "a-2")
+    assert put(files, "a-2", b"")
+
+
+def test_a_local_folder_is_listed_as_empty_and_created_again(files, tmp_path):
+    assert put(files, "a-1", b"")
+    (tmp_path / "state").rename(tmp_path / "gone")
+    assert not files.list_files().result().names
+    assert put(files, "a-2", b"")
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_deletion_without_effect_is_listed_and_retried(files, tmp_path, monkeypatch, is_shared):
+    if is_shared:
+        pytest.importorskip("fsspec")
+        files = RemoteStateFiles(str(tmp_path), "shop-1")
+    assert put(files, "a-1", b"")
+    with monkeypatch.context() as patches:
+        patches.setattr(os, "remove", lambda path: None)
+        patches.setattr(os, "unlink", lambda path: None)
+        files.keep_only(files.root, frozenset())
+        assert files.list_files().result() == ({"a-1"}, {"a-1"})
+    files.keep_only(files.root, frozenset())
+    assert files.list_files().result() == (set(), set())

@@ -170,3 +170,38 @@ def test_state_in_two_alternating_chains_stays_whole(cluster, is_damaged, event)
     running.wait_drained(120)
     assert dict(running.scan("keep")) == {(key,): {"text": str(key) * 20_000, "ticks": 3} for key in range(KEYS)}
     assert any("state file" in record.error for record in running.errors()) == is_damaged
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("bolt", "config", "lost"),
+    [(Keep, MEMORY, ""), (Keep, DISK, ""), (Ticking, MEMORY, ".mirror"), (Ticking, {"topology.workers": 2}, "")],
+)
+def test_an_idle_worker_writes_lost_files_again_including_the_fallback(cluster, bolt, config, lost):
+    builder = TopologyBuilder("job", config)
+    builder.set_spout("keys", IterableSpout(range(KEYS), outputs=["key"]))
+    builder.set_bolt("keep", bolt()).fields_grouping("keys", ["key"])
+    running = cluster.submit(builder.create_topology())
+    running.wait_drained(20)
+    state = dict(running.scan("keep"))
+    workers = cluster.do(lambda engine: [worker for host in engine.hosts for _, worker in host.workers()])
+    chains = [worker.keeper.checkpoints.chain for worker in workers]
+    files = workers[0].keeper.checkpoints.files.files
+    for name in [name for name in files if lost in name]:
+        del files[name]
+    cluster.advance(15)
+    assert all(chain.stored_files() <= files.keys() for chain in chains)
+    cluster.kill_worker()
+    cluster.advance(5)
+    # The checkpoint from which it has restarted is now the fallback.
+    ((_, worker),) = cluster.do(lambda engine: engine.hosts[0].workers())
+    chain = worker.keeper.checkpoints.chain
+    del files[max(chain.stored_files().intersection(chain.spare).difference(chain.files))]
+    cluster.advance(25)
+    assert chain.spare
+    assert chain.stored_files() <= files.keys()
+    assert running.errors()
+    assert all("state files are missing" in record.error for record in running.errors())
+    cluster.kill_worker()
+    cluster.advance(5)
+    assert dict(running.scan("keep")) == state
