@@ -24,7 +24,7 @@ class MemoryStore:
         self._epoch = max(self._epoch, above) + 1
         return self._epoch
 
-    def read_all(self) -> StoredState:
+    def read_all(self, only: tuple[str, ...] = ()) -> StoredState:
         return StoredState(self.cluster_id, self._epoch, self._version, dict(self._values))
 
     def write(self, epoch: int, changes: Sequence[Change]) -> None:

@@ -61,7 +61,7 @@ class SqliteStore:
             self._connection.execute("UPDATE facts SET epoch = max(epoch, ?) + 1", (above,))
             return self._facts()[0]
 
-    def read_all(self) -> StoredState:
+    def read_all(self, only: tuple[str, ...] = ()) -> StoredState:
         with self._guarded():
             epoch, version = self._facts()
             rows = self._connection.execute("SELECT key, value FROM entries").fetchall()

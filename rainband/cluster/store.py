@@ -65,8 +65,12 @@ class Store(Protocol):
     def lead(self, above: int = 0) -> int:
         """Start a new epoch, higher than `above` and all earlier ones. Writes of earlier epochs fail from now on."""
 
-    def read_all(self) -> StoredState:
-        """The whole state. Raises StoreError if it cannot be read."""
+    def read_all(self, only: tuple[str, ...] = ()) -> StoredState:
+        """The whole state. Raises StoreError if it cannot be read.
+
+        `only` names the kinds of keys that are needed, such as "plan". A backend may then omit the others, and read
+        each value at a different moment, so that another process's writes cannot hold it up.
+        """
 
     def write(self, epoch: int, changes: Sequence[Change]) -> None:
         """Write all changes or none. They are on disk on return. Raises StoreError (stale epoch, disk full, bad key).

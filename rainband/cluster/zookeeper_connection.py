@@ -1,6 +1,8 @@
 """A connection to ZooKeeper that never waits longer than requested, and reports errors as rainband's own.
 
 It does not rely on kazoo's recipes, states or retries. kazoo's threads only wake ours and deliver results.
+
+kazoo notices a silent server only through pings, which every request postpones. So `wait` leaves such a server itself.
 """
 
 from __future__ import annotations
@@ -8,9 +10,11 @@ from __future__ import annotations
 import contextlib
 import logging
 import re
+import socket
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from math import inf
 from typing import Any
 
 import msgspec
@@ -29,8 +33,11 @@ LABEL = r"[A-Za-z0-9_-]{1,63}"
 SERVER = re.compile(rf"(\[[0-9A-Fa-f:.]+\]|{LABEL}(?:\.{LABEL})*\.?):(\d{{1,5}})\Z")
 ROOT = re.compile(r"(/[A-Za-z0-9_.-]+)+\Z")
 CLOSE_S = 0.6
+SILENT_S = 1.5  # which leaves a write the time to finish on another server
+SLOW_FOR_S = 60.0  # for so long after leaving a server, the next gets twice the time, because all may just be slow
 REQUEST_TIMEOUT, THROTTLED = -122, -127
 WRITES = Permissions.WRITE | Permissions.CREATE | Permissions.DELETE | Permissions.ADMIN
+log = logging.getLogger("rainband.zookeeper")
 QUIET = logging.getLogger("rainband.zookeeper.kazoo")
 QUIET.setLevel(logging.ERROR)
 
@@ -118,7 +125,11 @@ class ZooKeeperConnection:
             logger=QUIET,
             **(tls.options() if tls is not None else {}),
         )
+        self._server: tuple[object, ...] = ()  # in kazoo's form: host, address and port
+        self._unanswered_since = inf
+        self._left_at = -inf
         self._note_session()
+        self._watch_servers()
         self._client.add_listener(self._hear)
         self._client.start_async()
 
@@ -136,9 +147,34 @@ class ZooKeeperConnection:
             self._client.last_zxid = 0
             read_ms, connect_ms = connect(*arguments)
             self.session_s = read_ms * 1.5 / 1000
+            self._server, self._unanswered_since = arguments, inf
             return read_ms, connect_ms
 
         connection._connect = noting
+
+    def _watch_servers(self) -> None:
+        """Note each answer, and keep kazoo from spending the whole session on connecting to a silent server."""
+        connection, handler = self._client._connection, self._client.handler
+        read, list_servers = connection._read_socket, connection._expand_client_hosts
+        connect = handler.create_connection
+
+        def read_answer(timeout_s: float) -> object:
+            self._unanswered_since = inf
+            return read(timeout_s)
+
+        def connect_briefly(*arguments: Any, timeout: float, **options: Any) -> object:
+            return connect(*arguments, timeout=max(SILENT_S, timeout / 3), **options)
+
+        connection._read_socket, handler.create_connection = read_answer, connect_briefly
+        connection._expand_client_hosts = lambda: sorted(list_servers(), key=lambda server: server == self._server)
+
+    def _leave_server(self, now: float) -> None:
+        """kazoo then fails the open requests with ConnectionLoss, and continues the session on the next server."""
+        self._unanswered_since, self._left_at = inf, now
+        if (open_socket := self._client._connection._socket) is not None:
+            log.warning("ZooKeeper server %s:%s is not responding; reconnecting", self._server[0], self._server[-1])
+            with contextlib.suppress(OSError):
+                socket.socket.shutdown(open_socket, socket.SHUT_RDWR)  # below TLS, which only kazoo's thread may use
 
     def _hear(self, state: str) -> None:
         if state == KazooState.LOST:
@@ -168,6 +204,16 @@ class ZooKeeperConnection:
 
     def wait(self, result: Any, until: float) -> Any:
         """The result of a call. Raises the error of the call, or KazooTimeoutError at monotonic time `until`."""
+        while not result.ready() and self._server and self._client.connected and (now := self.clock.now()) < until:
+            self._unanswered_since = since = min(self._unanswered_since, now)
+            patience_s = 2 * SILENT_S if now < self._left_at + SLOW_FOR_S else SILENT_S
+            leave_at = since + min(patience_s, self.session_s / 2)
+            if now >= leave_at:
+                self._leave_server(now)
+                break
+            result.wait(min(until, leave_at) - now)
+        if result.ready():
+            self._unanswered_since = inf
         return result.get(timeout=max(0.0, until - self.clock.now()))
 
     def get(self, *parts: str, until: float) -> tuple[bytes, int]:

@@ -148,10 +148,10 @@ class ZooKeeperStore:
                         self._sweep()
                     return new.epoch
 
-    def read_all(self) -> StoredState:
+    def read_all(self, only: tuple[str, ...] = ()) -> StoredState:
         last = self._last
         with self._connection.guarded():  # without the lock, because a reader must not block the leader
-            facts, _, entries = self._load(self._clock.now() + LOAD_S)
+            facts, _, entries = self._load(self._clock.now() + LOAD_S, only)
         if self._epoch and (facts.epoch, facts.version) < (last.epoch, last.version):
             self._abdicate("ZooKeeper's data is older than our last write, so it comes from a copy")
         return StoredState(facts.cluster_id, facts.epoch, facts.version, entries.values, entries.unreadable)
@@ -299,17 +299,17 @@ class ZooKeeperStore:
 
     # Reading.
 
-    def _load(self, until: float) -> tuple[ClusterFacts, int, StoredEntries]:
+    def _load(self, until: float, only: tuple[str, ...] = ()) -> tuple[ClusterFacts, int, StoredEntries]:
         """The facts, their version, and the entries, all from the same moment, without a batch in between.
 
         This does not change what a leader needs for writing. After reading a newer leader's state, an old leader must
-        still fail.
+        still fail. With `only`, batches may come in between, because a busy leader never pauses for long enough.
         """
         while True:
             facts, guard = self._facts(until)
             try:
-                entries = self._read_entries(until)
-                again = self._facts(until)[1]
+                entries = self._read_entries(until, only)
+                again = guard if only else self._facts(until)[1]
             except zk.NoNodeError:
                 continue
             except LOST:
@@ -318,8 +318,8 @@ class ZooKeeperStore:
             if again == guard:
                 return facts, guard, entries
 
-    def _read_entries(self, until: float) -> StoredEntries:
-        names = self._names(until)
+    def _read_entries(self, until: float, only: tuple[str, ...]) -> StoredEntries:
+        names = [name for name in self._names(until) if not only or name.partition(":")[0] in only]
         asked = [(name.replace(":", "/"), self._connection.ask("entries", name, until=until)) for name in names]
         found = StoredEntries({}, {}, {})
         for key, result in asked:

@@ -234,7 +234,7 @@ class BundleReplication:
 
     def _look(self) -> None:
         """Find out which bundles are needed, and fetch those that are missing here."""
-        state = self._store.read_all()
+        state = self._store.read_all(only=("topology", "plan"))
         entries, _ = read_entries(state.values, state.unreadable)
         named = frozenset(digest for entry in entries.values() for digest in entry.bundles)
         if self._depot is not None:

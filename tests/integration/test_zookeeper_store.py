@@ -396,6 +396,37 @@ def test_an_ensemble_loses_its_leader_and_the_state_goes_on(tmp_path: Path) -> N
 
 
 @pytest.mark.faults
+def test_a_frozen_server_is_left_and_the_session_goes_on(tmp_path: Path) -> None:
+    with zookeeper.ensemble(tmp_path, 3) as ensemble:
+        for role in "follower", "leader":
+            victim = next(server for server in ensemble.servers if server.mode() == role)
+            with contextlib.closing(ZooKeeperStore(f"zookeeper://{victim.address}/{role}", CREDENTIALS)) as store:
+                stand(store, "127.0.0.1:1")
+                standing(store, lambda s: s.leads)
+                epoch, client = store.lead(), store._connection._client
+                session = client.client_id
+                client.set_hosts(parse(ensemble.url()).servers)
+                victim.stop()
+                write_again(store, epoch, b"1")
+                assert (client.client_id, store.read_all().values) == (session, {"counter": b"1"})
+            victim.send(signal.SIGCONT)
+            victim.wait_serving()
+
+
+def test_a_standby_reads_the_plans_although_the_leader_never_pauses(server: Ensemble, monkeypatch) -> None:
+    with opened(server.url("/busy")) as leader, opened(server.url("/busy")) as standby:
+        epoch, ask = leader.lead(), standby._connection.ask
+        leader.write(epoch, [Put("plan/a", b"plan")])
+
+        def ask_after_a_checkpoint(*parts, until):
+            leader.write(epoch, [Put("checkpoint/a", b"")])
+            return ask(*parts, until=until)
+
+        monkeypatch.setattr(standby._connection, "ask", ask_after_a_checkpoint)
+        assert standby.read_all(only=("plan",)).values == {"plan/a": b"plan"}
+
+
+@pytest.mark.faults
 def test_of_many_leaders_each_write_has_one_epoch_and_epochs_grow(tmp_path: Path) -> None:
     """A1: everybody takes the lead from everybody, and the server is killed in between."""
     taken: list[tuple[int, int, int]] = []

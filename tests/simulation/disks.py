@@ -50,7 +50,7 @@ class SimStore:
         self.disk.epoch = max(self.disk.epoch, above) + 1
         return self.disk.epoch
 
-    def read_all(self) -> StoredState:
+    def read_all(self, only: tuple[str, ...] = ()) -> StoredState:
         disk = self.disk
         return StoredState(disk.cluster_id, disk.epoch, disk.version, dict(disk.values))
 
