@@ -4,7 +4,8 @@
         host1-6700-0-41 ...                  the workers' state files
         plan-DIGEST, code-DIGEST             written once
         manifest-LINEAGE-RUN-EPOCH           replaced after each checkpoint, by the leader of that epoch alone
-        gap-LINEAGE-RUN-NUMBER               sinks may have written what no earlier manifest knows of
+        gap-LINEAGE-RUN-NUMBER               sinks may have written what no earlier manifest knows of. It is empty,
+                                             or has the URL to which a restore has moved the lineage
 
 All methods may wait for the storage, and raise StoreError.
 """
@@ -14,7 +15,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 import msgspec
@@ -40,6 +41,15 @@ class Listed(NamedTuple):
     @property
     def file_name(self) -> str:
         return "-".join(map(str, self))
+
+
+def manifest_name(manifest: Manifest) -> str:
+    return Listed("manifest", manifest.lineage.id, manifest.lineage.run, manifest.epoch).file_name
+
+
+def is_unused(names: Iterable[str]) -> bool:
+    """Whether a folder has no trace of a checkpoint. Gap marks do not count: workers store them before they read."""
+    return all(name.startswith("gap-") for name in names)
 
 
 class RunFolder:
@@ -94,10 +104,16 @@ class RunFolder:
                 return msgspec.msgpack.decode(body, type=Manifest)
         raise DamagedFile(f"{self.url}/{listed.file_name} is damaged")
 
+    def read_move(self, mark: Listed) -> str:
+        """The state URL of the run that has left this gap mark, without passwords. It is '' unless it has moved."""
+        try:
+            return self.read(mark.file_name).decode(errors="replace") if mark.number == 0 else ""
+        except DamagedFile:  # only workers have stored this mark
+            return ""
+
     def write_manifest(self, manifest: Manifest) -> None:
         body = msgspec.msgpack.encode(manifest)
-        listed = Listed("manifest", manifest.lineage.id, manifest.lineage.run, manifest.epoch)
-        self.write(listed.file_name, hashlib.sha256(body).digest() + body)
+        self.write(manifest_name(manifest), hashlib.sha256(body).digest() + body)
 
     def write(self, name: str, data: bytes) -> None:
         """Replace a file atomically. The folder is never created, because it may have been deleted with its run."""

@@ -28,6 +28,7 @@ from rainband.buckets import (
     sync_directory,
 )
 from rainband.checkpoints.pieces import DamagedFile
+from rainband.checkpoints.run_folder import is_unused
 from rainband.errors import StoreError, UsageError
 
 DELETED_TOGETHER = 32  # objects, because each request costs money
@@ -249,9 +250,9 @@ class RemoteStateFiles(WrittenBeside):
         self._creates_folder = False
 
     def _check_folder(self) -> None:
-        """Raises MissingFolder. A worker stores its gap mark before it reads, so in a bucket those do not count."""
+        """Raises MissingFolder. In a bucket, a folder exists only through its files."""
         if has_buckets(self._files):
-            if all(name.startswith("gap-") for name in self._names()):
+            if is_unused(self._names()):
                 raise MissingFolder(f"cannot find any state file in {self.root}")
             return
         try:

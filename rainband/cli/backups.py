@@ -141,7 +141,7 @@ def restore_command(
     with contextlib.closing(options.control_of(config, seeds)) as control:
         there = {one.name for one in expect(control.call(ListTopologies()), Topologies).topologies}
         restorer = Restorer(
-            RetryingControl(control), path, print_note, not is_savepoint, url, state_url, moves, revives
+            RetryingControl(control), path, print_note, not is_savepoint, url, state_url, moves, revives, bool(names)
         )
         for name in [name for name in known if name in (names or known)]:
             if name in there:

@@ -182,7 +182,8 @@ class Restorer:
 
     With `newest`, a newer checkpoint or scheduled savepoint of the same lineage is preferred. They are looked for at
     `state_url` and `url`, and at those of the topology. `moves` has the URLs to write to from now on, by setting.
-    Without `revives`, a topology whose last run has ended is refused.
+    Without `revives`, a topology whose last run has ended is refused. Without `is_named`, so is one that has moved to
+    a URL where its checkpoints cannot be found.
     """
 
     control: Control
@@ -193,6 +194,7 @@ class Restorer:
     state_url: str = ""
     moves: dict[str, str] = field(default_factory=dict)
     revives: bool = True
+    is_named: bool = False
 
     def restore(self, topology: TopologyBackup, *, start_over: bool = False, active: bool = True) -> TopologyBackup:
         """Submit the topology. Returns the record from which it continues."""
@@ -208,6 +210,13 @@ class Restorer:
                 states.add_archive(self.path, topology, BACKUP)
             if plan.has_state:
                 states.search(plan) if self.newest and not start_over else states.list_runs(plan)
+            if states.unfound_move and self.newest and not start_over:
+                what = f"a later restore has moved it to {states.unfound_move}, where its checkpoints cannot be found"
+                if not self.is_named:
+                    option = "--state-url" if self.path is not None else "the first argument"
+                    fix = f"Mount that storage, or pass its full URL as {option}. For an older state, add its name"
+                    raise Refused(what, fix)
+                self.warn(f"{topology.name} may repeat rows: {what}")
             if states.has_ended and not self.revives:
                 what = f"a later run of it was killed, or has moved to another {STATE_URL}"
                 fix = f"Delete the old folders ({', '.join(states.runs)}), or restore it anyway by adding its name"

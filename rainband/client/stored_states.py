@@ -88,6 +88,7 @@ class StoredStates:
     """The search for one topology. `urls` has the places that the user has named, by setting.
 
     Checkpoints are looked for there, at `destination`, to which it is about to move, and wherever its plans say.
+    A later restore may have moved it to another URL, which is searched too.
     Afterwards, `runs` are the folders of its lineage, `urls_with_runs` where they are, and `last_run` the highest run.
     """
 
@@ -114,6 +115,7 @@ class StoredStates:
         self._destination = normalized(destination)
         self._listed: list[tuple[Listed, RunFolder]] = []  # the manifests and gap marks at all URLs
         self._manifests: list[FoundManifest] = []  # those that can be read
+        self._moves: dict[int, str] = {}  # the state URLs of runs that a restore has moved
         self._candidates: list[Candidate] = []
         self._searched: set[tuple[str, str]] = set()
         self._namesakes: dict[str, float] = {}  # when each other lineage with this name has last stored something
@@ -147,6 +149,17 @@ class StoredStates:
             if url and (CHECKPOINT, url) not in self._searched:
                 self._searched.add((CHECKPOINT, url))
                 yield url
+        # A masked password is not tried, because that could lock the account.
+        while (url := self.unfound_move) and "***" not in url and (CHECKPOINT, url) not in self._searched:
+            self._searched.add((CHECKPOINT, url))
+            yield url
+
+    @property
+    def unfound_move(self) -> str:
+        """The URL to which it was moved last, as long as no manifest from after that move has been found."""
+        run = max(self._moves, default=0)
+        is_found = any(listed.kind == "manifest" and listed.run >= run for listed, _ in self._listed)
+        return "" if is_found else self._moves.get(run, "")
 
     @property
     def has_ended(self) -> bool:
@@ -230,6 +243,8 @@ class StoredStates:
                 if listed.lineage == self._lineage:
                     own.append((listed, folder))
                     self.last_run = max(self.last_run, listed.run)
+                    if listed.kind == "gap" and (moved_to := folder.read_move(listed)):
+                        self._moves[listed.run] = moved_to
                 else:
                     self._note_namesake(listed.lineage, listed.run)
         self.runs = sorted({*self.runs, *[folder.topology_id for _, folder in own]})

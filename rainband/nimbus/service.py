@@ -486,8 +486,13 @@ class NimbusService:
                 log.warning("%s: cannot store a manifest: %s", result.manifest.topology_id, result.problem)
             self._nimbus.checkpoints.manifest_written(result, now)
         self._push_confirmations(self._nimbus)
-        for write in self._nimbus.checkpoints.manifests.due(now):
+        manifests = self._nimbus.checkpoints.manifests
+        for folder_check, missing in self._manifests.take_checked():
+            manifests.checked(folder_check, missing, now, self.clock.wall())
+        for write in manifests.due(now):
             self._manifests.begin(write)
+        for folder_check in manifests.checks_due(now):
+            self._manifests.begin_check(folder_check)
         for supervisor in self._nimbus.tick(now, read_until):
             self._push(supervisor, HeartbeatWanted())
         for topology_id, question, supervisors in self._nimbus.worker_questions.take():

@@ -75,6 +75,7 @@ class Assignment(Record, frozen=True):
     tallies: dict[str, Tally] = {}  # the rows that were given up before this generation
     on_hold: bool = False  # a restored copy that has never been active: see `nimbus/checkpointing/lineage.py`
     gap_mark: str = ""  # a file that workers store before they act on a checkpoint: see Nimbus's `manifests.py`
+    is_own_savepoint: bool = False  # `checkpoint` was made of one of this run's, whose folder must therefore exist
 
     def slots(self) -> list[Slot]:
         """Slots in use, sorted."""

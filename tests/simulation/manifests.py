@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING
 
-from rainband.nimbus.checkpointing.manifests import WRITE_S, ManifestWrite, WriteResult
+from rainband.nimbus.checkpointing.manifests import WRITE_S, FolderCheck, ManifestWrite, WriteResult
 from rainband.records.manifests import Manifest
 from simulation.stateful import StateOracle
 
@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 FAILS, HANGS = 0.03, 0.003
 USUAL_S = 0.3
+LOSES_PLAN = 0.05
 
 
 class SimManifestWriter:
@@ -23,6 +24,8 @@ class SimManifestWriter:
         self.process = process
         self.rng = Random(f"manifests {process.world.options.seed} {process.number}")
         self.finished: list[WriteResult] = []
+        self.checked: list[tuple[FolderCheck, list[str]]] = []
+        self.loss_rng = Random(f"losses {process.world.options.seed} {process.number}")
 
     def begin(self, write: ManifestWrite) -> None:
         took_s = WRITE_S + 2.0 if self.rng.random() < HANGS else USUAL_S * self.rng.random() ** 3
@@ -41,3 +44,10 @@ class SimManifestWriter:
     def take_finished(self) -> list[WriteResult]:
         finished, self.finished = self.finished, []
         return finished
+
+    def begin_check(self, check: FolderCheck) -> None:
+        self.checked.append((check, ["plan"] if self.loss_rng.random() < LOSES_PLAN else []))
+
+    def take_checked(self) -> list[tuple[FolderCheck, list[str]]]:
+        checked, self.checked = self.checked, []
+        return checked

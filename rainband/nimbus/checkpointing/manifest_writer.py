@@ -8,11 +8,12 @@ from collections import deque
 from collections.abc import Callable
 from itertools import product
 
+from rainband.buckets import local_path, normalized
 from rainband.checkpoints.pieces import DamagedFile
-from rainband.checkpoints.run_folder import RunFolder
+from rainband.checkpoints.run_folder import RunFolder, is_unused, manifest_name
 from rainband.cluster.blobs import PIECE_BYTES, Blobs
-from rainband.errors import RainbandError, StoreError
-from rainband.nimbus.checkpointing.manifests import ManifestWrite, WriteResult
+from rainband.errors import RainbandError, StoreError, without_passwords
+from rainband.nimbus.checkpointing.manifests import FolderCheck, ManifestWrite, WriteResult
 from rainband.records.manifests import gap_mark
 
 
@@ -23,6 +24,7 @@ class ManifestWriter:
         self._blobs = blobs
         self._wake = wake
         self._finished: deque[WriteResult] = deque()
+        self._checked: deque[tuple[FolderCheck, list[str]]] = deque()
 
     def begin(self, write: ManifestWrite) -> None:
         # Each has its own thread, because one storage that does not answer must not delay other topologies.
@@ -30,6 +32,22 @@ class ManifestWriter:
 
     def take_finished(self) -> list[WriteResult]:
         return [self._finished.popleft() for _ in range(len(self._finished))]
+
+    def begin_check(self, check: FolderCheck) -> None:
+        threading.Thread(target=self._check, args=(check,), name="manifest-check", daemon=True).start()
+
+    def take_checked(self) -> list[tuple[FolderCheck, list[str]]]:
+        """The checks that have ended, each with the names of the missing files."""
+        return [self._checked.popleft() for _ in range(len(self._checked))]
+
+    def _check(self, check: FolderCheck) -> None:
+        missing: list[str] = []
+        with contextlib.suppress(StoreError):  # the workers, or the next write, report an outage
+            if missing_files(check):
+                missing = missing_files(check)  # again, because a listing may skip a file that is being replaced
+        self._checked.append((check, missing))
+        if missing:
+            self._wake()
 
     def _run(self, write: ManifestWrite) -> None:
         try:
@@ -46,8 +64,10 @@ class ManifestWriter:
         folder = RunFolder(write.url, manifest.topology_id)
         if plan is not None:
             present = folder.names()
-            if not present:  # a path on Nimbus's own disk would accept the manifest, where no restore finds it
-                raise StoreError(f"Nimbus cannot see the workers' files in {folder.url}")
+            # A path on Nimbus's own disk would accept the manifest, where no restore finds it.
+            if is_unused(present):
+                advice = ": mount it, or recreate it if it was deleted" if local_path(write.url) else ""
+                raise StoreError(f"Nimbus cannot see the workers' files in {folder.url}{advice}")
             if f"code-{plan.bundle}" not in present:
                 folder.write(f"code-{plan.bundle}", self._read_code(plan.bundle))
             if f"plan-{manifest.plan}" not in present:
@@ -58,12 +78,20 @@ class ManifestWriter:
             with contextlib.suppress(StoreError):
                 earlier = RunFolder(url, topology_id)
                 if earlier.names():
-                    earlier.write(gap_mark(manifest.lineage, 0), b"")
+                    moved_to = "" if url == write.url else without_passwords(normalized(write.url))
+                    earlier.write(gap_mark(manifest.lineage, 0), moved_to.encode())
 
     def _read_code(self, digest: str) -> bytes:
         first, size = self._blobs.read(digest, 0, PIECE_BYTES)
         rest = [self._blobs.read(digest, offset, PIECE_BYTES)[0] for offset in range(PIECE_BYTES, size, PIECE_BYTES)]
         return b"".join([first, *rest])
+
+
+def missing_files(check: FolderCheck) -> list[str]:
+    """None count as missing before the workers have written theirs again, because the folder may only be unmounted."""
+    present = RunFolder(check.url, check.manifest.topology_id).names()
+    needed = f"code-{check.bundle}", f"plan-{check.manifest.plan}", manifest_name(check.manifest)
+    return [] if is_unused(present) else [name for name in needed if name not in present]
 
 
 def is_overtaken(write: ManifestWrite) -> bool | None:

@@ -10,6 +10,8 @@ mark, which each worker stores before it acts on a checkpoint. A manifest says w
 the mark outdates every earlier one, even one that arrives late. Nimbus keeps trying, and a success ends the gap.
 
 A run that may change its sinks before its first checkpoint, such as a rollback with state, begins with the gap 0.
+
+The folder is also listed regularly. If the code, the plan or the manifest has disappeared, it is written again.
 """
 
 from __future__ import annotations
@@ -27,12 +29,14 @@ from rainband.nimbus.placement import assignments
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.health import Finding
+from rainband.records.heartbeats import ErrorRecord
 from rainband.records.manifests import Manifest
 from rainband.records.placement import TopologyStatus
 from rainband.topology.plan import Plan
 
 WRITE_S = 10.0  # how long sinks wait for a manifest
-RETRY_FIRST_S, RETRY_MAX_S = 1.0, 60.0
+RETRY_FIRST_S, RETRY_MAX_S = 1.0, 15.0
+CHECK_S = 10.0
 CURE = (
     "Give Nimbus access to topology.state.url, with its driver and credentials. Until then, a restore after the loss "
     "of Nimbus goes back to an older state."
@@ -62,6 +66,14 @@ class WriteResult(NamedTuple):
     was_overtaken: bool | None = None
 
 
+class FolderCheck(NamedTuple):
+    """Asks whether a durable manifest is still there, with its plan and the code that has the digest `bundle`."""
+
+    url: str
+    manifest: Manifest
+    bundle: str
+
+
 @dataclass
 class Progress:
     """What this leader has written for one run."""
@@ -73,6 +85,8 @@ class Progress:
     retry_at: float = 0.0
     retry_s: float = RETRY_FIRST_S
     problem: str = ""
+    check_at: float = 0.0
+    has_lost_files: bool = False
 
 
 class Manifests:
@@ -84,6 +98,7 @@ class Manifests:
         self._progress: dict[str, Progress] = {}
         self._shared: list[KnownTopology] = []
         self._unfinished: dict[str, KnownTopology] = {}  # those that may need a write, by id
+        self._scan_at = -inf  # so that not every tick looks at all topologies for due checks
 
     def checkpoint_completed(self, known: KnownTopology) -> None:
         if known.entry.topology_id in self._progress:
@@ -122,7 +137,7 @@ class Manifests:
                 self._begin_gap(known.entry)
             is_free = progress.writing_since == inf and now >= progress.retry_at
             if is_free and (write := self._next_write(known, progress)) is not None:
-                progress.writing_since = now
+                progress.writing_since, progress.has_lost_files = now, False
                 writes.append(write)
             elif is_free:
                 del self._unfinished[topology_id]
@@ -147,6 +162,34 @@ class Manifests:
             if not self._topologies.try_write(known.entry, known.entry.with_row(lacks_manifests=False)):
                 progress.retry_at = now + RETRY_FIRST_S
         return known
+
+    def checks_due(self, now: float) -> list[FolderCheck]:
+        """The checks to begin now. Each must be answered with `checked`. They hold up no write."""
+        if now < self._scan_at:
+            return []
+        self._scan_at, checks = now + CHECK_S / 10, []
+        for topology_id, progress in self._progress.items():
+            if now >= progress.check_at and progress.durable and (known := self._topologies.by_id.get(topology_id)):
+                progress.check_at = inf
+                checks.append(FolderCheck(known.entry.state_url, progress.durable, known.entry.plan.bundle))
+        return checks
+
+    def checked(self, check: FolderCheck, missing: list[str], now: float, wall: float) -> None:
+        """Report the `missing` files, and have the next write store them."""
+        topology_id = check.manifest.topology_id
+        known, progress = self._topologies.by_id.get(topology_id), self._progress.get(topology_id)
+        if known is None or progress is None or check.manifest.epoch != self._topologies.epoch:
+            return
+        progress.check_at = now + CHECK_S
+        if missing and known.entry.row.status is not TopologyStatus.KILLED:
+            progress.has_lost_files = True
+            self._unfinished[topology_id] = known
+            kinds = ", ".join([name.partition("-")[0] for name in missing])
+            text = (
+                f"files that a restore needs are missing from {check.url.rstrip('/')}/{topology_id}: {kinds}. "
+                "Nimbus writes them again. Exclude that folder from cleanup jobs and expiry rules"
+            )
+            known.reports.error_log.add([ErrorRecord("__system", 0, "nimbus", 0, wall, text)])
 
     def findings(self, entry: TopologyEntry) -> list[Finding]:
         if not entry.row.lacks_manifests or entry.row.on_hold:
@@ -180,9 +223,10 @@ class Manifests:
             progress.plan_digest,
             last,
         )
-        if manifest == progress.durable and not row.lacks_manifests:
+        is_intact = not (row.lacks_manifests or progress.has_lost_files)
+        if manifest == progress.durable and is_intact:
             return None
         has_plan = progress.durable is not None and progress.durable.plan == manifest.plan
-        if has_plan and not row.lacks_manifests:
+        if has_plan and is_intact:
             return ManifestWrite(entry.state_url, manifest, None)
         return ManifestWrite(entry.state_url, manifest, entry.plan, row.supersedes, row.stands_by_for, row.moved_from)

@@ -69,6 +69,7 @@ def with_schedule(
         row.resume,
         on_hold=row.on_hold,
         gap_mark=mark_of(entry),
+        is_own_savepoint=is_own_savepoint(entry, checkpoint),
     )
     if entry.plan.has_state:
         # If any executor moves, all workers restart from the checkpoint, because its state belongs to one moment.
@@ -132,6 +133,13 @@ def with_new_status(entry: TopologyEntry, epoch: int) -> TopologyEntry:
     return replace(entry, assignment=newer(old, epoch, status=row.status, resume=row.resume))
 
 
+def is_own_savepoint(entry: TopologyEntry, start: Checkpoint | None) -> bool:
+    """As after a drain. `taken_from` alone does not tell, because a run without checkpoints passes its start on."""
+    if start is None or start.lineage is None or start.taken_from != entry.topology_id:
+        return False
+    return (start.lineage.id, start.lineage.run) == (entry.lineage.id, entry.lineage.run)
+
+
 def mark_of(entry: TopologyEntry) -> str:
     """The mark of its last gap. A copy on hold changes no sink, so it outdates no manifest."""
     return "" if entry.row.gap is None or entry.row.on_hold else gap_mark(entry.lineage, entry.row.gap)
@@ -162,6 +170,7 @@ def with_new_generation(entry: TopologyEntry, checkpoint: Checkpoint | None, epo
         tallies=tallies_at(checkpoint),
         on_hold=entry.row.on_hold,
         gap_mark=mark_of(entry),
+        is_own_savepoint=is_own_savepoint(entry, checkpoint),
     )
     return replace(entry, assignment=new)
 

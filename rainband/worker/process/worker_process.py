@@ -298,7 +298,8 @@ class WorkerProcess:
         url = self.plan.config.get("topology.state.url")
         if isinstance(url, str):
             start = assignment.checkpoint
-            return RemoteStateFiles(url, assignment.topology_id, creates_folder=start is None or bool(start.plan))
+            is_new_run = start is None or (bool(start.plan) and not assignment.is_own_savepoint)
+            return RemoteStateFiles(url, assignment.topology_id, creates_folder=is_new_run)
         return HostStateFiles(self.home / STATE)
 
     # The loop

@@ -205,3 +205,13 @@ def test_an_idle_worker_writes_lost_files_again_including_the_fallback(cluster, 
     cluster.kill_worker()
     cluster.advance(5)
     assert dict(running.scan("keep")) == state
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("move", "is_same_run"), [("drain", True), ("deploy", False), ("rescale", False)])
+def test_workers_learn_whether_their_savepoint_begins_a_run_that_needs_a_folder(cluster, move, is_same_run):
+    cluster.submit(topology(DISK | URL)).wait_drained(20)
+    MOVES[move](cluster, DISK | URL)
+    assert_whole(cluster)
+    workers = cluster.do(lambda engine: [worker for host in engine.hosts for _, worker in host.workers()])
+    assert {worker.assignment.is_own_savepoint for worker in workers} == {is_same_run}

@@ -11,6 +11,7 @@ import pytest
 from kit.clusters import WALL, beat, heartbeat
 from rainband import State, StatefulBolt, TopologyBuilder
 from rainband.checkpoints.pieces import LAST, framed
+from rainband.checkpoints.run_folder import RunFolder
 from rainband.client.backups import TOPOLOGIES, Restorer, read_backup, with_lineage, write_backup
 from rainband.client.blobs import upload
 from rainband.client.savepoints import RECORD
@@ -21,11 +22,11 @@ from rainband.cluster.savepoint_folder import SavepointFolder
 from rainband.errors import Refused
 from rainband.messaging.rpc import error_of
 from rainband.nimbus.checkpointing.manifest_writer import ManifestWriter
-from rainband.nimbus.checkpointing.manifests import WRITE_S
+from rainband.nimbus.checkpointing.manifests import CHECK_S, WRITE_S
 from rainband.nimbus.core import NimbusCore
 from rainband.records.backups import GetBackup
 from rainband.records.checkpoints import FORMAT, Checkpoint, CheckpointPart, PassPart
-from rainband.records.requests import Activate, Failure, GetStatistics, GetTopology, Submit
+from rainband.records.requests import Activate, Failure, GetErrors, GetStatistics, GetTopology, Submit
 from rainband.sinks import FileSink
 from rainband.sources import IterableSpout
 from rainband.topology.plan import Plan
@@ -111,6 +112,16 @@ class Cluster:
         for result in writer.take_finished():
             self.core.checkpoints.manifest_written(result, self.now)
 
+    def check_folder(self):
+        """Returns the topology's errors."""
+        self.now += CHECK_S
+        manifests, writer = self.core.checkpoints.manifests, ManifestWriter(self.blobs, lambda: None)
+        assert manifests.due(self.now) == []
+        writer._check(*manifests.checks_due(self.now))
+        manifests.checked(*writer.take_checked()[0], self.now, WALL + self.now)
+        self.finish(manifests.due(self.now))
+        return [record.error for record in self.call(GetErrors("wc")).errors]
+
     def store_mark(self):
         (self.run / f"{self.assignment.gap_mark}.task1").touch()
 
@@ -128,11 +139,11 @@ class Cluster:
         folder = SavepointFolder(str(self.folder / "savepoints"), "wc", found.lineage.id if found.lineage else "")
         folder.put(file, found.at)
 
-    def restore(self, backup=None, lineage="", url=None, move_to=None, revives=True, **options):
+    def restore(self, backup=None, lineage="", url=None, move_to=None, revives=True, is_named=False, **options):
         """Returns where the state is from, its number, and whether the topology has gone back."""
         url, moves = str(url or self.url), {STATE_URL: str(move_to)} if move_to else {}
         topology = with_lineage(read_backup(backup)[0][0], lineage) if backup else topology_at(url, "wc", lineage)
-        restorer = Restorer(self, backup, self.warnings.append, state_url=url, moves=moves, revives=revives)
+        restorer = Restorer(self, backup, self.warnings.append, True, "", url, moves, revives, is_named)
         found = restorer.restore(topology, **options)
         start = self.assignment.checkpoint
         return found.source, start.number, start.goes_back
@@ -370,11 +381,11 @@ def test_another_spelling_of_the_url_is_no_copy(old, new):
     assert (new.restore(url=f"file://{old.url}/"), new.warnings) == (("checkpoint", 1, False), [])
 
 
-def test_a_move_outdates_the_former_url_and_can_be_repeated(old, new, tmp_path):
+def test_a_move_is_followed_from_the_former_url_and_can_be_repeated(old, new, tmp_path):
     old.checkpoint(1)
     assert new.restore(move_to=tmp_path / "moved") == ("checkpoint", 1, False)
     new.checkpoint(2)
-    assert Cluster(tmp_path, days=3).restore() == ("checkpoint", 1, True)
+    assert Cluster(tmp_path, days=3).restore(revives=False) == ("checkpoint", 2, False)
     assert Cluster(tmp_path, days=4).restore(move_to=tmp_path / "moved", revives=False) == ("checkpoint", 2, False)
 
 
@@ -393,3 +404,44 @@ def test_a_topology_that_was_killed_after_a_restore_does_not_return_unasked(old,
     shutil.rmtree(new.checkpoint(2).run)
     with pytest.raises(Refused, match="a later run of it was killed"):
         Cluster(old.folder, days=3).restore(revives=False)
+
+
+def test_a_backup_follows_two_moves_and_goes_back_only_when_asked(old, new, backup, tmp_path):
+    old.checkpoint(1)
+    newer, last = Cluster(tmp_path, days=3), Cluster(tmp_path, days=5)
+    for number, cluster in enumerate([new, newer], 2):
+        cluster.restore(backup, move_to=tmp_path / f"moved-{number}")
+        cluster.checkpoint(number)
+    assert Cluster(tmp_path, days=4).restore(backup) == ("checkpoint", 3, False)
+    shutil.rmtree(tmp_path / "moved-3")
+    with pytest.raises(Refused, match=r"moved it to .*moved-3, where"):
+        last.restore(backup)
+    assert last.restore(backup, is_named=True) == ("checkpoint", 2, True)
+
+
+def test_the_password_of_a_move_is_not_recorded_and_must_be_given_again(old, new, backup, tmp_path):
+    url = f"memory://ann:hunter2@{tmp_path.name}/state"
+    old.checkpoint(1)
+    new.restore(backup, move_to=url)
+    RunFolder(url, new.assignment.topology_id).write("a-6700-0-2", b"")
+    new.pass_part(2)
+    new.finish(new.core.checkpoints.manifests.due(new.now))
+    assert not any(b"hunter2" in data for data in files_in(old.run).values())
+    with pytest.raises(Refused, match="pass its full URL as --state-url"):
+        Cluster(tmp_path, days=3).restore(backup)
+    assert Cluster(tmp_path, days=3).restore(backup, url=url) == ("checkpoint", 2, False)
+
+
+@pytest.mark.parametrize("kind", ["code", "plan", "manifest"])
+def test_what_a_restore_needs_is_written_again_while_the_topology_is_idle(old, new, kind):
+    assert old.checkpoint(1).check_folder() == []
+    next(old.run.glob(f"{kind}-*")).unlink()
+    (error,) = old.check_folder()
+    assert f"{old.run}: {kind}. Nimbus writes them again" in error
+    assert new.restore() == ("checkpoint", 1, False)
+
+
+def test_nimbus_does_not_create_a_folder_that_may_be_unmounted(old):
+    shutil.rmtree(old.checkpoint(1).url)
+    assert old.check_folder() == []
+    assert not Path(old.url).exists()
