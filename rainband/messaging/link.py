@@ -23,7 +23,7 @@ from __future__ import annotations
 from typing import Final
 
 from rainband.messaging import frames
-from rainband.messaging.frames import BATCH, FRAME_BYTES_MAX, HELLO, PROBE, RECEIPT, RESEND, Header
+from rainband.messaging.frames import BATCH, FRAME_BYTES_MAX, HELLO, PROBE, RECEIPT, RESEND, Buffer, Header
 from rainband.messaging.link_peer import NEVER, PeerAtAddress, PeerEvent
 from rainband.messaging.link_receiver import LinkReceiver
 from rainband.messaging.link_sender import LinkCounters, LinkSender
@@ -113,14 +113,14 @@ class Link:
 
     # -- what the worker calls ------------------------------------------------------------------------------
 
-    def send(self, kind: int, payload: bytes, roots: object = None) -> None:
+    def send(self, kind: int, payload: Buffer, roots: object = None) -> None:
         """Queue a message of `kind`, such as DATA. If the peer dies first, `roots` is returned."""
         self.sender.queue.add(kind, payload, roots)
         if not self.dirty:
             self.mark_dirty()
 
-    def send_pieces(self, kind: int, pieces: list[bytes], roots: object) -> None:
-        """Like `send` of the joined pieces, none of which is empty."""
+    def send_pieces(self, kind: int, pieces: list[Buffer], roots: object) -> None:
+        """Like `send` of the joined pieces, none of which is empty. Views must stay unchanged until the next flush."""
         if sum([len(piece) for piece in pieces]) <= frames.FRAME_BYTES_MAX:
             pieces = [b"".join(pieces)]
         for piece in pieces[:-1]:  # it needs several frames anyway, so spare the copy
@@ -262,7 +262,7 @@ class Link:
 
     # -- receiving ------------------------------------------------------------------------------------------
 
-    def receive(self, header: Header, frame: bytes, now: float) -> list[tuple[int, bytes]]:
+    def receive(self, header: Header, frame: Buffer, now: float) -> list[tuple[int, bytes]]:
         """Process one frame from `peer`. Returns the messages (kind, payload) that it completes, in order."""
         self.counters.frames_received += 1
         # Process the receipt first. It is valid even if the frame itself is a duplicate or comes after a gap.

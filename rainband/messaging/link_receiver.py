@@ -11,7 +11,7 @@ from typing import Final
 
 from rainband.errors import WireError
 from rainband.messaging import frames
-from rainband.messaging.frames import MESSAGE_KINDS
+from rainband.messaging.frames import MESSAGE_KINDS, Buffer
 from rainband.messaging.link_sender import LinkCounters
 
 RECEIPT_FRAMES: Final = 32
@@ -40,7 +40,7 @@ class LinkReceiver:
         self.partial: list[list[memoryview]] = [[] for _ in range(MESSAGE_KINDS + 1)]
         self.partial_bytes: list[int] = [0] * (MESSAGE_KINDS + 1)
 
-    def take(self, seq: int, frame: bytes, now: float) -> list[tuple[int, bytes]]:
+    def take(self, seq: int, frame: Buffer, now: float) -> list[tuple[int, bytes]]:
         """Process the BATCH `seq`. Returns the messages (kind, payload) that it completes, in order."""
         if seq <= self.received:
             self.counters.duplicates += 1
@@ -79,7 +79,7 @@ class LinkReceiver:
         self.owed_frames = 0
         self.owed_bytes = 0
 
-    def _messages(self, frame: bytes) -> list[tuple[int, bytes]]:
+    def _messages(self, frame: Buffer) -> list[tuple[int, bytes]]:
         try:
             found = frames.records(frame)
         except WireError:

@@ -15,7 +15,7 @@ from collections import deque
 from typing import Final
 
 from rainband.messaging import frames
-from rainband.messaging.frames import DATA, FRAME_BYTES_MAX, HEADER_BYTES, MESSAGE_KINDS, RECORD_BYTES
+from rainband.messaging.frames import DATA, FRAME_BYTES_MAX, HEADER_BYTES, MESSAGE_KINDS, RECORD_BYTES, Buffer
 
 CHUNK_BYTES_MIN: Final = 4096
 UNKNOWN: Final = -1
@@ -37,16 +37,25 @@ class MessageQueue:
     """Messages that wait for room in a frame, by kind. Acks, credit and control messages are sent before tuples."""
 
     def __init__(self) -> None:
-        self.by_kind: list[deque[tuple[bytes, object, bool]]] = [deque() for _ in range(MESSAGE_KINDS + 1)]
+        self.by_kind: list[deque[tuple[Buffer, object, bool]]] = [deque() for _ in range(MESSAGE_KINDS + 1)]
         self.offsets: list[int] = [0] * (MESSAGE_KINDS + 1)
         self.messages = 0
         self.bytes = 0
+        self.has_views = False
 
-    def add(self, kind: int, payload: bytes, roots: object, more: bool = False) -> None:
+    def add(self, kind: int, payload: Buffer, roots: object, more: bool = False) -> None:
         """With `more`, the next payload of this kind continues the message."""
         self.by_kind[kind].append((payload, roots, more))
         self.messages += 1
         self.bytes += len(payload)
+        if isinstance(payload, memoryview):
+            self.has_views = True
+
+    def copy_views(self) -> None:
+        """Copy the arrays that could not be sent at once, because their owner may reuse them."""
+        if self.has_views:
+            self.has_views = False
+            self.by_kind[DATA] = deque([(bytes(payload), roots, more) for payload, roots, more in self.by_kind[DATA]])
 
     def roots(self) -> list[object]:
         """The roots of all queued messages."""

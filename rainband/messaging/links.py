@@ -25,7 +25,7 @@ from typing import Final, Protocol
 
 from rainband.errors import WireError
 from rainband.messaging import frames
-from rainband.messaging.frames import BATCH, HELLO, PEER_DIED, Header
+from rainband.messaging.frames import BATCH, HELLO, PEER_DIED, Buffer, Header
 from rainband.messaging.link import BUFFER_BYTES, MESSAGE_BYTES_MAX, Link
 from rainband.messaging.link_peer import NEVER, PeerEvent
 
@@ -126,7 +126,7 @@ class Links:
             link.look_for_peer()
         return link
 
-    def receive(self, frame: bytes, now: float) -> list[LinkEvent]:
+    def receive(self, frame: Buffer, now: float) -> list[LinkEvent]:
         """Process a frame from the network. Returns the resulting events, in order. A bad frame is only counted."""
         try:
             header = frames.parse(frame)
@@ -174,6 +174,7 @@ class Links:
                 link.mark_dirty()
             else:
                 self._flush(link, now, network)
+            link.sender.queue.copy_views()
             self.next_at = min(self.next_at, link.deadline())
 
     def tick(self, now: float) -> float:
@@ -268,7 +269,7 @@ class Links:
             link.taken(now)
             frame = link.next_frame()
 
-    def _ordinary(self, header: Header, frame: bytes, now: float) -> list[LinkEvent]:
+    def _ordinary(self, header: Header, frame: Buffer, now: float) -> list[LinkEvent]:
         events: list[LinkEvent] = []
         link = self.by_incarnation.get(header.sender)
         if link is None:
@@ -293,7 +294,7 @@ class Links:
         self.next_at = min(self.next_at, link.deadline())
         return events
 
-    def _hello(self, header: Header, frame: bytes) -> list[LinkEvent]:
+    def _hello(self, header: Header, frame: Buffer) -> list[LinkEvent]:
         events: list[LinkEvent] = []
         sender = header.sender
         address, answer = frames.read_hello(frame)
@@ -325,7 +326,7 @@ class Links:
             link.say_hello()
         return events
 
-    def _tell_fenced_later(self, incarnation: int, frame: bytes) -> None:
+    def _tell_fenced_later(self, incarnation: int, frame: Buffer) -> None:
         """Let the next flush notify a fenced process, which has said hello, that it is fenced."""
         address, _ = frames.read_hello(frame)
         if address != self.my_address and len(self.fenced_callers) < FENCED_CALLERS_MAX:
@@ -337,7 +338,7 @@ class Links:
             network.send(address, frames.peer_died(self.topology, self.incarnation, address, incarnation, incarnation))
         self.fenced_callers.clear()
 
-    def _peer_died(self, header: Header, frame: bytes, now: float) -> list[LinkEvent]:
+    def _peer_died(self, header: Header, frame: Buffer, now: float) -> list[LinkEvent]:
         address, incarnation = frames.read_peer_died(frame)
         if incarnation == self.incarnation:
             self.refused += 1

@@ -10,13 +10,13 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Sequence, Set
 from functools import cache
-from typing import Protocol
+from typing import Any, Protocol
 
 import zmq
 
 from rainband.errors import Refused, UsageError
 from rainband.messaging.authenticator import KeyAuthenticator
-from rainband.messaging.frames import FRAME_BYTES_MAX
+from rainband.messaging.frames import FRAME_BYTES_MAX, Buffer
 from rainband.messaging.keys import Keys
 from rainband.messaging.sockets import (
     Socket,
@@ -53,7 +53,7 @@ class Network(Protocol):
     def send(self, address: str, frame: bytes) -> bool:
         """Send a frame to `host:port`. Returns False if it cannot be taken now. Then offer it again later."""
 
-    def receive(self, limit: int = RECEIVE_LIMIT) -> list[bytes]:
+    def receive(self, limit: int = RECEIVE_LIMIT) -> Sequence[Buffer]:
         """Up to `limit` frames that have arrived. Never waits."""
 
     def wait(self, timeout_s: float) -> None:
@@ -87,6 +87,7 @@ class ZmqNetwork:
             raise
         self.address = f"{host}:{self.port}"
         self._out: dict[str, Socket] = {}
+        self._was_large = False  # the last frame that arrived
         self._unwanted: dict[str, int] = {}
         self.watched_is_ready = True  # at the end of the last `wait`
         self._poller = zmq.Poller()
@@ -155,15 +156,19 @@ class ZmqNetwork:
         self._out[address] = socket
         return socket
 
-    def receive(self, limit: int = RECEIVE_LIMIT) -> list[bytes]:
-        found: list[bytes] = []
-        receive, asked = self._pull.recv, [(self._pull, zmq.POLLIN)]
+    def receive(self, limit: int = RECEIVE_LIMIT) -> list[Buffer]:
+        found: list[Buffer] = []
+        receive: Any = self._pull.recv
+        asked = [(self._pull, zmq.POLLIN)]
         try:
             # Most passes find nothing, and raising Again takes three times as long as asking.
             while len(found) < limit and zmq.zmq_poll(asked, 0):
-                found.append(receive(zmq.NOBLOCK))
-                if len(found[-1]) > LARGE_FRAME_BYTES:
+                # Only for a large frame is a view cheaper than a copy, and such frames come in runs.
+                frame = memoryview(receive(zmq.NOBLOCK, copy=False)) if self._was_large else receive(zmq.NOBLOCK)
+                self._was_large = len(frame) > LARGE_FRAME_BYTES
+                if self._was_large:
                     reuse_large_blocks()
+                found.append(frame)
         except zmq.Again:
             pass
         return found

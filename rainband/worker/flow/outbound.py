@@ -11,7 +11,7 @@ from mypy_extensions import i32, i64
 
 from rainband.acker.tree import Tree, TreeGroup
 from rainband.errors import ValueRefused
-from rainband.messaging.frames import ACKS, CREDIT, DATA
+from rainband.messaging.frames import ACKS, CREDIT, DATA, Buffer
 from rainband.messaging.link import MESSAGE_BYTES_MAX, Link
 from rainband.messaging.pieces import bytes_header, end_of_longest
 from rainband.messaging.values import encode_large_rows, encode_rows
@@ -86,8 +86,10 @@ class Outbound:
         rows = batch.rows if end - start == len(batch.rows) else batch.rows[start:end]
         # Encode first. If a value is refused, the batch is split, and no tree may have been changed by then.
         try:
-            is_large = batch.bytes >= BATCH_BYTES
-            pieces = encode_large_rows(rows, self.pickle_types) if is_large else [encode_rows(rows, self.pickle_types)]
+            if batch.bytes >= BATCH_BYTES:
+                pieces = encode_large_rows(rows, self.pickle_types)
+            else:
+                pieces = [encode_rows(rows, self.pickle_types)]
             size = sum([len(piece) for piece in pieces])
             if size > self.bytes_max:
                 self.check_size(rows, size)
@@ -96,7 +98,7 @@ class Outbound:
             return
         self.send_message(batch, start, end, pieces, link)
 
-    def send_message(self, batch: TupleBatch, start: int, end: int, pieces: list[bytes], link: Link) -> None:
+    def send_message(self, batch: TupleBatch, start: int, end: int, pieces: list[Buffer], link: Link) -> None:
         """Send the tuples between two positions, and release their trees. `pieces` are the rows that are not plain."""
         columns = TreeColumns()
         if batch.tracked:
