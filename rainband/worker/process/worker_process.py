@@ -60,6 +60,7 @@ from rainband.messaging.keys import Keys
 from rainband.messaging.network import ZmqNetwork
 from rainband.metrics.causes import thinned
 from rainband.packaging.bundle import load_component
+from rainband.packaging.imports import import_set_up_modules
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment
@@ -159,6 +160,7 @@ class WorkerProcess:
             self.progress = LoopProgress(self.home, self.port, write=True)
             # This changes the directory, so relative paths have another meaning from here on.
             enter_code(self.home)
+            import_set_up_modules(plan)
             self.guard = ThreadGuard()
             self.plan = plan
             if plan.has_state:

@@ -21,6 +21,7 @@ from rainband.metrics.trends import Lately
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import ErrorRecord, TaskCount, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
+from rainband.records.requests import Shutdowns
 from rainband.records.statistics import ClusterSummary, Statistics, SupervisorSummary, TopologySummary
 from rainband.sinks import PrintSink
 from rainband.topology.plan import ComponentPlan, Plan
@@ -47,6 +48,9 @@ class Cluster:
 
     def kill(self, wait_s: float | None, timeout_s: float | None, savepoint: str | None) -> None:
         self.killed += 1
+
+    def _shutdowns(self, timeout_s: float) -> Shutdowns:
+        return Shutdowns()
 
 
 @pytest.mark.parametrize(
