@@ -446,6 +446,8 @@ class Supervisor:
                 self.wake()
 
         beat = self.core.heartbeat(self.host, self.incarnation, worker_reports(controllers, self.turns))
+        processes = [one for controller in controllers for one in controller.process_reports(now)]
+        beat = msgspec.structs.replace(beat, processes=tuple(processes))
         if self.world.options.edition >= 7:
             results = {token: result for token, result in self.load_results.items() if result is not None}
             beat = msgspec.structs.replace(beat, load_results=results)
