@@ -112,3 +112,13 @@ def test_a_row_that_kills_its_process_is_a_dead_letter(cluster: Arena, tmp_path:
     assert "crashed while executing it" in reason
     assert running.statistics().restarts == 3
     running.kill(wait_s=0)
+
+
+def test_a_row_that_kills_its_process_is_a_dead_letter_without_state(cluster: Arena) -> None:
+    running = cluster.client.submit(load_topology(PROJECT / "deadly.py", "stateless", []), project=PROJECT)
+    running.wait_drained(60 * PATIENCE)
+    [letter] = running.dead_letters().letters
+    assert "crashed while executing it" in letter.reason
+    statistics = running.statistics()
+    assert (statistics.acked, statistics.restarts) == (499, 3)
+    running.kill(wait_s=0)

@@ -167,8 +167,8 @@ class WorkerProcess:
                 assignment = self._await_generation(assignment)
                 if self.shell.stop_wanted:
                     return 0  # it has not started, because another process has run here in this generation
-                # If a row has killed the last process here, this finds out which one, so that it is not tried forever.
-                self.executing = ExecutingRows.after_crash(self.home, self.port, self.clock.now)
+            # If a row has killed the last process here, this finds out which one, so that it is not tried forever.
+            self.executing = ExecutingRows.after_crash(self.home, self.port, self.clock.now)
             # What is sent without a connection is dropped, and the next chance to report may be minutes away.
             self.supervisor_link.wait_connected(ANSWER_S)
             self.shell.begin(assignment)

@@ -57,3 +57,12 @@ def topology(url: str) -> Topology:
     builder.set_bolt("store", SqlSink("counts", url=url, key=["name"])).global_grouping("count")
     builder.set_bolt("letters", SqlSink("letters", url=url)).global_grouping("fragile", stream="dead_letters")
     return builder.create_topology()
+
+
+def stateless() -> Topology:
+    numbers = Numbers()
+    numbers.retry_delay_s = 0.01
+    builder = TopologyBuilder("deadly-stateless", config={"topology.workers": 2})
+    builder.set_spout("numbers", numbers)
+    builder.set_bolt("fragile", Fragile()).shuffle_grouping("numbers")
+    return builder.create_topology()
