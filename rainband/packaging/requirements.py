@@ -38,7 +38,7 @@ class PyProject(msgspec.Struct):
 
 def read_requirements(file: Path) -> list[str]:
     """The lines of a requirements file, or the dependencies in a pyproject.toml. Raises UsageError."""
-    if file.suffix == ".toml" or file.name in ("uv.lock", "poetry.lock"):
+    if file.suffix.lower() == ".toml" or file.name in ("uv.lock", "poetry.lock"):
         return _tidied(_dependencies_in(file), file)
     return _lines_in(file, set())
 
