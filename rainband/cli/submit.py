@@ -15,6 +15,7 @@ from rainband.cli import options
 from rainband.cli.deploy_checks import point_to_rollback, print_dry_run, report_passed, report_settings, roll_back
 from rainband.cli.failures import FirstErrors, describe_error
 from rainband.cli.from_storm import StormTarget, storm_options
+from rainband.cli.loading import TIMEOUT_HELP, wait_through_loading
 from rainband.cli.output import one_line, print_error, print_json, print_note, print_text
 from rainband.cli.progress import replace_progress
 from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
@@ -148,7 +149,7 @@ def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @options.workers_option
 @options.settings_options
 @options.nimbus_option
-@options.timeout_option(120.0, "How long to wait for the workers.")
+@options.timeout_option(None, TIMEOUT_HELP)
 @options.json_option
 @options.verbose_option
 @storm_options
@@ -172,7 +173,7 @@ def submit_command(
     config_file: str | None,
     settings: tuple[str, ...],
     seeds: tuple[str, ...],
-    timeout_s: float,
+    timeout_s: float | None,
     as_json: bool,
     verbose: bool,
     storm: StormTarget | None,
@@ -292,7 +293,7 @@ def submit_command(
 def follow_start(
     running: Running,
     plan: Plan,
-    timeout_s: float,
+    timeout_s: float | None,
     elapsed_s: Callable[[], float],
     report: Callable[[str], None],
     note: Callable[[str], None],
@@ -301,7 +302,7 @@ def follow_start(
     from rainband.client.verification import only_failures
 
     try:
-        statistics = wait_for_workers(running, timeout_s, note)
+        statistics = wait_for_workers(running, timeout_s, note, report)
     except KeyboardInterrupt:
         note(f"{running.name} is still on the cluster. To stop it: rainband kill {running.name}")
         raise
@@ -464,7 +465,12 @@ def start_of(spout: object, name: str, before: tuple[str, ...] | None) -> str:
     return "starts over, because it has no position()"
 
 
-def wait_for_workers(running: Running, timeout_s: float, report: Callable[[str], None]) -> Statistics:
+def wait_for_workers(
+    running: Running,
+    timeout_s: float | None,
+    report: Callable[[str], None],
+    progress: Callable[[str], None] | None = None,
+) -> Statistics:
     """Wait until all workers run. Reports the first errors of `open` and `prepare` immediately.
 
     Raises NotReached after `timeout_s`, and earlier if there are too few slots, or if a worker keeps crashing.
@@ -490,7 +496,7 @@ def wait_for_workers(running: Running, timeout_s: float, report: Callable[[str],
         return placed(statistics) and statistics.workers_running == statistics.workers_wanted
 
     try:
-        running.wait_until(placed, min(WAITING_S, timeout_s))
+        running.wait_until(placed, WAITING_S if timeout_s is None else min(WAITING_S, timeout_s))
     except NotReached:
         missing = running.statistics().slots_missing
         raise NotReached(
@@ -498,7 +504,7 @@ def wait_for_workers(running: Running, timeout_s: float, report: Callable[[str],
             f"It will start once they are available. {how_to_add_slots(missing)}",
         ) from None
     try:
-        return running.wait_until(running_all, timeout_s, "not all workers were running")
+        return wait_through_loading(running, running_all, timeout_s, progress or print_nothing)
     except NotReached as error:
         fix = error.fix or f"To see what open and prepare are waiting for: rainband stacks {running.name}"
         raise NotReached(error.message, fix) from None

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from rainband.cli import options
+from rainband.cli.loading import TIMEOUT_HELP
 from rainband.cli.output import format_table, print_json, print_note, print_text
 from rainband.cli.submit import (
     announce_status,
@@ -56,7 +57,7 @@ def versions_command(name: str, client: Client, as_json: bool, verbose: bool) ->
 @state_options
 @options.wait_option
 @options.cluster_options
-@options.timeout_option(120.0, "How long to wait for the workers.")
+@options.timeout_option(None, TIMEOUT_HELP)
 @options.json_option
 @options.verbose_option
 def rollback_command(
@@ -68,7 +69,7 @@ def rollback_command(
     rename_state: tuple[str, ...],
     wait_s: float | None,
     client: Client,
-    timeout_s: float,
+    timeout_s: float | None,
     as_json: bool,
     verbose: bool,
 ) -> None:
@@ -94,7 +95,7 @@ def rollback_command(
         for line in tables:
             print_note(line)
         announce_status(was, inactive, name, print_text)
-    wait_for_workers(running, timeout_s, print_nothing if as_json else print_note)
+    wait_for_workers(running, timeout_s, print_nothing if as_json else print_note, report)
     if as_json:
         done = {"name": name, "done": "rolled back", "rollback_to": version.number, "with_state": with_state}
         print_json({**done, "version": running.versions()[-1].number, "repeats": repeats, "tables": tables})

@@ -205,11 +205,14 @@ class Running:
         reached: Callable[[Statistics], object],
         timeout_s: Seconds,
         complaint: str = "the condition was not reached",
+        *,
+        awaits_loading: bool = False,
     ) -> Statistics:
         """Wait until `reached(statistics)` is true, and return those statistics.
 
         After `timeout_s` seconds it raises NotReached, with `complaint`, the last statistics and the last errors. It
-        keeps waiting if Nimbus is temporarily unavailable. Raises TopologyFailed if the topology fails first.
+        keeps waiting if Nimbus is temporarily unavailable. Raises TopologyFailed if the topology fails first. With
+        `awaits_loading`, the timeout starts over for as long as a worker is loading a component.
         """
 
         def is_reached(statistics: Statistics) -> object:
@@ -218,7 +221,7 @@ class Running:
                 raise TopologyFailed.of(self.name, statistics.failure)
             return result
 
-        return self._wait(is_reached, in_seconds(timeout_s), complaint)
+        return self._wait(is_reached, in_seconds(timeout_s), complaint, awaits_loading)
 
     def failure(self) -> str | None:
         """Why the topology failed, as one line plus the traceback if there is one. None if it has not failed."""
@@ -585,7 +588,6 @@ class Running:
     def _wait(
         self, reached: Callable[[Statistics], object], timeout_s: float, complaint: str, awaits_loading: bool = False
     ) -> Statistics:
-        """With `awaits_loading`, the timeout starts when no worker is loading any more."""
         until = self._clock.now() + timeout_s
         interval_s = POLL_FIRST_S
         while True:

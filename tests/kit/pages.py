@@ -30,7 +30,7 @@ DOCS = ROOT / "docs"
 GUIDE = [page for page in sorted(DOCS.rglob("*.md")) if not page.is_relative_to(DOCS / "reference")]
 BLOCK = re.compile(r'^```(?P<language>\w*)(?: title="(?P<title>[^"]+)")?\n(?P<text>.*?)^```$', re.M | re.S)
 VARYING = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d|\d+\.\d+ ?m?s\b|pid \d+|127\.0\.0\.1:\d+|upload(ed)? /.*")
-PROGRESS = re.compile(r"^still replacing .*\n", re.M)  # only a slow deploy prints it
+PROGRESS = re.compile(r"^still (replacing|loading) .*\n", re.M)  # only a slow deploy or start prints it
 # These only look, so a reader would repeat them until the cluster has caught up.
 QUESTION = re.compile(
     r"rainband (state|list|health|errors|versions|logs)\b|rainband dead-letters [\w-]+$|(sort|cat|python) "

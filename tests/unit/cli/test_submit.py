@@ -158,3 +158,22 @@ def test_what_a_spout_promises_depends_on_state(bolt: Bolt, said: list[str]) -> 
     builder.set_bolt("sum", bolt).global_grouping("a").global_grouping("b")
     made = builder.create_topology()
     assert [guarantee_of(made, made.plan.components[spout]) for spout in ("a", "b")] == said
+
+
+class LoadsForFiveMinutes(Starting):
+    def call(self, request):
+        if isinstance(request, GetErrors):
+            return Errors()
+        if self.clock.now() > 300:
+            return Statistics("flow", workers_wanted=1, workers_running=1)
+        beat = WorkerHeartbeat("flow-1-1", 6700, 0, 0, 0, WorkerState.STARTING, loading="model")
+        return Statistics("flow", workers=(beat,), workers_wanted=1, uptime_s=self.clock.now())
+
+
+def test_a_slow_load_is_named_and_awaited_unless_a_timeout_is_given():
+    nimbus, said = LoadsForFiveMinutes(), []
+    running = Running("flow", nimbus, clock=nimbus.clock, pause=nimbus.clock.advance)
+    with pytest.raises(NotReached, match="loading model"):
+        wait_for_workers(running, 10.0, print)
+    assert wait_for_workers(running, None, print, said.append).workers_running == 1
+    assert said == ["still loading model"]
