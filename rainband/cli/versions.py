@@ -95,7 +95,8 @@ def rollback_command(
         for line in tables:
             print_note(line)
         announce_status(was, inactive, name, print_text)
-    wait_for_workers(running, timeout_s, print_nothing if as_json else print_note, report)
+    note = print_nothing if as_json else print_note
+    wait_for_workers(running, timeout_s, note, progress=note)
     if as_json:
         done = {"name": name, "done": "rolled back", "rollback_to": version.number, "with_state": with_state}
         print_json({**done, "version": running.versions()[-1].number, "repeats": repeats, "tables": tables})
