@@ -112,7 +112,7 @@ class KnownTopologies:
     def __init__(
         self,
         by_id: dict[str, KnownTopology],
-        damaged: Mapping[str, str],
+        damaged: dict[str, str],
         store: Store,
         epoch: int,
         registry: SupervisorRegistry,

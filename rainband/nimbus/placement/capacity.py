@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Set
 from dataclasses import dataclass, replace
 
@@ -23,18 +24,22 @@ class Occupancy:
         self.by_name: dict[str, str] = {}
         self.by_supervisor: dict[str, list[str]] = {}
         self.slots: set[Slot] = set()
+        # Further claims to a slot. While a row cannot be read, its slots may be given to another topology.
+        self.contested: Counter[Slot] = Counter()
         for entry in entries:
             self.add(entry)
 
     def add(self, entry: TopologyEntry) -> None:
         self.by_name[entry.name] = entry.topology_id
+        self.contested.update(self.slots & entry.slots)
         self.slots |= entry.slots
         for supervisor in entry.supervisors:
             self.by_supervisor.setdefault(supervisor, []).append(entry.topology_id)
 
     def remove(self, entry: TopologyEntry) -> None:
         self.by_name.pop(entry.name, None)
-        self.slots -= entry.slots
+        self.slots -= entry.slots.difference(self.contested)
+        self.contested -= Counter(entry.slots)
         for supervisor in entry.supervisors:
             self.by_supervisor[supervisor].remove(entry.topology_id)
             if not self.by_supervisor[supervisor]:
@@ -151,7 +156,7 @@ class Capacity:
         return free if rebalance else free | {name: max(free.get(name, 0.0), own[name]) for name in own}
 
     def _taken_by_others(self, running: TopologyEntry) -> set[Slot]:
-        return self.occupancy.slots - running.slots
+        return self.occupancy.slots - running.slots.difference(self.occupancy.contested)
 
 
 def _is_deploy(running: TopologyEntry, entry: TopologyEntry) -> bool:

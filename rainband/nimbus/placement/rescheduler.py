@@ -87,6 +87,8 @@ class Rescheduler:
         releases = {release_of(beat) for beat in map(self._registry.newest, entry.supervisors) if beat is not None}
         if entry.assignment is None or len(releases) > 1:
             return False
+        if not entry.slots.isdisjoint(self._topologies.capacity.occupancy.contested):
+            return False
         return all(self._stays_on(supervisor, entry, is_pinned) for supervisor in entry.supervisors)
 
     def _stays_on(self, supervisor: str, entry: TopologyEntry, is_pinned: bool) -> bool:

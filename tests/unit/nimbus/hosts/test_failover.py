@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from kit.clusters import WALL, beat, heartbeat, word_count
 from rainband.cluster.blobs import MemoryBlobs
 from rainband.cluster.memory_store import MemoryStore
+from rainband.cluster.store import Put
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.hosts import bad_hosts
 from rainband.nimbus.hosts.backlog import RequestBacklog
@@ -253,3 +254,18 @@ def test_a_host_that_returns_with_an_empty_disk_gets_the_newest_positions():
     cluster.run(1, a={"positions": {SPOUT: b"newest"}})
     (assignment,) = cluster.handle(replace(heartbeat("a", ports=cluster.ports), incarnation=2)).assignments
     assert assignment.positions == {SPOUT: b"newest"}
+
+
+def test_a_repaired_topology_leaves_the_slots_that_another_has_got_meanwhile():
+    cluster = Cluster()
+    key, slots = f"topology/{cluster.entry().topology_id}", cluster.entry().slots
+    row = cluster.store.read_all().values[key]
+    cluster.store.write(cluster.core.epoch, [Put(key, b"damaged")])
+    cluster.restart()
+    cluster.run(1)
+    cluster.submit("other")
+    cluster.store.write(cluster.core.epoch, [Put(key, row)])
+    cluster.restart()
+    cluster.run(2)
+    assert cluster.entry("other").slots == slots
+    assert len(cluster.entry().slots - slots) == 2
