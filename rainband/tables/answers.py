@@ -66,7 +66,7 @@ class KeptAnswers:
         try:
             self.directory.mkdir(0o700, parents=True, exist_ok=True)
             path.touch(0o600)
-            self.database = sqlite3.connect(path, BUSY_S, isolation_level=None, check_same_thread=False)
+            self.database = sqlite3.connect(path, timeout=BUSY_S, isolation_level=None, check_same_thread=False)
             self._set_up()
             self.prefix = self.version if self._is_heir() else self.fingerprint
         except (OSError, sqlite3.Error) as error:
