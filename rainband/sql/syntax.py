@@ -129,7 +129,8 @@ class Streaming(DuckDB):
             return super()._parse_as_command(*arguments, **options)
 
         def _warn_unsupported(self) -> None:
-            self.raise_error("this statement cannot be parsed", self._tokens[0])
+            place = _place(self.sql, self._tokens[0].start)
+            raise QueryRefused(f"{place}: this statement is not supported", STATEMENTS)
 
     class Generator(DuckDBGenerator):
         MULTI_ARG_DISTINCT = True
@@ -192,8 +193,6 @@ def _place(script: str, offset: int) -> str:
 def _syntax_error(error: dict[str, Any]) -> QueryRefused:
     word, description = error["highlight"], error["description"].partition(" but got")[0]
     place = f"line {error['line']}, column {max(1, error['col'] - len(word) + 1)}"
-    if "not understood" in description:
-        return QueryRefused(f"{place}: {description}", STATEMENTS)
     if word.upper() in ("CREATE", "INSERT"):
         description = "Expecting ; before it"
     fix = description if description.startswith("Expect") else "Look for a missing or extra comma, bracket or keyword"

@@ -15,6 +15,7 @@ REFUSED = {
     "SELECT * FROM ^plan": "Did you mean plain?",
     "SELECT * FROM ^'missing.csv'": "Pass follow = true",
     "SELECT k FROM a WHERE k = ^'open": "never closed",
+    "^EXPLAIN SELECT 1": "CREATE VIEW",
     "SELECT k FROM a WHERE v = 1 ^2": "syntax error",
     "SELECT * FROM TABLE(TUMBLE(TABLE a, ^DESCRIPTOR(t), INTERVAL 1 HOUR))": "TUMBLE(table, time, size)",
     "SELECT * FROM TUMBLE(plain, ^t, INTERVAL 1 HOUR)": "WATERMARK FOR",
