@@ -61,7 +61,7 @@ def bind_words(signature: Signature, words: Sequence[str], shown: str) -> BoundA
 def _types_of(parameter: Parameter) -> set[str]:
     """The type names in an annotation, which may be a string. `int | None` counts as `int`."""
     if parameter.annotation is Parameter.empty:
-        return {"str"}
+        return {"bool"} if isinstance(parameter.default, bool) else {"str"}
     return set(re.findall(r"\w+", formatannotation(parameter.annotation))) - {"typing", "Optional", "Union", "None"}
 
 

@@ -12,6 +12,10 @@ def typed(send: bool = False, limit: "int | None" = None, *, table_name="dev"):
     return send, limit, table_name
 
 
+def unannotated(dry_run=False, limit=0):
+    return dry_run, limit
+
+
 def text_first(query, limit: int = 0):
     return query, limit
 
@@ -34,6 +38,8 @@ def call(function, line):
         (typed, "--limit -3 yes", (True, -3, "dev")),
         (typed, "--send --limit=3 --table-name a=b", (True, 3, "a=b")),
         (typed, "--send false", (False, None, "dev")),
+        (unannotated, "false 3", (False, "3")),
+        (unannotated, "--dry-run", (True, 0)),
         (text_first, "a=b limit=3", ("a=b", 3)),
         (text_first, "--limit 3", ("--limit", 3)),
         (variadic, "1 limit=3 --x false", (1, ("limit=3", "--x", "false"))),
