@@ -76,13 +76,21 @@ class TimerWatch:
         self.scope = scope
         self.has_warned = False
 
-    def check(self, at: object, now: str = "tup.time") -> object:
-        """Returns `at`. `now` is the code for the time that the user should have added."""
+    def check(self, at: object) -> object:
+        """For a timer in event time. Returns `at`."""
+        return self._check(at, self.scope.time, "its tuple's time", "tup.time")
+
+    def check_real(self, at: object) -> object:
+        """For a timer in real time. Returns `at`."""
+        return self._check(at, self.scope.now(), "the real time", "self.real_time()")
+
+    def _check(self, at: object, present: float, clock: str, now: str) -> object:
+        """`now` is the code for the time that the user should have added."""
         moment = to_seconds(at)
-        if not self.has_warned and moment is not None and moment + TWENTY_YEARS_S < self.scope.time < inf:
+        if not self.has_warned and moment is not None and moment + TWENTY_YEARS_S < present < inf:
             self.has_warned = True
             text = (
-                "a timer was set more than twenty years before its tuple's time, so it fires at once. "
+                f"a timer was set more than twenty years before {clock}, so it fires at once. "
                 f"Methods such as set_timer take seconds since 1970, not a delay: for one minute, pass {now} + 60"
             )
             for warning in warning_for(self.bolt, "past-timer", text):

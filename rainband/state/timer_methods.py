@@ -61,7 +61,7 @@ def _waiting_methods(scope: Scope, watch: TimerWatch) -> dict[str, Callable[...,
         "set_input_timer": lambda source, at, name="": scope.set_input_timer(source, watch.check(at), name),
         "cancel_input_timer": lambda source, name="": scope.cancel_input_timer(source, name),
         "real_time": scope.now,
-        "set_real_timer": lambda at, name="": scope.set_real_timer(watch.check(at, "self.real_time()"), name),
+        "set_real_timer": lambda at, name="": scope.set_real_timer(watch.check_real(at), name),
         "cancel_real_timer": lambda name="": scope.cancel_real_timer(name),
         "after_checkpoint": lambda name="": scope.after_checkpoint(name),
     }

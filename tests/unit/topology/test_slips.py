@@ -196,3 +196,12 @@ def test_a_timer_that_is_given_a_delay():
     (notice,) = notices(Reminds())
     assert "tup.time + 60" in notice
     assert notices(having(Reminds, since=1.6e9)()) == notices(having(Reminds, ignore_warnings=["past-timer"])()) == []
+
+
+@pytest.mark.parametrize(("delay_s", "warnings"), [(60, 0), (-1e9, 1)])
+def test_a_real_timer_is_compared_with_real_time(delay_s, warnings):
+    def execute(self, tup):
+        self.set_real_timer(self.real_time() + delay_s)
+
+    bolt = having(StatefulBolt, execute=execute, on_real_timer=lambda self, at, name: None)()
+    assert len(notices(bolt)) == warnings
