@@ -22,22 +22,13 @@ COMPARISONS = {
     "sinks": "benchmarks.sinks",
     "stores": "benchmarks.stores",
     "beam": "benchmarks.beam.measure",
-    "local-checks": "benchmarks.local_checks",
-    "sql": "benchmarks.nexmark.sql_costs",
     "sql-changes": "benchmarks.nexmark.sql_changes",
     "sql-changes-flink": "benchmarks.nexmark.changes_beside_flink",
     "sql-transactions": "benchmarks.sql_transactions",
-    "sql-memory": "benchmarks.nexmark.sql_memory",
-    "sql-subqueries": "benchmarks.sql_subqueries",
-    "sql-trickle": "benchmarks.nexmark.sql_trickle",
     "everyday": "benchmarks.everyday.measure",
-    "demo": "benchmarks.demo",
-    "drpc": "benchmarks.drpc",
     "patterns": "benchmarks.patterns",
-    "state-query": "benchmarks.state_query",
     "embeddings": "benchmarks.embeddings",
     "enrich": "benchmarks.enrich.measure",
-    "editor": "benchmarks.editing",
     "kafka-job": "benchmarks.kafka_job.measure",
     "steady": "benchmarks.steady.measure",
     "steady-setups": "benchmarks.steady.setups",
@@ -45,17 +36,13 @@ COMPARISONS = {
     "hop": "benchmarks.hop",
     "large-state": "benchmarks.large_state",
     "moving-state": "benchmarks.moving_state",
-    "many-keys": "benchmarks.many_keys",
-    "intervals": "benchmarks.intervals",
     "failover": "benchmarks.failover.measure",
     "state-writes": "benchmarks.state_writes",
     "pace": "benchmarks.pace",
     "ageing": "benchmarks.stores.ageing",
-    "streamparse": "benchmarks.streamparse_job.measure",
     "scaling": "benchmarks.scaling",
     "peers": "benchmarks.compare",
     "bolts-beside-flink": "benchmarks.beside_flink",
-    "sources": "benchmarks.sources",
 }
 
 
@@ -110,6 +97,6 @@ def flags() -> argparse.ArgumentParser:
     parser.add_argument("--json", action="store_true", help="one line; else indented")
     parser.add_argument("--only", default="", metavar="NAMES", help="all, stores, steady, lone-row, failover: a subset")
     parser.add_argument("--rounds", type=int, default=3, help="all, and comparisons: how often each runs")
-    parser.add_argument("--keys", type=int, help="large-state, moving-state, many-keys: how many keys")
+    parser.add_argument("--keys", type=int, help="large-state, moving-state: how many keys")
     parser.add_argument("--budget-mb", type=int, help="the same: topology.state.memory.mb")
     return parser

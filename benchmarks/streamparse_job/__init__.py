@@ -1,1 +1,0 @@
-"""An unchanged streamparse word count, on Storm and on rainband."""
