@@ -103,7 +103,8 @@ class RedisSink(TableSink):
         if owns_table and not key:
             raise UsageError("RedisSink: owns_table is for hashes, which need key=", "Leave it out")
         if maxlen if key else (ttl_s or delete_if):
-            raise UsageError("RedisSink: maxlen is for a stream, and ttl_s and delete_if for hashes, which need key=")
+            problem = "RedisSink: maxlen applies only to streams, and ttl_s and delete_if only to hashes"
+            raise UsageError(problem, "Pass key= to write hashes, or omit it to write a stream")
         self.name = name
         self.address = Address("RedisSink", REDIS, url, secret, tls)
         self.format = format and checked_format("RedisSink", format, MESSAGE_FORMATS)

@@ -66,7 +66,7 @@ def normalise(outputs: object) -> tuple[dict[str, StreamPlan], list[str]]:
     streams = {}
     for name in declared:
         if not is_name(name):
-            problems.append(f"outputs has the stream {name!r:.80}: a stream name must match {NAME_RULE}")
+            problems.append(f"the stream name {name!r:.80} in outputs is invalid: it must match {NAME_RULE}")
             continue
         streams[name] = _stream(name, declared[name], problems)
     return dict(sorted(streams.items())), problems
