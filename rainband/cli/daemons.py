@@ -269,18 +269,21 @@ def report_end(end: Ended, as_json: bool) -> None:
 def announce(cluster: Any, as_json: bool, known: bool, page: str) -> None:
     """Print what runs where. `known` says that other commands find this cluster without --nimbus."""
     pids = {name: child.pid for name, child in cluster.children.items()}
+    warnings = []
+    if (blocked := (len(pids) - 1) * cluster.slots - cluster.usable_slots) > 0:
+        warnings.append(
+            f"{blocked} slot(s) cannot be used: other processes are using their ports. See {cluster.state}/*.log"
+        )
     if as_json:
         about = {"nimbus": cluster.address, "state": str(cluster.state), "slots": cluster.slots, "pids": pids}
-        print_json({**about, "page": page})
+        print_json({**about, "page": page, "warnings": warnings})
         return
     supervisors = len(pids) - 1
     print_text(f"nimbus      {cluster.address}")
     print_text(f"supervisors {supervisors}, {supervisors * cluster.slots} slots")
     print_text(f"state       {cluster.state}")
-    if (blocked := supervisors * cluster.slots - cluster.usable_slots) > 0:
-        print_note(
-            f"{blocked} slot(s) cannot be used: other processes are using their ports. See {cluster.state}/*.log"
-        )
+    for warning in warnings:
+        print_note(warning)
     if page:
         print_text(f"web UI      {page}")
     where = "" if known or cluster.port == 6627 else f" --nimbus {cluster.address}"

@@ -39,12 +39,15 @@ def drain_command(
         return
     moved = client.drain(supervisor, stopping=stopping, timeout_s=timeout_s)
     names, short = [one.name for one in moved], {one.name: one.slots_missing for one in moved if one.slots_missing}
-    if as_json:
-        print_json({"supervisor": supervisor, "done": "drained", "moved": names, "slots_missing": short})
-        return
-    print_text(f"{supervisor} is drained and can be removed; moved: {', '.join(names) or 'nothing'}")
-    for name, missing in short.items():
-        print_note(f"{name} is running on fewer workers until {missing} more slot(s) are free")
+    warnings = [f"{name} is running on fewer workers until {n} more slot(s) are free" for name, n in short.items()]
     for one in moved:
         if one.workers_running < one.workers - one.slots_missing:
-            print_note(f"{one.name} has moved, but not all its workers are up yet; see: rainband errors {one.name}")
+            hint = f"see: rainband errors {one.name}"
+            warnings.append(f"{one.name} has moved, but not all its workers are up yet; {hint}")
+    if as_json:
+        drained = {"supervisor": supervisor, "done": "drained", "moved": names, "slots_missing": short}
+        print_json({**drained, "warnings": warnings})
+        return
+    print_text(f"{supervisor} is drained and can be removed; moved: {', '.join(names) or 'nothing'}")
+    for warning in warnings:
+        print_note(warning)

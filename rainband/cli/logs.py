@@ -143,7 +143,7 @@ def logs_command(
             print_text(f"{tail.label}: {line.rstrip(chr(13))}")
 
     *older, newest = runs
-    if older and not as_json:
+    if older:
         print_note(f"showing {newest}; there are older runs: {', '.join(older[-OLDER_SHOWN:])}")
     tails = {path: Tail(path) for path in runs[newest]}
     for tail in tails.values():

@@ -170,10 +170,11 @@ def _local_time(at: float) -> str:
 def stacks_command(name: str, client: Client, as_json: bool, verbose: bool) -> None:
     """Show the Python stacks of every worker of topology NAME, to see what each is doing right now."""
     stacks = client.topology(name).stacks()
+    warnings = [] if stacks else [f"no worker of {name} is running; see: rainband errors {name}"]
     if as_json:
-        print_json({"name": name, "stacks": stacks})
+        print_json({"name": name, "stacks": stacks, "warnings": warnings})
         return
-    if not stacks:
-        print_note(f"no worker of {name} is running; see: rainband errors {name}")
+    for warning in warnings:
+        print_note(warning)
     for worker, text in sorted(stacks.items()):
         print_text(f"== {worker}\n{text.rstrip()}\n")

@@ -221,7 +221,9 @@ def submit_command(
     uploaded = project_of(topology)
     for warning in warnings:
         note(f"warning: {warning}")
-    sent = {"project": uploaded and str(uploaded), "warnings": [*topology.warnings, *warnings]}
+    warnings = [*topology.warnings, *warnings]
+    warn: Callable[[str], None] = warnings.append if as_json else print_note
+    sent = {"project": uploaded and str(uploaded), "warnings": warnings}
     if dry_run:
         found = client.dry_run(
             topology, replace=replace, start_from=start_from, drop_state=drop_state, rename_state=renamed
@@ -232,7 +234,7 @@ def submit_command(
         changes = report_settings(running_plan, topology.plan, report)
         return print_dry_run(topology.name, found, as_json, topology.plan.labels, changes | sent)
     if uploaded is not None:
-        print_upload_size(uploaded, note)
+        print_upload_size(uploaded, warn)
     clock = SystemClock()
     began = clock.now()
 
@@ -249,7 +251,7 @@ def submit_command(
     verb = "accepted" if before is None or not replace else "replaced"
     report(f"{running.name} {verb} after {elapsed_s():.1f} s")
     report(f"uploaded {describe_upload(uploaded)}")
-    announce_status(old and old.status, inactive, running.name, report)
+    announce_status(old and old.status, inactive, running.name, warn if as_json and not inactive else report)
     old_plan = None if old is None else Plan.decode(old.plan)
     if old_plan is not None:
         renamed = followers(old_plan, topology.plan, drop_state, renamed)
@@ -267,7 +269,7 @@ def submit_command(
         print_warnings(topology)
     code, why = 0, ""
     try:
-        document |= follow_start(running, topology.plan, timeout_s, elapsed_s, report, note)
+        document |= follow_start(running, topology.plan, timeout_s, elapsed_s, report, warn)
     except NotReached as error:
         why = error.message
         code = print_error(error, as_json) if verify_s is None else 0

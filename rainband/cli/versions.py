@@ -9,12 +9,11 @@ import click
 
 from rainband.cli import options
 from rainband.cli.loading import TIMEOUT_HELP
-from rainband.cli.output import format_table, print_json, print_note, print_text
+from rainband.cli.output import format_table, print_json, print_note, print_nothing, print_text
 from rainband.cli.submit import (
     announce_status,
     inactive_option,
     parse_renames,
-    print_nothing,
     state_options,
     wait_for_workers,
 )
@@ -95,11 +94,15 @@ def rollback_command(
         for line in tables:
             print_note(line)
         announce_status(was, inactive, name, print_text)
+    warnings: list[str] = []
     note = print_nothing if as_json else print_note
-    wait_for_workers(running, timeout_s, note, progress=note)
+    wait_for_workers(running, timeout_s, warnings.append if as_json else print_note, progress=note)
     if as_json:
+        if not inactive:
+            announce_status(was, inactive, name, warnings.append)
         done = {"name": name, "done": "rolled back", "rollback_to": version.number, "with_state": with_state}
-        print_json({**done, "version": running.versions()[-1].number, "repeats": repeats, "tables": tables})
+        done |= {"version": running.versions()[-1].number, "repeats": repeats, "tables": tables}
+        print_json({**done, "warnings": warnings})
 
 
 def repeated(plan: Plan, since: str) -> list[str]:
