@@ -24,6 +24,7 @@ class RainbandError(Exception):
     """The base class of all errors that rainband raises deliberately."""
 
     code = "error"
+    subcode = ""  # tells errors with the same code apart. In JSON, it is called `reason`
     exit_code = 1
 
     def __init__(self, message: str, fix: str = "") -> None:

@@ -63,7 +63,10 @@ def print_error(error: BaseException, as_json: bool, with_traceback: bool = Fals
         print_note("".join(traceback.format_exception(error)).rstrip())
     code, message, fix, exit_code = _describe(error)
     if as_json:
-        print_note(json.dumps({"code": code, "message": message, "fix": fix}))
+        document = {"code": code, "message": message, "fix": fix}
+        if isinstance(error, RainbandError) and error.subcode:
+            document["reason"] = error.subcode
+        print_note(json.dumps(document))
     elif isinstance(error, InvalidTopology):
         for problem in error.problems:
             print_note(f"error: {one_line(problem)}")

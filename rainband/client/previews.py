@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from msgspec.structs import replace
 
 from rainband.checkpoints.mapping import StateMapping, keeps_nothing, savepoint_of_positions
+from rainband.checkpoints.new_columns import QUERY
 from rainband.client.blobs import Control
 from rainband.client.deploys import rollback_target
 from rainband.client.running import Running
@@ -55,9 +56,21 @@ def outcomes(savepoint: Checkpoint | None, plan: Plan, adjustments: Adjustments)
     if savepoint is None:
         return [without_predecessor(one) for one in components]
     mapping = StateMapping(adjustments.apply(savepoint), plan)
-    refused = [Outcome(name, "refused", problem, fix) for name, problem, fix in mapping.problems()]
+    refused = [
+        Outcome(name, "refused", why, fix, refusal_reason(name, mapping)) for name, why, fix in mapping.problems()
+    ]
     found = [outcome_of(one, mapping) for one in components] + list(dropped(mapping))
     return [one for one in found if all(one.component != other.component for other in refused)] + refused
+
+
+def refusal_reason(name: str, mapping: StateMapping) -> str:
+    follower = mapping.component(name) if name else ""
+    if not follower:
+        return ""
+    was, now = mapping.old.components[name].layout.get(QUERY), mapping.new.components[follower].layout.get(QUERY)
+    if was and now and was != now and not mapping.new_columns.explain(follower, QUERY, was):
+        return "changed_expressions"
+    return ""
 
 
 def rollback_outcomes(
@@ -82,11 +95,12 @@ def outcome_of(new: ComponentPlan, mapping: StateMapping) -> Outcome:
 
 def without_predecessor(new: ComponentPlan) -> Outcome:
     if new.kind == "spout" and not new.seeks:
-        return Outcome(new.id, "keeps nothing", "it has no position(), so its source decides where it begins")
+        why = "it has no position(), so its source decides where it begins"
+        return Outcome(new.id, "keeps nothing", why, reason="no_position")
     if new.kind == "spout":
-        return Outcome(new.id, "starts over", "it reads from the beginning")
+        return Outcome(new.id, "starts over", "it reads from the beginning", reason="from_beginning")
     if new.stateful and not keeps_nothing(new):
-        return Outcome(new.id, "starts over", "it starts without state")
+        return Outcome(new.id, "starts over", "it starts without state", reason="without_state")
     return Outcome(new.id, "keeps nothing")
 
 

@@ -96,7 +96,7 @@ class Deployer:
             return document, None
         message = problem.get("message") or f"rainband submit exited with code {done.returncode}"
         error = ERRORS.get(done.returncode, Refused)(message.replace(file, f"{order.name}.sql"), problem.get("fix", ""))
-        error.code = problem.get("code", error.code)
+        error.code, error.subcode = problem.get("code", error.code), problem.get("reason", "")
         return document, error
 
 

@@ -33,7 +33,7 @@ from rainband.sql.database import connect
 from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.script import KEY_OR_LOG
 from rainband.sql.planning.windows import ADD_WATERMARK
-from rainband.sql.syntax import Node, parse
+from rainband.sql.syntax import AppendOnlySink, Node, parse
 from rainband.topology.secrets import Secrets
 
 PLACE = re.compile(r"line (\d+), column (\d+): ")
@@ -112,12 +112,15 @@ class Trial:
             found = StepPreview() if declared is None else shown([], self.order, declared.columns)
             marks = {"needs_rows": needs_rows, "is_unfinished": isinstance(error, Unfinished)}
             return msgspec.structs.replace(found, error=self._error(error, statement), **marks, **self._guess(step))
-        return msgspec.structs.replace(found, note=self._note(step), **self._guess(step))
+        about_key = self._about_key(step)
+        about_sample = "" if about_key else next((one.note for one in self.results.get(step, []) if one.note), "")
+        note = about_key or about_sample or _about_path(step)
+        return msgspec.structs.replace(found, note=note, note_is_about_sample=bool(about_sample), **self._guess(step))
 
     def _guess(self, step: Step) -> dict[str, object]:
         return {"is_guessed": step.name.lower() in self.guessed, "key": self.guessed.get(step.name.lower(), ())}
 
-    def _note(self, step: Step) -> str:
+    def _about_key(self, step: Step) -> str:
         table = self.script.tables.get(step.name.lower())
         keys = table.key if table and step.is_sink else []
         samples = [one.table.sample for one in self.results.get(step, []) if set(keys) <= set(one.table.columns)]
@@ -129,7 +132,7 @@ class Trial:
                 f"The key {empty[0]} is NULL in some of these rows. Most tables reject them, so they become dead "
                 "letters. Filter them out, or compute a value for them with coalesce."
             )
-        return next((one.note for one in self.results.get(step, []) if one.note), "") or _about_path(step)
+        return ""
 
     def _check_filled(self, statement: Statement, step: Step) -> None:
         if missing := next((token for token in statement.tokens if token.text == MISSING), None):
@@ -246,10 +249,13 @@ class Trial:
         for function in called[-1:]:
             message = f"the arguments do not match the function {function.name}{inspect.signature(function.call)}"
             fix = "Choose one column for each of its parameters, or change the function"
-        sink = usable_connector(statement.step.connector) if statement.step and fix == KEY_OR_LOG else None
+        is_append_only = isinstance(error, AppendOnlySink)
+        sink = usable_connector(statement.step.connector) if statement.step and is_append_only else None
         if sink and sink.takes_deletions:
             fix = "Choose its key in the form. For a total that has only one row, any column will do"
-        return StepError(message, *place, IN_FORMS.get(fix, fix))
+        # The planner wraps a source's error to add its place.
+        reason = getattr(error, "subcode", "") or getattr(error.__context__, "subcode", "")
+        return StepError(message, *place, IN_FORMS.get(fix, fix), reason)
 
 
 def _about_path(step: Step) -> str:

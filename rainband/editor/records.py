@@ -185,12 +185,13 @@ class DrawnFlow(Record, frozen=True):
 
 
 class StepError(Record, frozen=True):
-    """A mistake at a `line` and a `column` of the text, both from 1."""
+    """A mistake at a `line` and a `column` of the text, both from 1. `reason` is a code for programs, or empty."""
 
     message: str
     line: int
     column: int
     fix: str = ""
+    reason: str = ""
 
 
 class RowSetAside(Record, frozen=True):
@@ -206,6 +207,7 @@ class StepPreview(Record, frozen=True):
     A step that `waits_for` another has no rows because of that one's `error`. A source `needs_rows` if it cannot be
     read for a preview, and `is_guessed` if the text does not list its columns. Then `key` is the one that its
     database has. If a step `is_unfinished`, its form still lacks something. `note` says what else to know.
+    If `note_is_about_sample`, it does not apply to the deployed flow.
     """
 
     columns: tuple[str, ...] = ()
@@ -222,6 +224,7 @@ class StepPreview(Record, frozen=True):
     is_guessed: bool = False
     key: tuple[str, ...] = ()
     note: str = ""
+    note_is_about_sample: bool = False
 
 
 class Preview(Record, frozen=True):

@@ -41,6 +41,12 @@ class NeedsRows(UsageError):
     """A source cannot be read for a preview."""
 
 
+class NeedsPastedRows(NeedsRows):
+    """No preview can read this kind of source, whatever its options are."""
+
+    subcode = "needs_pasted_rows"
+
+
 @dataclass(frozen=True)
 class Sample:
     rows: Arrow
@@ -103,16 +109,17 @@ def _is_sql(table: Table) -> bool:
 
 def _bounded(table: Table, functions: Sequence[Function], rows_max: int = SAMPLE_ROWS) -> TableSpout:
     if table.connector == "file" and table.options.get("path") == "-":
-        raise NeedsRows("a preview cannot read standard input", PASTE)
+        raise NeedsPastedRows("a preview cannot read standard input", PASTE)
     if table.connector == "redis" and "cache_s" in table.options:
-        raise NeedsRows("a preview cannot list the hashes in Redis", PASTE)
+        raise NeedsPastedRows("a preview cannot list the hashes in Redis", PASTE)
     if table.is_looked_up and not _is_sql(table):
-        raise NeedsRows(f"a preview cannot list the rows that {table.connector} is asked for", PASTE)
+        raise NeedsPastedRows(f"a preview cannot list the rows that {table.connector} is asked for", PASTE)
     spout = TableSpout(replace(table, spout=table.spout or database_spout(table)), functions)
     try:
         return spout.bounded(rows_max)
     except UsageError:
-        raise NeedsRows(f"a preview cannot read from {table.connector} without consuming its rows", PASTE) from None
+        problem = f"a preview cannot read from {table.connector} without consuming its rows"
+        raise NeedsPastedRows(problem, PASTE) from None
 
 
 def _partitions(spout: TableSpout, secrets: Secrets, rows_max: int = SAMPLE_ROWS) -> Iterator[list[Block]]:

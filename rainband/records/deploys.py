@@ -70,12 +70,16 @@ class LoadResult(Record, frozen=True):
 class Outcome(Record, frozen=True):
     """What a deploy does with one component. `result` is "continues", "starts over", "keeps nothing", "dropped" or
     "refused". A refusal has a `fix`, and the component "" if it concerns the whole topology.
+
+    `why` is for people. `reason` is for programs: "no_position", "from_beginning", "without_state",
+    "changed_expressions", or "" if the result needs no further distinction.
     """
 
     component: str
     result: str
     why: str = ""
     fix: str = ""
+    reason: str = ""
 
 
 class Version(Record, frozen=True):

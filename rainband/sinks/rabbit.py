@@ -19,7 +19,6 @@ UNCONFIRMED_MAX = 2000
 IDLE_POLL_S = 0.5
 ROUTING_KEY_BYTES_MAX = 255
 PERSISTENT = 2
-REJECTS = "it is rejecting messages"
 STRIKES = 3  # a queue may have been full at the moment of a rejection, and be empty right after it
 TOO_LARGE = re.compile(r"is larger than (?:configured )?max size (\d+)")
 
@@ -122,6 +121,7 @@ class Publisher:
         self.unconfirmed: dict[int, Message] = {}
         self.returned: set[str] = set()
         self.problem = ""
+        self.was_nacked = False  # whether that is the problem
         rabbit.channel.add_on_return_callback(lambda _, __, properties, body: self.returned.add(properties.message_id))
         rabbit.ask(rabbit.channel.confirm_delivery, self._confirmed)
 
@@ -146,7 +146,7 @@ class Publisher:
 
     def _never_fits(self, message: Message) -> bool:
         """Whether an empty queue keeps rejecting it, as for its x-max-length-bytes. Only a named queue can be asked."""
-        if self.sink.exchange or not self.problem.startswith(REJECTS):
+        if self.sink.exchange or not self.was_nacked:
             return False
         strikes, name = self.outcome.strikes, self.outcome.id_of(message)
         queue = self.rabbit.ask(self.rabbit.channel.queue_declare, message.route, passive=True)
@@ -164,7 +164,8 @@ class Publisher:
         tags = list(takewhile(lambda tag: tag <= last, self.unconfirmed)) if frame.method.multiple else [last]
         for message in map(self.unconfirmed.pop, tags):
             if frame.method.NAME != "Basic.Ack":
-                self.problem = f"{REJECTS} for {message.route!r}, as it does when a queue is full"
+                self.problem = f"it is rejecting messages for {message.route!r}, as it does when a queue is full"
+                self.was_nacked = True
                 self.sink.unconfirmed_max = 1
             elif not self.returned or self.outcome.id_of(message) not in self.returned:
                 self.outcome.taken.add(message)
@@ -172,3 +173,4 @@ class Publisher:
                 self.outcome.refused[message] = f"no queue is bound to its routing key {message.route!r}"
             else:
                 self.problem = f"no queue receives messages for {message.route!r}. Declare or bind one"
+                self.was_nacked = False

@@ -42,6 +42,18 @@ class QueryRefused(UsageError, ValueError):
     code = "query_refused"
 
 
+class NothingToRun(QueryRefused):
+    """The script has neither a SELECT nor an INSERT."""
+
+    subcode = "nothing_to_run"
+
+
+class AppendOnlySink(QueryRefused):
+    """An updating result goes to a sink that can only append rows."""
+
+    subcode = "append_only_sink"
+
+
 class NeedsAllRows(QueryRefused):
     """This part of a query can be computed only at the end of its input, which an endless stream does not have."""
 

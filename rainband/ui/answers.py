@@ -132,3 +132,4 @@ class Problem(Record, frozen=True):
     code: str
     message: str
     fix: str = ""
+    reason: str = ""  # tells some errors with the same code apart

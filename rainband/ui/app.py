@@ -249,4 +249,4 @@ def _json(document: object, status: int) -> Response:
 
 def problem_of(error: RainbandError) -> Problem:
     """Convert an error to its JSON form."""
-    return Problem(error.code, error.message, error.fix)
+    return Problem(error.code, error.message, error.fix, error.subcode)

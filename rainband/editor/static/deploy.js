@@ -114,8 +114,8 @@ export class Deploy {
   /** A change above a sink can spoil its key, and nobody looks at the sink then. */
   warnings() {
     const { draft, running } = this.page;
-    const previewed = draft.steps.filter(({ kind }) => kind === "sink").map(({ name }) => ({ name: `Preview of ${name}`, note: draft.previews.get(name)?.note }));
-    return [...previewed, ...running.found?.differences ?? []].filter(({ note }) => note && !note.startsWith("Matches may be missing"))
+    const previewed = draft.steps.filter(({ kind, name }) => kind === "sink" && !draft.previews.get(name)?.note_is_about_sample).map(({ name }) => ({ name: `Preview of ${name}`, note: draft.previews.get(name)?.note }));
+    return [...previewed, ...running.found?.differences ?? []].filter(({ note }) => note)
       .map(({ name, note }) => h("p", { key: name + note, class: "finding degraded" }, h("strong", null, `${name}: `), note));
   }
 
@@ -125,7 +125,7 @@ export class Deploy {
     const { found, now, busy, failed, handover, replaces } = asked;
     const title = replaces ? `Replace the running ${page.name}` : `Deploy ${page.name}`;
     const does = !replaces ? "starts it from the beginning of its sources" : now?.status === "INACTIVE" ? "starts it in place of the stopped version" : "replaces the running version";
-    const isUnused = failed?.message.includes("nothing to run");
+    const isUnused = failed?.reason === "nothing_to_run";
     const file = /^[\w.-]+$/.test(page.name) ? `${page.name}.sql` : `'${page.name}.sql'`;
     return h("dialog", { key: "deploy", class: "wide", "aria-label": title, ref: (dialog) => dialog.showModal(), onclose: () => { if (this.asked === asked) this.asked = null; page.draw(); } },
       h("h2", null, title), busy && h("p", { key: "busy", role: "status" }, busy),

@@ -77,7 +77,7 @@ export class Rows {
 
   previewed(step, preview) {
     const { page } = this;
-    const isPasting = this.pasting === step.name || (preview.needs_rows && preview.error.fix.startsWith("Paste"));
+    const isPasting = this.pasting === step.name || preview.error?.reason === "needs_pasted_rows";
     if (preview.waits_for) return h("p", { class: "none" }, "This step has no rows until the error in ", h("button", { type: "button", onclick: () => page.choose(preview.waits_for) }, preview.waits_for), " is fixed.");
     return [preview.error && h("div", { class: isOpen(preview) && "open" }, page.text.mistake(preview.error), this.asLog(step)), preview.note && h("p", { class: "finding degraded" }, preview.note), isPasting && this.paste(step),
       preview.columns.length > 0 && this.shown(step, preview), !preview.error && !preview.count && h("p", { class: "none" }, "No sample rows reach this step.")];
@@ -114,7 +114,7 @@ export class Rows {
 /** The edit that lets a sink write a log, if its preview says that it needs one. */
 export function logEdit({ name, kind, values }, draft) {
   const { error, columns } = draft.previews.get(name) ?? {};
-  return kind === "sink" && !("definition" in values) && error?.message.endsWith("cannot replace and delete rows") &&
+  return kind === "sink" && !("definition" in values) && error?.reason === "append_only_sink" &&
     { do: "fill", step: name, values: { "option.op_field": columns.includes("op") ? "change" : "op" } };
 }
 

@@ -39,7 +39,19 @@ from rainband.sql.planning.relations import Relation
 from rainband.sql.planning.size import SizeLimit
 from rainband.sql.planning.text_numbers import TextColumn, warnings_of
 from rainband.sql.planning.writing import DELETE, as_log, by_key
-from rainband.sql.syntax import STATEMENTS, NeedsChanges, Node, QueryRefused, at, parse, spelling, unique, verbatim
+from rainband.sql.syntax import (
+    STATEMENTS,
+    AppendOnlySink,
+    NeedsChanges,
+    Node,
+    NothingToRun,
+    QueryRefused,
+    at,
+    parse,
+    spelling,
+    unique,
+    verbatim,
+)
 from rainband.sql.types import columns_of
 from rainband.sql.wording import in_sql, without_internal_names
 
@@ -155,7 +167,7 @@ def _filled(table: Table, insert: exp.Insert, given: Columns) -> Columns:
 def _keyed(table: Table, insert: exp.Insert, rows: Relation) -> tuple[Table, Relation]:
     """The table with the marks of a deletion for its sink, and the rows that keep it current. Raises QueryRefused."""
     if not takes_deletions(table):
-        raise QueryRefused(
+        raise AppendOnlySink(
             at(insert.this, f"this result changes, but {table.name} cannot replace and delete rows"), KEY_OR_LOG
         )
     if missing := [name for name in table.key if name not in rows.columns]:
@@ -215,7 +227,7 @@ class Script:
             if not inner.is_read:  # its rows would go nowhere
                 raise without_connector(inner.table, inner.create)
         if not self.outputs:
-            raise QueryRefused(at(None, "there is nothing to run"), "Add a SELECT, or INSERT INTO table SELECT ...")
+            raise NothingToRun(at(None, "there is nothing to run"), "Add a SELECT, or INSERT INTO table SELECT ...")
         self.check_consistency(statements)
         self.warnings += warnings_of(self.text_columns, parse(text)) if self.text_columns else []
         return self

@@ -4,7 +4,6 @@ import { h } from "./dom.js";
 import { labelOf, sentence } from "./words.js";
 
 const EVERYTHING = "*";
-const CHECKSUM = /expressions [0-9a-f]{8}/;
 const STATE = /^state of /;
 const AROUND_STEP = /^(state of|rows of|.* →) | \(\d+\)$/g;
 const ORDER = ["refused", "dropped", "starts over", "keeps nothing", "continues"];
@@ -38,14 +37,14 @@ export class Handover {
     const continuing = outcomes.filter((one) => one.result === "continues");
     const notable = outcomes.filter((one) => one.result !== "continues" && (!this.startsOver || one.result === "refused"));
     // Where rows can be deleted, any change is refused for all steps, with checksums that tell people nothing.
-    const alike = notable.filter((one) => CHECKSUM.test(one.why));
+    const alike = notable.filter((one) => one.reason === "changed_expressions");
     // A step of SQL runs as several components, and each sink has its own copy of the steps above it.
-    const fresh = notable.filter((one) => one.result === "starts over" && one.why.includes("without state") && Object.keys(labels).length > 0);
+    const fresh = notable.filter((one) => one.reason === "without_state" && Object.keys(labels).length > 0);
     const steps = (some) => [...new Set(some.map((one) => labelOf(labels, one.component).replace(AROUND_STEP, "")))];
     const [begun, kept] = [fresh, continuing].map((some) => steps(some.filter((one) => STATE.test(labelOf(labels, one.component)))));
     const refused = [...new Set(notable.filter((one) => one.result === "refused" && one.component).map((one) => one.component))];
     const goesOn = continuing.some((one) => now.components[one.component]?.kind === "spout");
-    const losesRows = notable.some((one) => one.result === "starts over" && now.components[one.component]?.kind !== "spout" && one.why.includes("without state"));
+    const losesRows = notable.some((one) => one.reason === "without_state" && now.components[one.component]?.kind !== "spout");
     return [found.refused ? h("p", { key: "verdict", class: "finding failing" }, "The cluster would reject this change because state would be lost. Start from the beginning, or drop that state.")
       : goesOn && h("p", { key: "verdict", class: "finding degraded" }, losesRows && h("strong", null, `${LOSES_ROWS} `), now.drained ? FINISHED : GOES_ON),
     list(notable.filter((one) => !alike.includes(one) && !fresh.includes(one))),
@@ -67,7 +66,7 @@ function outcome({ component, result, why, fix }, labels) {
   });
   // The choices of this dialog stand for the advice about options and commands.
   const advice = fix.split(". ").filter((part) => part && !/--|submit/.test(part)).map(sentence).join(" ");
-  const isExplained = why && (result === "refused" || !(Object.hasOwn(labels, component) || why.startsWith("with ")));
+  const isExplained = why && (result === "refused" || !(Object.hasOwn(labels, component) || result === "continues"));
   return h("li", { class: ["refused", "dropped"].includes(result) && "bad" }, component && [h("strong", { title: component }, labelOf(labels, component)), ` ${result}`],
     isExplained && h("small", null, sentence(named(why)), ` ${advice}`));
 }

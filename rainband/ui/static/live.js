@@ -38,7 +38,7 @@ async function request(path, options) {
   if (answer?.ok) return answer;
   const told = await answer?.json().catch(() => null);
   const text = told?.message ?? (answer ? `The server returned HTTP ${answer.status}.` : "The server is not responding.");
-  throw Object.assign(new Error(text), { code: told?.code, status: answer?.status ?? 0, fix: told?.fix ?? (answer ? "" : SILENT) });
+  throw Object.assign(new Error(text), { code: told?.code, reason: told?.reason, status: answer?.status ?? 0, fix: told?.fix ?? (answer ? "" : SILENT) });
 }
 
 const order = (body, signal) => ({ method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body), signal });

@@ -187,8 +187,8 @@ REFUSED: list[tuple[str, Any, str]] = [
     ("field no str", with_attribute(Good(), outputs=("a", 1)), "outputs has the field 1"),
     ("field reserved", with_attribute(Good(), outputs=("__a",)), "outputs has the field '__a'"),
     ("field empty", with_attribute(Good(), outputs=("",)), "outputs has the field ''"),
-    ("stream reserved", with_attribute(Good(), outputs={"__acks": ("a",)}), "outputs has the stream '__acks'"),
-    ("stream no str", with_attribute(Good(), outputs={1: ("a",)}), "outputs has the stream 1"),
+    ("stream reserved", with_attribute(Good(), outputs={"__acks": ("a",)}), "the stream name '__acks'"),
+    ("stream no str", with_attribute(Good(), outputs={1: ("a",)}), "the stream name 1"),
     ("nested direct", with_attribute(Good(), outputs=DirectStream(["a"], "c")), "outputs has the field ['a']"),
 ]
 
