@@ -124,16 +124,13 @@ def _own_arguments(located: Located) -> Iterator[None]:
         sys.argv = argv
 
 
-class ImportFailed(UsageError):
-    """The user's file raised an error, which is the `__cause__`, while it was imported."""
-
-
 def _imported_alone(located: Located, runs: Runs) -> ModuleType:
     try:
         with _own_arguments(located):
             return _imported(located)
-    except ImportFailed as error:
-        if runs.topologies:
+    except UsageError as error:
+        is_from_user_code = error.__cause__ is not None and error.__cause__ is not error
+        if runs.topologies and is_from_user_code:
             fix = "The lines after run() are executed whenever the file is loaded. Move them and run() under " + GUARD
             raise UsageError(error.message, fix) from error
         if isinstance(error.__cause__, IndexError) and b"argv" in located.path.read_bytes():
@@ -158,7 +155,7 @@ def _imported(located: Located) -> ModuleType:
         _forget()
         if other is not None:
             sys.modules[located.module] = other
-        raise _explained(error, f"{located.shown} cannot be imported", located, ImportFailed) from error
+        raise _explained(error, f"{located.shown} cannot be imported", located, UsageError) from error
     _remember(before, located)
     if not _is_from(module, located.path):
         raise UsageError(f"{located.shown} would be imported as '{located.module}', which is {_file(module)}", RENAME)

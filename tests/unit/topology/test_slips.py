@@ -1,6 +1,7 @@
 """Common slips in a class get one warning each, and classes that only look similar get none."""
 
 from dataclasses import dataclass
+from functools import wraps
 
 import pytest
 
@@ -89,6 +90,47 @@ def test_options_that_are_used():
     assert slips(bolt=RetriesItself()) == []
     assert slips(bolt=having(StatefulBolt, execute=Quiet.execute, max_retries=0)()) == []
     assert slips(having(Rows, max_retries=0)()) == []
+
+
+def test_a_context_that_is_stored_with_an_annotation():
+    class Delegates(Rows):
+        def open(self, context):
+            self.ctx: object = context
+
+        def next_tuple(self):
+            self.reader.read(self.ctx)
+
+    assert slips(Delegates(), tasks=2) == []
+
+
+@pytest.mark.parametrize("read", [lambda bolt: bolt.max_retries, lambda bolt: getattr(bolt, "max_retries", 1)])
+def test_an_option_that_a_decorator_reads(read):
+    @wraps(Quiet.execute)
+    def retrying(self, tup):
+        for _ in range(read(self)):
+            Quiet.execute(self, tup)
+
+    assert slips(bolt=having(Quiet, execute=retrying, max_retries=3)()) == []
+
+
+def test_an_argument_that_is_used_as_well_as_stored():
+    class Stores(Quiet):
+        def __init__(self, rate):
+            self.rate = rate
+
+    class Uses(Quiet):
+        def __init__(self, rate):
+            self.rate = rate
+            self.interval_s = 1 / rate
+
+    assert len(slips(bolt=Stores(5))) == 1
+    assert slips(bolt=Uses(5)) == []
+
+
+def test_building_does_not_evaluate_a_property():
+    calls = []
+    assert slips(bolt=having(Quiet, retry_delay_s=property(calls.append))()) == []
+    assert calls == []
 
 
 class Spreads(Bolt):
