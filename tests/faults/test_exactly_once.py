@@ -118,7 +118,7 @@ def test_a_row_that_kills_its_process_is_a_dead_letter_without_state(cluster: Ar
     running = cluster.client.submit(load_topology(PROJECT / "deadly.py", "stateless", []), project=PROJECT)
     running.wait_drained(60 * PATIENCE)
     [letter] = running.dead_letters().letters
-    assert "crashed while executing it" in letter.reason
+    assert "crashed while executing it" in letter.error
     statistics = running.statistics()
     assert (statistics.acked, statistics.restarts) == (499, 3)
     running.kill(wait_s=0)

@@ -18,7 +18,7 @@ Four cases need other rules:
 - Bolts hold tuples themselves, for a batch, a join or an answer. Then half of the trees or more stay pending although
   all queued tuples have been executed (see `Backlog` in backlog.py), and the limit grows at once.
 
-Waiting in queues must not cause timeouts and a storm of replays. So the limit never grows beyond what completes in a
+Long queues delay a deploy, and are replayed after a crash. So the limit never grows beyond what completes in a
 third of the message timeout, and falls back to that if queued tuples are not executed within half of it.
 `topology.max.spout.pending` is the ceiling.
 """
