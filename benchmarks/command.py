@@ -26,6 +26,7 @@ COMPARISONS = {
     "sql-changes-flink": "benchmarks.nexmark.changes_beside_flink",
     "sql-transactions": "benchmarks.sql_transactions",
     "everyday": "benchmarks.everyday.measure",
+    "ordinary": "benchmarks.ordinary.measure",
     "patterns": "benchmarks.patterns",
     "embeddings": "benchmarks.embeddings",
     "enrich": "benchmarks.enrich.measure",
@@ -57,7 +58,7 @@ def main(argv: Sequence[str]) -> int:
             sizes = {name: size for name in ("keys", "budget_mb") if (size := getattr(given, name)) is not None}
             if given.name == "peers":
                 sizes["acking"] = given.acking
-            if given.name in ("stores", "lone-row", "failover"):
+            if given.name in ("stores", "lone-row", "failover", "ordinary"):
                 sizes["only"] = given.only
             if given.name in ("steady", "steady-setups"):
                 sizes |= {"only": given.only, "seconds": given.seconds}
@@ -95,7 +96,7 @@ def flags() -> argparse.ArgumentParser:
     parser.add_argument("--warm-up", type=float, dest="warm_up_s", metavar="SECONDS")
     parser.add_argument("--uncompiled", action="store_true", help="measure the plain Python files")
     parser.add_argument("--json", action="store_true", help="one line; else indented")
-    parser.add_argument("--only", default="", metavar="NAMES", help="all, stores, steady, lone-row, failover: a subset")
+    parser.add_argument("--only", default="", metavar="NAMES", help="all, and some comparisons: a subset")
     parser.add_argument("--rounds", type=int, default=3, help="all, and comparisons: how often each runs")
     parser.add_argument("--keys", type=int, help="large-state, moving-state: how many keys")
     parser.add_argument("--budget-mb", type=int, help="the same: topology.state.memory.mb")

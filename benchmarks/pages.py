@@ -21,6 +21,12 @@ from benchmarks.scaling import WORKERS
 TEMPLATE = Path(__file__).with_name("page.md")
 OPTIONAL = re.compile(r"<!-- if (\S+) -->\n(.*?)<!-- end -->\n", re.DOTALL)
 PLACEHOLDER = re.compile(r"\{([^{}]+)\}")
+README_TABLE = """With Python objects as state, and overlapping windows (lower is better):
+
+| CPU µs per row | dataclass | `Counter` | sliding sum | mean of last 100 |
+|---|---|---|---|---|
+"""
+README_METHOD = "Measured on two shared cores."  # follows that table
 
 
 def page(template: str, results: Mapping[str, Any]) -> str:
@@ -40,6 +46,20 @@ def page(template: str, results: Mapping[str, Any]) -> str:
         return found[2]
 
     return PLACEHOLDER.sub(figure, OPTIONAL.sub(if_measured, template))
+
+
+def readme(text: str, results: Mapping[str, Any]) -> str:
+    """The README, with the table of ordinary Python once that has been measured."""
+    if "ordinary" not in results:
+        return text
+    costs, rows = results["ordinary"], []
+    for engine, label in {"rainband": "**rainband**", "bytewax": "bytewax", "quix": "Quix Streams"}.items():
+        cells = {job: number(costs[job][engine]) for job in ("dataclass", "counter", "sliding", "last-mean")}
+        if engine == "rainband":
+            cells["counter"] += f" ({number(costs['counter-in-place'][engine])} in place)"
+        rows.append(f"| {label} | {' | '.join(cells.values())} |")
+    before, after = text.split(README_METHOD)
+    return before.partition(README_TABLE)[0] + README_TABLE + "\n".join(rows) + "\n\n" + README_METHOD + after
 
 
 def table_of_runs(runs: Mapping[str, Any]) -> str:

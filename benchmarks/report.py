@@ -18,6 +18,7 @@ from benchmarks.results import versions
 
 DOCS = Path(__file__).resolve().parent.parent / "docs"
 RESULTS = DOCS / "benchmarks" / "results.json"
+README = DOCS.with_name("README.md")
 
 # The name of each result in page.md, and the arguments that measure it.
 RUN = {
@@ -25,6 +26,7 @@ RUN = {
     "setups": "steady-setups",
     "pace": "pace",
     "everyday": "everyday",
+    "ordinary": "ordinary",
     "hot-key": "hot-key",
     "peers": "peers",
     "unacked": "peers --no-acking",
@@ -111,3 +113,4 @@ def write_page(results: dict[str, Any]) -> None:
     for name, drawing in pages.charts(results).items():
         RESULTS.with_name(name).write_text(drawing)
     (DOCS / "reference" / "benchmarks.md").write_text(pages.page(pages.TEMPLATE.read_text(), results))
+    README.write_text(pages.readme(README.read_text(), results))

@@ -24,7 +24,8 @@ def test_the_tables_of_speed_have_the_stored_results():
     results = json.loads((ROOT / "docs" / "benchmarks" / "results.json").read_text())
     engines = ("classes", "streams", "sql", "pathway", "bytewax")
     cpu_ns = [results["everyday"][job][engine] for engine in engines for job in ("words", "sum", "window")]
-    assert re.findall(r"(?<=\| )[\d,]+(?= \|)", README) == [f"{round(1e6 / cell):,}" for cell in cpu_ns]
+    backlog = README.partition("| thousands of rows")[2].partition("\n\n")[0]
+    assert re.findall(r"(?<=\| )[\d,]+(?= \|)", backlog) == [f"{round(1e6 / cell):,}" for cell in cpu_ns]
 
     cells = []
     for form in ("stream", "quix-exactly-once", "stream-at-least-once", "quix", "bytewax", "pathway"):

@@ -9,7 +9,7 @@ import pytest
 
 from benchmarks import report
 from benchmarks.charts import Bar, bar_chart, short
-from benchmarks.pages import TEMPLATE, page
+from benchmarks.pages import TEMPLATE, page, readme
 from benchmarks.report import DOCS, RESULTS
 from benchmarks.results import KEYS, histogram, percentiles, result
 from benchmarks.throughput import words_of
@@ -42,6 +42,8 @@ def test_some_results_are_measured_anew_and_the_others_stay(tmp_path, monkeypatc
     (tmp_path / "reference").mkdir()
     monkeypatch.setattr(report, "DOCS", tmp_path)
     monkeypatch.setattr(report, "RESULTS", tmp_path / "results.json")
+    (tmp_path / "README.md").write_text(report.README.read_text())
+    monkeypatch.setattr(report, "README", tmp_path / "README.md")
     monkeypatch.setattr(report, "is_idle", lambda: False)
     monkeypatch.setattr(report, "measure", lambda arguments, rounds: [{"times": {"rate": 0.97}}] * rounds)
     assert report.measure_all(5, "hot-key") == 0
@@ -55,6 +57,11 @@ def test_some_results_are_measured_anew_and_the_others_stay(tmp_path, monkeypatc
 def test_the_page_shows_the_stored_results() -> None:
     stored = (DOCS / "reference" / "benchmarks.md").read_text()
     assert page(TEMPLATE.read_text(), json.loads(RESULTS.read_text())) == stored
+
+
+def test_the_readme_shows_the_stored_results() -> None:
+    stored = report.README.read_text()
+    assert readme(stored, json.loads(RESULTS.read_text())) == stored
 
 
 def test_charts_are_well_formed() -> None:

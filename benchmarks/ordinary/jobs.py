@@ -1,0 +1,111 @@
+"""The input, the state and the meter that the jobs of all engines share."""
+
+import json
+import os
+import time
+from collections import Counter, deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from enum import Enum
+from pathlib import Path
+from typing import Any
+from uuid import UUID
+
+import pydantic
+
+START = datetime(2026, 3, 1, tzinfo=UTC)
+KEYS, VALUES, ROWS_PER_S = 10, 997, 100  # the last in event time
+WARM_UP_S = 0.5
+
+
+class Meter:
+    """Writes the CPU time and the rows of this process to a file, for the given seconds after a warm-up."""
+
+    def __init__(self, folder: str, seconds: float) -> None:
+        self.folder, self.waits_s = Path(folder), [WARM_UP_S, seconds]
+        self.due = 0.0
+        self.readings: list[tuple[float, int]] = []
+
+    def note(self, rows: int) -> None:
+        if time.monotonic() < self.due:
+            return
+        self.readings.append((time.process_time(), rows))
+        if self.waits_s:
+            self.due = time.monotonic() + self.waits_s.pop(0)
+            return
+        self.due = float("inf")
+        _, first, last = self.readings
+        draft = self.folder / str(os.getpid())
+        draft.write_text(json.dumps({"cpu_s": last[0] - first[0], "rows": last[1] - first[1]}))
+        draft.rename(draft.with_suffix(".json"))
+
+
+@dataclass
+class Stats:
+    count: int = 0
+    total: Decimal = Decimal(0)
+    seen: datetime = START
+    recent: list[int] = field(default_factory=list)
+
+
+class StatsModel(pydantic.BaseModel):
+    count: int = 0
+    total: Decimal = Decimal(0)
+    seen: datetime = START
+    recent: list[int] = []
+
+
+def count_field(stats: Any, value: int) -> None:
+    stats.count += 1
+
+
+def count_entry(counts: Counter[int], value: int) -> None:
+    counts[value] += 1
+
+
+def keep_recent(events: list[Any], value: int) -> None:
+    events.append({"value": value, "page": "home"})
+    del events[:-100]
+
+
+# How to make each state, and how a row changes it. Collections start nearly full, so slow jobs get no less work.
+STATES: dict[str, tuple[Callable[[], Any], Callable[[Any, int], None]]] = {
+    "dataclass": (Stats, count_field),
+    "pydantic": (StatsModel, count_field),
+    "deque": (lambda: deque(range(100), maxlen=100), deque.append),
+    "list": (lambda: [{"value": n, "page": "home"} for n in range(100)], keep_recent),
+    "set": (lambda: set(range(100, VALUES)), set.add),
+    "counter": (lambda: Counter(range(VALUES)), count_entry),
+    "large-set": (lambda: set(range(VALUES, 100_000)), set.add),
+}
+
+
+class Status(Enum):
+    PAID = "paid"
+
+
+def typed_order(n: int) -> dict[str, Any]:
+    items = [{"sku": f"s{n + i}", "price": Decimal(n + i) / 100} for i in range(2)]
+    return {"id": UUID(int=n), "at": START + timedelta(seconds=n), "status": Status.PAID, "items": items}
+
+
+def user(n: int) -> str:
+    return f"user{n}"
+
+
+# Counts on two processes: how many keys there are, and how to make a key and a value.
+SHUFFLES: dict[str, tuple[int, Callable[[int], Any], Callable[[int], Any]]] = {
+    "str-key": (100_000, user, int),
+    "uuid-key": (100_000, lambda n: UUID(int=n), int),
+    "pair-key": (100_000, lambda n: (user(n), START.date()), int),
+    "json-row": (1000, user, lambda n: json.loads(json.dumps(typed_order(n), default=str))),
+    "typed-row": (1000, user, typed_order),
+}
+
+
+def keys_and_values(job: str) -> tuple[list[Any], list[Any]]:
+    """The rows of a job go round both lists."""
+    count, key, value = SHUFFLES.get(job, (KEYS, user, int))
+    return [key(n) for n in range(count)], [value(n) for n in range(VALUES)]

@@ -1,0 +1,112 @@
+"""CPU microseconds per row of each job and engine. A job reads an endless backlog, and measures itself."""
+
+from __future__ import annotations
+
+import json
+import statistics
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Callable
+from pathlib import Path
+
+from confluent_kafka import Producer
+from servers import free_port
+from servers.kafka import KafkaBroker
+
+from benchmarks.harness import Cluster
+from benchmarks.kafka_job.measure import BYTEWAX, QUIX
+from benchmarks.ordinary.jobs import KEYS, ROWS_PER_S, SHUFFLES, STATES, VALUES, user
+from benchmarks.peers.processes import Group
+from benchmarks.peers.venvs import python_with
+from benchmarks.results import WrongCount
+from rainband.packaging.bundle import load_topology
+
+HERE = Path(__file__).resolve().parent
+COMMON = ["int", *STATES, "tumbling", "sliding", "sliding-rows", "last-rows", "last-mean"]
+IN_PLACE = [f"{state}-in-place" for state in ("list", "set", "counter", "large-set")]
+JOBS = {
+    "rainband": [*[job for job in COMMON if job != "large-set"], *IN_PLACE, "sliding-execute", *SHUFFLES],
+    "bytewax": [*COMMON, *SHUFFLES],
+    "quix": COMMON,  # it shuffles through Kafka, whose work would not be counted
+}
+# Whole checkpoint intervals. rainband gets two, because its source runs ahead of the step by a varying number of rows.
+SECONDS = {"rainband": 2, "bytewax": 1, "quix": 1}
+KAFKA_ROWS = 200_000
+TIMEOUT_S = 180
+
+
+def cost_of(job: str, folder: Path, is_running: Callable[[], bool] = lambda: True) -> float:
+    """Wait for the meter of each process. Raises WrongCount."""
+    deadline = time.monotonic() + TIMEOUT_S
+    while len(files := list(folder.glob("*.json"))) < (2 if job in SHUFFLES else 1):
+        if time.monotonic() > deadline or not is_running():
+            logs = "".join([log.read_text()[-2000:] for log in folder.glob("log")])
+            raise WrongCount(f"{job} has stopped before it was measured. {logs}")
+        time.sleep(0.05)
+    meters = [json.loads(file.read_text()) for file in files]
+    return 1e6 * sum(meter["cpu_s"] for meter in meters) / sum(meter["rows"] for meter in meters)
+
+
+def on_rainband(job: str, folder: Path, cluster: Cluster) -> float:
+    topology = load_topology(HERE / "on_rainband.py", "topology", [job, str(folder), str(SECONDS["rainband"])])
+    running = cluster.client.submit(topology, name=folder.name)
+    try:
+        cost = cost_of(job, folder)
+        if errors := [error for error in running.errors() if error.count]:
+            raise WrongCount(f"{job} has failed: {errors[0]}")
+        return cost
+    finally:
+        running.kill(wait_s=0)
+
+
+def on_peer(engine: str, python: Path, job: str, folder: Path, servers: str) -> float:
+    arguments = [[servers if engine == "quix" else "0"]]
+    if job in SHUFFLES:
+        addresses = [f"127.0.0.1:{free_port()}" for _ in range(2)]
+        arguments = [[process, *addresses] for process in ("0", "1")]
+    command = [str(python), str(HERE / f"on_{engine}.py"), job, str(folder), str(SECONDS[engine])]
+    processes = [Group([*command, *own], folder / "log", cwd=folder) for own in arguments]
+    try:
+        return cost_of(job, folder, lambda: all(process.running for process in processes))
+    finally:
+        for process in processes:
+            process.stop(grace_s=0)
+
+
+def fill(broker: KafkaBroker) -> None:
+    broker.create_topic("rows", 1)
+    producer = Producer({"bootstrap.servers": broker.servers, "queue.buffering.max.messages": KAFKA_ROWS})
+    begin_ms = (int(time.time()) - KAFKA_ROWS // ROWS_PER_S) * 1000
+    for n in range(KAFKA_ROWS):
+        producer.produce(
+            "rows", b'{"value":%d}' % (n % VALUES), user(n % KEYS), timestamp=begin_ms + n * 1000 // ROWS_PER_S
+        )
+    producer.flush()
+
+
+def compare(rounds: int, only: str = "") -> dict[str, object]:
+    """Medians by job and engine. `only` names some jobs or engines."""
+    runs = [(job, engine) for engine, jobs in JOBS.items() for job in jobs]
+    runs = sorted(run for run in runs if not only or set(run) & set(only.split(",")))
+    pythons = {"bytewax": python_with("bytewax", BYTEWAX, "pydantic"), "quix": python_with("quixstreams", QUIX)}
+    costs: dict[tuple[str, str], list[float]] = defaultdict(list)
+    with Cluster(slots=4, settings={"supervisor.worker.shutdown.sleep.secs": 1}) as cluster:
+        broker = KafkaBroker(cluster.fresh_directory())
+        broker.start()
+        try:
+            fill(broker)
+            for job, engine in runs * rounds:
+                folder = cluster.fresh_directory()
+                if engine == "rainband":
+                    cost = on_rainband(job, folder, cluster)
+                else:
+                    cost = on_peer(engine, pythons[engine], job, folder, broker.servers)
+                print(f"{job} on {engine}: {cost:.1f} µs", file=sys.stderr)
+                costs[job, engine].append(cost)
+        finally:
+            broker.kill()
+    medians: dict[str, dict[str, float]] = defaultdict(dict)
+    for (job, engine), found in costs.items():
+        medians[job][engine] = round(statistics.median(found), 1)
+    return dict(medians)
