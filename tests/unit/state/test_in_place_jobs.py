@@ -17,6 +17,7 @@ from rainband import (
     StatefulBolt,
     StateRefused,
     WindowedBolt,
+    complete_topology,
     run_bolt,
 )
 from rainband.sources import FileSpout
@@ -120,10 +121,8 @@ def test_a_function_that_is_not_deterministic_ends_the_worker():
     builder = StreamBuilder("job")
     bolt = Add(True, lambda state, row: (state, {"key": 0, "total": next(CALLS)}))
     builder.source([{"key": 0, "n": n} for n in range(10)]).to("bolt", bolt, key=["key"])
-    with LocalCluster(virtual_clock=True) as cluster:
-        cluster.submit(builder.create_topology())
-        with pytest.raises(StateRefused, match="'bolt' cannot roll back its in-place state 'state'"):
-            cluster.advance(3)
+    with pytest.raises(StateRefused, match="'bolt' cannot roll back its in-place state 'state'"):
+        complete_topology(builder.create_topology())
 
 
 @pytest.mark.parametrize(
