@@ -19,8 +19,15 @@ from rainband.cli.loading import TIMEOUT_HELP, wait_through_loading
 from rainband.cli.output import one_line, print_error, print_json, print_note, print_text
 from rainband.cli.progress import replace_progress
 from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
+from rainband.cli.shutdowns import ShutdownWatch
 from rainband.cli.sql_files import is_sql_file, load_sql_topology
-from rainband.cli.upload import choose_project, describe_upload, environment_warnings, print_upload_size
+from rainband.cli.upload import (
+    choose_project,
+    describe_upload,
+    environment_warnings,
+    print_left_behind,
+    print_upload_size,
+)
 from rainband.clock import SystemClock
 from rainband.errors import NotReached, TopologyNotFound, UsageError
 from rainband.topology.streams import DEAD_LETTERS
@@ -166,7 +173,7 @@ def submit_command(
     inactive: bool,
     drop_state: tuple[str, ...],
     rename_state: tuple[str, ...],
-    requirements: str | None,
+    requirements: tuple[str, ...],
     wheels: str | None,
     wait_s: float | None,
     workers: int | None,
@@ -200,6 +207,7 @@ def submit_command(
     from rainband.client.verification import watch
     from rainband.packaging.bundle import project_of
     from rainband.packaging.environment import recording_variables
+    from rainband.packaging.left_behind import modules_left_behind, recording_imports
     from rainband.records.checkpoints import EVERYTHING
     from rainband.topology.plan import Plan
 
@@ -210,7 +218,7 @@ def submit_command(
     renamed = parse_renames(rename_state)
     with silence_user_code(as_json):
         pinned = install_requirements(target, requirements, wheels, submitting=True)
-        with recording_variables(target) as variables:
+        with recording_variables(target) as variables, recording_imports() as imports:
             topology = load_target(target, arguments, topology_settings(config_file, settings, workers), name, storm)
         if project is not None:
             topology.project = choose_project(project, topology.project)
@@ -223,7 +231,8 @@ def submit_command(
         note(f"warning: {warning}")
     warnings = [*topology.warnings, *warnings]
     warn: Callable[[str], None] = warnings.append if as_json else print_note
-    sent = {"project": uploaded and str(uploaded), "warnings": warnings}
+    left_behind = modules_left_behind(topology, uploaded, imports) if uploaded else []
+    sent = {"project": uploaded and str(uploaded), "warnings": warnings, "not_imported_by_workers": left_behind}
     if dry_run:
         found = client.dry_run(
             topology, replace=replace, start_from=start_from, drop_state=drop_state, rename_state=renamed
@@ -231,6 +240,7 @@ def submit_command(
         is_replacing = replace and stopped_at(client, topology.name) is not None
         running_plan = Plan.decode(client.topology(topology.name).summary().plan) if is_replacing else None
         report(f"would upload {describe_upload(uploaded)}")
+        print_left_behind(left_behind, report)
         changes = report_settings(running_plan, topology.plan, report)
         return print_dry_run(topology.name, found, as_json, topology.plan.labels, changes | sent)
     if uploaded is not None:
@@ -243,6 +253,7 @@ def submit_command(
 
     before = stopped_at(client, topology.name) if replace else saved_spouts(start_from)
     old = client.topology(topology.name).summary() if replace and before is not None else None
+    shutdowns = ShutdownWatch(client.topology(topology.name)) if old else None
     with replace_progress(client.topology(topology.name), elapsed_s, note) if old else contextlib.nullcontext():
         running = client.submit(
             topology, replace=replace, wait_s=wait_s, start_from=start_from, drop_state=drop_state,
@@ -251,6 +262,7 @@ def submit_command(
     verb = "accepted" if before is None or not replace else "replaced"
     report(f"{running.name} {verb} after {elapsed_s():.1f} s")
     report(f"uploaded {describe_upload(uploaded)}")
+    print_left_behind(left_behind, report)
     announce_status(old and old.status, inactive, running.name, warn if as_json and not inactive else report)
     old_plan = None if old is None else Plan.decode(old.plan)
     if old_plan is not None:
@@ -281,6 +293,8 @@ def submit_command(
         code = NotReached.exit_code if verify_strict and not document["verified"] else 0
     elif old is not None and not code:
         point_to_rollback(running, print_note)
+    if shutdowns is not None:
+        warnings.extend(shutdowns.report(note, timeout_s))
     if not code:
         report(f"next: rainband monitor {running.name}")
     statistics = running.statistics()

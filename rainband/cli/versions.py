@@ -10,6 +10,7 @@ import click
 from rainband.cli import options
 from rainband.cli.loading import TIMEOUT_HELP
 from rainband.cli.output import format_table, print_json, print_note, print_nothing, print_text
+from rainband.cli.shutdowns import ShutdownWatch
 from rainband.cli.submit import (
     announce_status,
     inactive_option,
@@ -81,6 +82,7 @@ def rollback_command(
 
     running = client.topology(name)
     was = running.summary().status
+    shutdowns = ShutdownWatch(running)
     version = running.rollback(
         to, with_state=with_state, wait_s=wait_s, drop_state=drop_state, rename_state=parse_renames(rename_state),
         active=not inactive,
@@ -97,6 +99,7 @@ def rollback_command(
     warnings: list[str] = []
     note = print_nothing if as_json else print_note
     wait_for_workers(running, timeout_s, warnings.append if as_json else print_note, progress=note)
+    warnings += shutdowns.report(None if as_json else print_note, timeout_s)
     if as_json:
         if not inactive:
             announce_status(was, inactive, name, warnings.append)
