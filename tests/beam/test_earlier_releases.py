@@ -9,7 +9,7 @@ from servers import free_port
 
 from kit.releases import PROMISES, breaks, check_shop, parse, sample_fixture, surface_today
 
-sample = sample_fixture("beam.zip")
+sample = sample_fixture("beam.zip", is_costly=True)
 
 
 @pytest.mark.parametrize("listing", sorted(PROMISES.glob("releases/*/beam.txt")), ids=lambda path: path.parent.name)

@@ -7,18 +7,37 @@ from collections.abc import Iterator
 import pytest
 
 from kit.chaos import SHORT, Arena, Case
+from kit.placed import LONG
+
+UPLOADS_CHECKED: set[str] = set()  # once per file
+
+
+def name_of(request: pytest.FixtureRequest) -> str:
+    return request.module.__name__.rpartition(".")[2].removeprefix("test_")
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Arena]:
+    """For a file that sets SHARES_CLUSTER, because its tests leave the daemons alone."""
+    with Arena(tmp_path_factory.mktemp(name_of(request)), **request.module.CLUSTER) as made:
+        yield made
+        made.end_cleanly()
 
 
 @pytest.fixture
 def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Arena]:
     """Real daemons; at the end of the test nothing of them may be left."""
+    if getattr(request.module, "SHARES_CLUSTER", False):
+        yield request.getfixturevalue("shared_cluster")
+        return
     options = getattr(request.module, "CLUSTER", {})
     if request.node.get_closest_marker("short_leases"):
         options = {**options, "settings": SHORT}
-    name = request.module.__name__.rpartition(".")[2].removeprefix("test_")
+    name = name_of(request)
     with Arena(tmp_path_factory.mktemp(name), **options) as made:
         yield made
-        made.end_cleanly()
+        made.end_cleanly(checks_uploads=LONG or name not in UPLOADS_CHECKED)
+        UPLOADS_CHECKED.add(name)
 
 
 @pytest.fixture

@@ -15,6 +15,7 @@ from rainband.supervisor import processes
 
 pytestmark = pytest.mark.faults
 CLUSTER = {"slots": 4, "settings": QUICK}
+SHARES_CLUSTER = True
 
 
 def rainband(case: Case, *words: str) -> subprocess.CompletedProcess[str]:

@@ -14,6 +14,7 @@ from rainband.messaging.topology_numbers import topology_number
 
 pytestmark = pytest.mark.faults
 CLUSTER = {"slots": 8, "settings": QUICK}
+SHARES_CLUSTER = True
 
 EVERY = 40
 LEAST = 5

@@ -13,12 +13,16 @@ import pytest
 from kit.browser import chromium
 from kit.own_network import own_network
 from kit.patience import PATIENCE
+from kit.placed import LONG
 
 ROOT = Path(__file__).resolve().parents[2]
 KEYS = {
     "name", "workers", "acking", "tuples_per_s", "acked_per_s", "latency_ms", "cpu_s_per_million", "rss_mb_max",
     "lost", "duplicated", "compiled", "python", "versions",
 }  # fmt: skip
+OTHER_SHAPES = ["word-count-batch", "chain", "fan-out", "skew"] if LONG else []
+
+long = pytest.mark.skipif(not LONG, reason="the word count tests the same harness; set RAINBAND_LONG=1")
 
 
 @pytest.fixture(autouse=True)
@@ -37,8 +41,8 @@ def run(*arguments: str) -> dict[str, Any]:
     return found
 
 
-@pytest.mark.parametrize("bench", ["word-count", "word-count-batch", "chain", "fan-out", "skew"])
-@pytest.mark.parametrize("workers", ["1", "2"])
+@pytest.mark.parametrize("bench", ["word-count", *OTHER_SHAPES])
+@pytest.mark.parametrize("workers", ["1", "2"] if LONG else ["2"])
 def test_throughput(bench: str, workers: str) -> None:
     found = run(bench, "--workers", workers)
     assert found["tuples_per_s"] > 0
@@ -47,10 +51,12 @@ def test_throughput(bench: str, workers: str) -> None:
     assert found["cpu_s_per_million"] > 0
 
 
+@long
 def test_combined_word_count() -> None:
     assert run("word-count-combined", "--workers", "2")["tuples_per_s"] > 0
 
 
+@long
 def test_without_acking() -> None:
     found = run("chain", "--no-acking")
     assert found["acking"] is False
@@ -64,16 +70,19 @@ def test_window_count() -> None:
     assert found["acked_per_s"] is None
 
 
+@long
 def test_open_loop_latency() -> None:
     found = run("latency")
     assert [each["rate_per_s"] for each in found["rates"]][:2] == [1, 1000]
     assert found["rates"][1]["samples"] > (500 if PATIENCE == 1 else 0)  # others may need the machine
 
 
+@long
 def test_uncompiled() -> None:
     assert run("chain", "--uncompiled")["compiled"] is False
 
 
+@long
 def test_the_page() -> None:
     chromium()
     with own_network():

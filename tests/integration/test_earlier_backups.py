@@ -9,9 +9,9 @@ from kit.releases import check_shop, sample_fixture
 from rainband import LocalCluster
 from rainband.cli.main import run
 
-recovery = sample_fixture("recovery.zip")
-stores = sample_fixture("stores.zip")
-manifests = sample_fixture("manifests.zip")
+recovery = sample_fixture("recovery.zip", is_costly=True)
+stores = sample_fixture("stores.zip", is_costly=True)
+manifests = sample_fixture("manifests.zip", is_costly=True)
 
 
 def test_combined_state_continues_from_a_backup_and_a_scheduled_savepoint(recovery, capsys):

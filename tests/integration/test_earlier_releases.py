@@ -7,10 +7,11 @@ from servers.kafka import CACHE
 from kit.needs import missing
 from kit.releases import check_letters, check_position, check_shop, sample_fixture
 
-shop = sample_fixture("shop.zip")
-changes = sample_fixture("changes.zip")
-sources = sample_fixture("sources.zip")
-steps = sample_fixture("steps.zip")
+shop = sample_fixture("shop.zip", is_costly=True)
+changes = sample_fixture("changes.zip", is_costly=True)
+sources = sample_fixture("sources.zip", is_costly=True)
+steps = sample_fixture("steps.zip", is_costly=True)
+chains = sample_fixture("chains.zip", is_costly=True)
 
 SOURCES = "iterable webhook postgres_growing mariadb_growing postgres_changes kafka redis rabbitmq mqtt".split()
 
@@ -62,3 +63,12 @@ def test_fast_checkpoints_and_an_at_least_once_sink_continue(steps):
     with shop_job.cluster_of(steps, corrected="yes") as client:
         for name in steps_job.NAMES:
             check_shop(client.topology(name), steps, name)
+
+
+def test_alternating_chains_and_open_sliding_windows_continue(chains):
+    import chains_job
+    import shop_job
+
+    with shop_job.cluster_of(chains, corrected="yes") as client:
+        for name in chains_job.NAMES:
+            check_shop(client.topology(name), chains, name)

@@ -40,6 +40,7 @@ ORACLE = FAULTS / "oracle.py"
 SOURCE_LINES = 200_000
 MARGIN_S = 0.4
 LOOK_S = 0.01
+LOOK_MAX_S = 0.05
 CALL_S = TIMEOUT_S * PATIENCE  # for an answer that must come
 
 # Frequent heartbeats save time. Leases stay as shipped, or a stall of a busy machine would count as a death.
@@ -56,12 +57,13 @@ def now() -> float:
 def wait(condition: Callable[[], Any], timeout_s: float = 20.0, what: Callable[[], str] | str = "") -> Any:
     """Wait until `condition` returns something true, and return that. AssertionError after `timeout_s`."""
     timeout_s *= PATIENCE
-    until = now() + timeout_s
+    began = now()
     while not (found := condition()):
-        if now() > until:
+        waited_s = now() - began
+        if waited_s > timeout_s:
             text = what() if callable(what) else what
             raise AssertionError(f"not within {timeout_s:g} s: {text or condition}")
-        time.sleep(LOOK_S)
+        time.sleep(min(LOOK_MAX_S, LOOK_S + waited_s / 20))  # many conditions cost a request to Nimbus
     return found
 
 
@@ -308,17 +310,19 @@ class Arena:
                     wait(lambda pid=found.identity.pid: not alive(pid), 5.0)  # type: ignore[misc]
                     left.close()
 
-    def end_cleanly(self) -> None:
+    def end_cleanly(self, checks_uploads: bool = True) -> None:
         """Kill the topologies, then the daemons as a person would; then nothing may be left.
 
-        No process, port and home; at Nimbus no row of a topology, no bundle and no upload.
+        No process, port and home; at Nimbus no row of a topology, no bundle and no upload. Checking
+        the last two takes a restart of Nimbus.
         """
         for case in self.cases:
             case.kill()
         leftovers.wait_none(self.workers, 15.0, "workers")
         for name in self.names[1:]:
             leftovers.wait_none(partial(self.homes, name), 10.0, f"homes of {name}")
-        self.empty_shelf()
+        if checks_uploads:
+            self.empty_shelf()
         held = {name: self.ports_of(name) for name in self.names}
         for name in reversed(self.names):
             if name in self.children:

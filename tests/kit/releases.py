@@ -15,6 +15,7 @@ from rainband import LocalCluster, NotReached
 
 PROMISES = Path(__file__).parents[1] / "unit" / "promises"
 JOBS = PROMISES / "job"
+RELEASES = ["256525f", "fc7e9dff", "b7059b58", "40e9d2e0", "79a038e6", "caf59a26"]
 
 
 def parse(text):
@@ -35,13 +36,17 @@ def surface_today(*arguments):
     return parse(subprocess.check_output([sys.executable, PROMISES / "surface.py", *arguments], env=source, text=True))
 
 
-def sample_fixture(name):
+def sample_fixture(name, *, is_costly=False):
     """A fixture that unpacks that archive of each release into the current directory, which is a new one.
 
-    The jobs that made it can be imported meanwhile.
+    The jobs that made it can be imported meanwhile. Costly tests take only the oldest and the newest archive, unless
+    RAINBAND_LONG is set.
     """
+    archives = sorted(PROMISES.glob(f"releases/*/{name}"), key=lambda path: RELEASES.index(path.parent.name))
+    if is_costly and not os.environ.get("RAINBAND_LONG"):
+        del archives[1:-1]
 
-    @pytest.fixture(params=sorted(PROMISES.glob(f"releases/*/{name}")), ids=lambda path: path.parent.name)
+    @pytest.fixture(params=archives, ids=lambda path: path.parent.name)
     def unpacked(request, tmp_path, monkeypatch):
         shutil.unpack_archive(request.param, folder := tmp_path / "sample")
         for path in folder.rglob("*"):

@@ -100,7 +100,7 @@ def with_any_aliases(dice, query):
     return query.replace("WITH ", f"WITH {views}", 1)
 
 
-@pytest.mark.parametrize("seed", range(60 if os.environ.get("RAINBAND_LONG") else 6))
+@pytest.mark.parametrize("seed", range(60 if os.environ.get("RAINBAND_LONG") else 2))
 @pytest.mark.parametrize("variant", ["plain", "at the edges", "rewritten"])
 def test_generated_queries_with_any_batches_and_tasks_a_kill_and_a_deploy(tmp_path, seed, variant):
     dice, names, steps, at_the_edges = Random(seed), ["s", "b", "a"], [], variant == "at the edges"
