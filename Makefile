@@ -27,6 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11 python3.14 python; do \
 	$$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$p && break; done)
 PYTHONS ?= python3.11 python3.12 python3.13 python3.14
+NEWEST := 3.14
 BIN := .venv/bin
 export JOBS ?= 2
 # Benchmarks measure the build that a wheel has.
@@ -140,4 +141,16 @@ clean:
 	@$(BIN)/python -m venv --clear --without-pip .venv/beam
 	@$(BIN)/uv pip install --quiet --python .venv/beam/bin/python --no-deps -r tests/beam/constraints.txt
 	@for site in .venv/beam/lib/python*/site-packages; do echo "$(CURDIR)/.venv/$${site#.venv/beam/}" > $$site/outer.pth; done
+	@touch $@
+
+# The uncompiled tests run on the newest supported Python. If the machine lacks it, it comes from conda-forge, or else from uv.
+.venv/newest/made: .venv/tools rainband/build.py
+	@python=$(NEWEST); \
+	if ! $(BIN)/uv python find --quiet $(NEWEST) > /dev/null 2>&1 && command -v micromamba > /dev/null; then \
+		python=.venv/python$(NEWEST)/bin/python; \
+		test -x $$python || micromamba create -qy --prefix "$(CURDIR)/.venv/python$(NEWEST)" -c conda-forge python=$(NEWEST) python-gil; \
+	fi; \
+	$(BIN)/uv venv --quiet --clear --python $$python .venv/newest
+	@$(BIN)/uv pip install --quiet --python .venv/newest/bin/python $(LOCKED) pip -r .venv/core.txt -r tests/requirements.txt
+	@.venv/newest/bin/python tools/install.py --metadata
 	@touch $@

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import runpy
 import shlex
 import shutil
 import subprocess
@@ -30,6 +29,7 @@ def expected_build() -> str:
 DURATIONS = " --durations=25" if IN_CI else ""
 PLAIN = f"env RAINBAND_EXPECT=pure PYTHONPATH={shlex.quote(str(ROOT))} {BIN}/python -m pytest -q{DURATIONS}"
 BUILT = f"env RAINBAND_EXPECT={expected_build()} {BIN}/python -P -m pytest -q{DURATIONS}"
+ON_NEWEST = PLAIN.replace(BIN, ".venv/newest/bin")
 BY_TEST = f"-n {JOBS} --dist worksteal"
 BY_FILE = f"-n {JOBS} --dist loadfile"  # the tests of a file share their servers
 LONG = "env RAINBAND_LONG=1"
@@ -114,30 +114,23 @@ def quick() -> list[Step]:
     return [[[RUFF]], [[INSTALL, tests], [MYPY]]]
 
 
-def compiled_packages() -> str:
-    """The folders of unit tests whose packages have compiled files."""
-    hot = runpy.run_path(str(ROOT / "rainband" / "build.py"))["HOT"]
-    folders = {Path("tests", "unit", Path(name).parts[1]) for name in hot}
-    return " ".join(sorted(str(folder) for folder in folders if folder.is_dir()))
-
-
 def full() -> list[Step]:
-    """Tests with real processes mostly wait, so the stages that only compute run beside them."""
+    """Tests with real processes often wait, so the stages that only compute run beside them."""
     real = f"{BUILT} -n {JOBS + 1} --dist loadfile -m 'not (slow and faults)' {REAL_PROCESSES} {QUICK_STORES}"
     patient = "--timeout=2400"
     beams_quick = [f"transforms.{name}_test" for name in ("userstate", "sideinputs", "window")]
     waiting = [
-        Stage("real processes", real),
+        Stage("real processes", f"{real} --deselect {KILL}"),
         Stage("Beam, our tests", f"{BEAM} -m 'not slow' tests/beam"),
     ]
     # With a lower priority than this, one long simulation could wait for the cores until it times out.
     computing = [
         Stage("slow tests", f"nice -n 5 {BUILT} {BY_TEST} {patient} -m slow tests/examples tests/unit"),
         Stage("simulations", f"nice -n 5 {PLAIN} {patient} tests/simulation"),
-        Stage("uncompiled tests", f"nice -n 5 {PLAIN} {BY_TEST} {patient} -m 'not slow' {compiled_packages()}"),
+        Stage("uncompiled tests", f"nice -n 5 {ON_NEWEST} {patient} -m 'not slow' tests/examples tests/unit"),
         Stage("Beam, its own tests", f"{beams_own(beams_quick)} -k 'not with_sdf'"),
     ]
-    preparing = [Stage("Beam's libraries", "make .venv/beam/made")]
+    preparing = [Stage("Beam's libraries", "make .venv/beam/made"), Stage("newest Python", "make .venv/newest/made")]
     if IN_CI or shutil.which("npx"):  # like a test without its server, it is skipped only outside CI
         preparing.append(Stage("oxlint", "npx --yes oxlint@1.97.0"))
     # On a slow machine the real processes leave little CPU, so their lane ends first, and then helps the other.

@@ -29,6 +29,24 @@ jobs:
       - run: make docs PYTHON=python
         if: matrix.python == '3.11'
 
+  full:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    # The tests install Debian's packages and create network namespaces.
+    container:
+      image: node:22-bookworm
+      options: --init --privileged
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$PWD"
+      - run: apt-get update && apt-get install -y python3-dev python3-venv default-jdk-headless maven
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/run
+
   image:
     runs-on: ubuntu-latest
     timeout-minutes: 30
