@@ -79,7 +79,8 @@ class Screen:
         found = now.diagnosis
         culprit = found.cause, found.component, found.task
         wrong = [(finding.verdict, finding.kind, finding.component) for finding in now.health.findings]
-        words = now.status, now.workers_running, culprit, wrong, bool(now.standstill), now.scaling, *now.silent
+        slow = [name for name, one in now.components.items() if one.slow_state]
+        words = now.status, now.workers_running, culprit, wrong, slow, bool(now.standstill), now.scaling, *now.silent
         parts = []
         if self.verbose or words != self.shown:
             parts.append(("\n" if self.shown is not None else "") + monitor_text.headline(now, self.width) + "\n")
