@@ -156,7 +156,8 @@ def _describe(error: ErrorRecord, label: str = "") -> str:
     tuple_text = f" on {error.tuple}" if error.tuple else ""
     text = one_line(f"{error.error}{times}{tuple_text}")
     who = "" if error.component.startswith("__") else f"{label or error.component} task {error.task} on "
-    return f"{_local_time(error.at)} {who}{error.host}:{error.port}: {text}"
+    where = f"{error.host}:{error.port}" if error.port else error.host
+    return f"{_local_time(error.at)} {who}{where}: {text}"
 
 
 def _local_time(at: float) -> str:
