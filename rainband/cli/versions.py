@@ -9,12 +9,13 @@ import click
 
 from rainband.cli import options
 from rainband.cli.loading import TIMEOUT_HELP
-from rainband.cli.output import format_table, print_json, print_note, print_nothing, print_text
+from rainband.cli.output import format_table, print_json, print_note, print_text
 from rainband.cli.shutdowns import ShutdownWatch
 from rainband.cli.submit import (
     announce_status,
     inactive_option,
     parse_renames,
+    print_nothing,
     state_options,
     wait_for_workers,
 )
