@@ -115,8 +115,10 @@ def test_state_savepoints_and_bundles(url, tmp_path):
     for data in (b"old", b"new"):
         state._put(f"{state.root}1", data)
     assert state.read(f"{state.root}1") == b"new"
-    state.delete_all()
     with pytest.raises(StoreError, match="is missing"):
+        state.read(f"{state.root}2")
+    state.delete_all()
+    with pytest.raises(StoreError, match="cannot find the state folder"):
         state.read(f"{state.root}1")
     folder, file = SavepointFolder(url, "shop"), tmp_path / "file"
     file.write_text("saved")
