@@ -8,7 +8,7 @@ import pytest
 
 from kit.timed_rows import CONFIG, backlog, now, timed_cluster, timed_rows, trickle
 from rainband.streams import StreamBuilder
-from rainband.watermarks.hold_limit import HoldLimit
+from rainband.watermarks.hold_limit import NO_WAIT, HoldLimit
 from rainband.windows import Tumbling
 
 WORLD = SimpleNamespace()
@@ -126,8 +126,25 @@ def test_windows_still_close_without_a_slow_row_that_nothing_waits_behind(cluste
 
 def test_the_hold_limit_applies_again_once_the_backlog_is_processed():
     limit = HoldLimit(10)
-    assert limit.update(limit.rounded(0.5), [], now=100) == 10
-    assert limit.update(limit.rounded(2.5), [], now=103) == 13
-    assert limit.update(limit.rounded(60), [], now=160) == 70
+    for stalled_s, at, hold_s in [(0.5, 100, 10), (2.5, 103, 13), (60, 160, 70)]:
+        assert limit.update(limit.to_report(stalled_s, [], at), [], at) == hold_s
     assert limit.update(0, [50, 120], now=170) == 80
     assert limit.update(0, [50, 179], now=180) == 10
+
+
+def test_only_a_standing_queue_counts_as_a_backlog():
+    limit = HoldLimit(10)
+    reports = [limit.to_report(0, tasks, now) for now, tasks in [(0, [1]), (5, [2]), (10, [2]), (15, [])]]
+    assert reports == [NO_WAIT, NO_WAIT, 0, NO_WAIT]
+
+
+async def hang(row):
+    await asyncio.sleep(1000 if row["n"] == 12 else 0)
+    return row
+
+
+@pytest.mark.slow
+def test_a_row_that_gets_stuck_after_a_stall_does_not_keep_windows_open(cluster):
+    submit_windows(cluster, trickle(10, 4), lambda rows: rows.map(locate).key_by("n").first().map(hang), workers=2)
+    cluster.advance(10)
+    assert WORLD.seen[:7] == [5, 5, 4, 5, 5, 5, 5]
