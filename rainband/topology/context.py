@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rainband.config.settings import Config
 from rainband.durations import Seconds, in_seconds
-from rainband.error_kinds import SERVICE, outage_kind_of
+from rainband.error_kinds import BUG, SERVICE, reported_outage_kind
 from rainband.errors import Notice, UsageError, describe_error, did_you_mean
 from rainband.metrics.user import Counter, Gauge, Observations, UserMetrics
 from rainband.topology.adding import Adder
@@ -125,10 +125,13 @@ class TopologyContext:
         """Report that this task cannot work, for example because its server is down. Pass None once it recovers.
 
         Until then, the topology counts as failing, and the web UI and `rainband health` show the reason. `kind` is
-        "service" if waiting may help, or "bug", which ends a local run. By default the exception decides, and a text
-        means "service".
+        "service" if waiting may help, or "bug", which ends a local run. A spout's default is "service". In a bolt, the
+        exception decides, and a text means "service" unless it quotes a typical bug, such as "KeyError: 'id'".
         """
-        self.metrics.outage_kind = kind or (outage_kind_of(reason) if isinstance(reason, BaseException) else SERVICE)
+        if kind not in ("", SERVICE, BUG):
+            raise UsageError(f"report_outage got kind={kind!r}", f'Pass "{SERVICE}" or "{BUG}"')
+        is_spout = self._plan.components[self.component].kind == "spout"
+        self.metrics.outage_kind = kind or (SERVICE if is_spout or reason is None else reported_outage_kind(reason))
         self.metrics.outage = describe_error(reason) if isinstance(reason, BaseException) else str(reason or "")
 
     def report_degraded(self, reason: str | None) -> None:

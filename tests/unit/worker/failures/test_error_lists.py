@@ -10,13 +10,14 @@ from types import SimpleNamespace
 import pytest
 
 from kit.timed_rows import CONFIG, timed_cluster
-from rainband import Bolt, InvalidTopology, State, StatefulBolt
+from rainband import Bolt, InvalidTopology, State, StatefulBolt, TopologyContext, UsageError
 from rainband.cli.failures import FirstErrors
 from rainband.cli.stopped_line import StoppedLine, retry_times_s
 from rainband.error_kinds import ErrorKind, kind_of, outage_kind_of
 from rainband.legacy_texts import outage_kind_in, with_code
 from rainband.records.heartbeats import ErrorRecord
 from rainband.streams import StreamBuilder
+from rainband.topology.retry_policy import RetryPolicy
 
 WORLD = SimpleNamespace()
 
@@ -222,3 +223,30 @@ def test_fields_are_derived_from_the_texts_of_older_workers():
     assert outage_kind_in("it has not decoded any row, and is holding its position. Line 1", "spout") == "bug"
     notice = ErrorRecord("store", 1, "", 0, 0.0, "'sales' had rows before this topology began, perhaps", count=0)
     assert with_code(notice).code == "table_had_rows"
+
+
+@pytest.mark.parametrize(
+    ("component", "reason", "kind"),
+    [
+        ("source", RuntimeError("the gateway is down"), "service"),
+        ("count", "the gateway is down", "service"),
+        ("count", "no model: KeyError: 'path'", "bug"),
+        ("count", "ValueError: ConnectionError: refused", "service"),
+        ("count", KeyError("path"), "bug"),
+    ],
+)
+def test_the_default_kind_of_a_reported_outage(component, reason, kind):
+    plan = StreamBuilder("job").source([1]).key_by(bool).count().builder.create_topology().plan
+    context = TopologyContext(plan, plan.tasks[component].start)
+    context.report_outage(reason)
+    assert context.metrics.outage_kind == kind
+    with pytest.raises(UsageError, match="kind='Bug'"):
+        context.report_outage(reason, kind="Bug")
+
+
+@pytest.mark.parametrize(("given", "errors"), [(OSError, (OSError,)), (OSError | KeyError, (OSError, KeyError))])
+def test_a_blocking_stateful_bolt_needs_no_tuple_in_waits_out(given, errors):
+    class Blocking(StatefulBolt):
+        blocking, waits_out = True, given
+
+    assert RetryPolicy.of(Blocking()).waits_out == errors
