@@ -31,6 +31,7 @@ from rainband.streams.iterables import ElementSpout, shape_of
 from rainband.streams.lookups import Lookups
 from rainband.streams.operators import TRUNCATIONS
 from rainband.streams.ordering import Ordering
+from rainband.streams.split_steps import ForwardGrouping
 from rainband.streams.stateful import Lookup
 from rainband.streams.steps import Address, Read, Shape, Step, Write, reads_above, unused
 from rainband.streams.stream import Stream
@@ -299,7 +300,7 @@ class StreamBuilder(TopologyBuilder):
         """Use another builder, so that more steps can follow, as in a notebook."""
         fields = {one.id: {name: stream.fields for name, stream in one.streams.items()} for one in components}
         subscribed = [(each.source, each.stream) for one in components for each in one.subscriptions]
-        assembly = Assembly(steps, fields, subscribed, Ordering(steps, feeding_state(components), self._parallelism))
+        assembly = Assembly(steps, fields, subscribed, Ordering(steps, feeding_state(components)))
         bolts = list(assembly.bolts())
         components = [with_split_off(one, assembly) for one in components] if assembly.split_off else components
         spouts = {one.id: one.snapshot.original for one in components if one.kind == "spout"}
@@ -321,6 +322,8 @@ class StreamBuilder(TopologyBuilder):
             for component, stream in made.inputs:
                 if stream == TRUNCATIONS and isinstance(made.bolt, Lookup):
                     inputs.all_grouping(component, stream=stream)
+                elif made.is_split_off:
+                    inputs.custom_grouping(component, ForwardGrouping(), stream=stream)
                 elif made.key:
                     inputs.fields_grouping(component, made.key, stream=stream)
                 elif isinstance(made.bolt, LatestBolt) and made.bolt.side == (component, stream):

@@ -106,7 +106,7 @@ class Lookups:
         made = self.bolts.get(component)
         if made is None or not isinstance(made.bolt, Steps) or isinstance(made.bolt, StatefulBolt):
             return
-        if made.parallelism is None and len(streams_of(made.bolt)) == 1:
+        if made.parallelism is None and not made.is_split_off and len(streams_of(made.bolt)) == 1:
             made.parallelism = 1
             for above, _ in made.inputs:
                 self.keep_order(above)

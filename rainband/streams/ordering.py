@@ -23,10 +23,9 @@ DEPEND_ON_ORDER = ("first", "map_with_state", "aggregate", "match", "latest_join
 class Ordering:
     """`feeding_state` are the components that lead to a stateful bolt which was added as a class."""
 
-    def __init__(self, steps: Sequence[Step], feeding_state: Collection[str], parallelism: int) -> None:
+    def __init__(self, steps: Sequence[Step], feeding_state: Collection[str]) -> None:
         self.readers = readers_of(steps)
         self.feeding_state = feeding_state
-        self.parallelism = parallelism
         reads = [step for step in steps if isinstance(step, Read) and step.address[1] == "default"]
         for step in steps:
             if not isinstance(step, Read):
@@ -51,8 +50,6 @@ class Ordering:
         head = stage.first
         if not (isinstance(head, Head) and has_state(head) and head.key) or key_function_of(head) is no_key:
             return 0
-        if (stage.parallelism or self.parallelism) > 1:
-            return 0  # several tasks keep no order across keys in any case, and a shuffle would lose that within keys
         at = next((at for at, step in enumerate(stage.steps) if at and has_user_function(step)), 0)
         return at if at and self.other_state_follows(stage.steps[at], head) else 0
 
@@ -65,6 +62,11 @@ class Ordering:
             if not is_time_window(later):  # whose results are ordered by the watermark
                 following += [reader for reader in self.readers[later] if reader not in following]
         return False
+
+    def trusts_key_name(self, stage: Stage, reader: Step) -> bool:
+        """Whether a function has stayed in this keyed stage, and could change the key on its way to `reader`."""
+        has_function = any(map(has_user_function, stage.steps[1:]))
+        return has_state(stage.first) and has_function and self.depends_on_order(reader)
 
     def depends_on_order(self, step: Step) -> bool:
         bolt: Any = getattr(step, "bolt", None)

@@ -6,9 +6,10 @@ run in the keyed bolt, and their own bolt only passes the results on.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from rainband import TopologyContext, Tuple
+from rainband import CustomGrouping, TopologyContext, Tuple
 from rainband.messaging.values import check_value
 from rainband.streams.bolts import PlainSteps, Steps
 from rainband.streams.elements import packed
@@ -18,6 +19,16 @@ NOT_SENDABLE = (
     "'{step}' runs inside this keyed step, because its input cannot be sent to another bolt: {reason}. If it is "
     "retried, other keys can overtake it on their way to later state. To keep the order, return a serializable value"
 )
+
+
+class ForwardGrouping(CustomGrouping):
+    """Each keyed task sends all its results to one task, so they stay in order however many tasks there are."""
+
+    def prepare(self, context: TopologyContext, tasks: Sequence[int]) -> None:
+        self.chosen = [tasks[context.task_index % len(tasks)]]
+
+    def choose_tasks(self, values: tuple[Any, ...]) -> list[int]:
+        return self.chosen
 
 
 class Processed(NamedTuple):

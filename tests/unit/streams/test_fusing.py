@@ -1,13 +1,17 @@
 """Which steps share a bolt: a retry must not reorder state, and reservations apply to one bolt."""
 
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 
 from rainband import Bolt, InvalidConfig, LocalCluster, Sink, State, StatefulBolt
 from rainband.config.resources import ASKED
+from rainband.nimbus.autoscaling.sizing import task_limits
 from rainband.streams import StreamBuilder, run_stream
+from rainband.streams.ordering import Ordering
 from rainband.windows import Last, Tumbling
+from rainband.worker.letters.fitting import input_for
 
 STATUSES = ["created", "paid", "shipped"]
 EVENTS = [{"id": number, "order": 7, "status": status} for number, status in enumerate(STATUSES)]
@@ -141,19 +145,81 @@ def test_readers_of_the_keyed_steps_dead_letters_get_those_of_the_function(event
     assert WORLD.seen == ["KeyError: 'status'"] * 3
 
 
-def test_a_dead_letter_of_the_fused_bolt_replays_after_the_split(events):
-    def job(**options):
-        rows = StreamBuilder("orders").source(EVENTS).key_by("id").first(max_retries=0, **options)
-        tracked(rows.map(checked)).map(lambda status: WORLD.seen.append(status))
-        return rows.builder.create_topology()
+def remember(element):
+    WORLD.seen.append(element)
 
+
+def tracking_job(**options):
+    rows = StreamBuilder("orders").source(EVENTS).key_by("id").first(**options)
+    tracked(rows.map(checked)).map(remember)
+    return rows.builder.create_topology()
+
+
+def fused(job, **options):
+    """As before 0.6.0."""
+    with patch.object(Ordering, "split_at", return_value=0):
+        return job(**options)
+
+
+def fail_deploy_and_replay(old, new):
     WORLD.errors = [KeyError("status")]
     with LocalCluster(virtual_clock=True) as cluster:
-        assert cluster.submit(job(parallelism=2)).wait_drained(10).components["first"].dead_letters == 1
-        running = cluster.submit(job(), replace=True)
-        running.replay_dead_letters()
+        statistics = cluster.submit(old).wait_drained(10)
+        running = cluster.submit(new, replace=True)
+        assert running.replay_dead_letters().replayed == 1
         running.wait_drained(10)
+    return [name for name, component in statistics.components.items() if component.dead_letters]
+
+
+def test_a_dead_letter_of_the_fused_bolt_replays_after_the_split(events):
+    assert fail_deploy_and_replay(fused(tracking_job, max_retries=0), tracking_job()) == ["first"]
     assert sorted(WORLD.seen) == STATUSES
+
+
+def test_a_dead_letter_of_the_function_replays_with_more_tasks(events):
+    assert fail_deploy_and_replay(tracking_job(max_retries=0), tracking_job(parallelism=2)) == ["checked"]
+    assert sorted(WORLD.seen) == STATUSES
+
+
+def test_a_dead_letter_of_a_join_replays_on_its_side_after_a_rename(events):
+    builder = events.builder
+    right = builder.source(EVENTS).map(dict, name="renamed").key_by("id")
+    events.key_by("id").latest_join(right, name="join")
+    letter = SimpleNamespace(source="original", stream="right", fields=("key", "value"))
+    source, _ = input_for(letter, builder.create_topology().plan, "join")
+    assert (source.component, source.stream) == ("renamed", "right")
+
+
+def test_each_of_several_tasks_keeps_its_order(events):
+    class Tagged:
+        def prepare(self, context):
+            self.task = context.task_index
+
+        def __call__(self, event):
+            return {"order": self.task, "status": (self.task, checked(event)["id"])}
+
+    WORLD.errors = [ConnectionError("reset")]
+    rows = StreamBuilder("orders").source([{"id": number} for number in range(12)])
+    seen = list(run_stream(tracked(rows.key_by("id").first(parallelism=2).map(Tagged()))))
+    assert len(seen) == 12
+    assert {task for task, _ in seen} == {0, 1}
+    assert sorted(seen, key=lambda status: status[0]) == sorted(seen)
+
+
+def test_autoscaling_does_not_spread_the_function_over_more_tasks():
+    plan = tracking_job().plan
+    assert task_limits(plan, plan.components["checked"]) == (1, 1)
+
+
+@pytest.mark.parametrize("change", [{}, {"id": 0}])
+def test_a_changed_key_with_the_same_name_is_reported_when_it_is_overtaken(events, change):
+    WORLD.errors = [ConnectionError("reset")]
+    distinct = events.key_by("id").first(retry_delay_s=0.5)
+    distinct.map(lambda event: checked(event) | change).key_by("id").map_with_state(track, name="status")
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(events.builder.create_topology())
+        running.wait_drained(10)
+        assert any("'status' may have seen" in record.error for record in running.errors()) == bool(change)
 
 
 def test_a_step_reserves_resources_for_its_own_bolt(events):
