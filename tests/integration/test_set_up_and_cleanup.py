@@ -53,4 +53,6 @@ def test_set_up_runs_first_and_a_cut_off_cleanup_is_reported(tmp_path):
         said = rainband(*submit, *set_up)
         assert said.count(SETTING) == said.count("warning: buffer: cleanup was cut off") == 1
         assert SETTING in rainband("errors", "shop-1", "buffer")
-        assert [SETTING in text for text in json.loads(rainband("kill", "shop-1", "--json"))["warnings"]] == [True]
+        for command in "rollback", "kill":
+            warnings = json.loads(rainband(command, "shop-1", "--json"))["warnings"]
+            assert sum(SETTING in text for text in warnings) == 1
