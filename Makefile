@@ -71,7 +71,8 @@ soak: .venv/tools install
 	@$(SUITE) soak $(or $(WHAT),faults) $(ARGS)
 
 # The checkout must stay off the import path, or the benchmarks would measure its uncompiled files.
-bench: .venv/full $(if $(filter beam all,$(or $(firstword $(ARGS)),all)),.venv/beam/made) install
+bench: .venv/full $(if $(filter beam all,$(or $(firstword $(ARGS)),all)),.venv/beam/made) \
+		$(if $(filter embeddings all,$(or $(firstword $(ARGS)),all)),.venv/models) install
 	@mkdir -p .venv/bench && ln -sfn ../../benchmarks .venv/bench/benchmarks
 	@PYTHONPATH=$(CURDIR)/.venv/bench $(BIN)/python -P -m benchmarks $(or $(ARGS),all)
 

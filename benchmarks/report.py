@@ -37,6 +37,7 @@ RUN = {
     "transactions": "sql-transactions",
     "beam": "beam",
     "enrich": "enrich",
+    "embeddings": "embeddings",
     "disk": "large-state --keys 2000000",
     "moving": "moving-state",
     "writes": "state-writes",
