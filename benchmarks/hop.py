@@ -55,7 +55,9 @@ def on_pyzmq(directory: str, size: int, count: int, form: str) -> None:
 def on_rainband(directory: str, size: int, count: int, form: str) -> None:
     command = [sys.executable, "-P", "-m", "rainband", "local", "--processes", "hop.py"]
     arguments = [directory, str(size), str(count), form]
-    subprocess.run([*command, *arguments], cwd=Path(hop.__file__).parent, check=True, capture_output=True)
+    done = subprocess.run([*command, *arguments], cwd=Path(hop.__file__).parent, capture_output=True, text=True)
+    if done.returncode:
+        raise SystemExit(done.stderr)
 
 
 def ms_per_mb(run: Callable[[str, int, int, str], None], size: int, form: str) -> float:
