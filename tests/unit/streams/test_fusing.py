@@ -1,7 +1,6 @@
 """Which steps share a bolt: a retry must not reorder state, and reservations apply to one bolt."""
 
 from types import SimpleNamespace
-from unittest.mock import patch
 
 import pytest
 
@@ -9,7 +8,6 @@ from rainband import Bolt, InvalidConfig, LocalCluster, Sink, State, StatefulBol
 from rainband.config.resources import ASKED
 from rainband.nimbus.autoscaling.sizing import task_limits
 from rainband.streams import StreamBuilder, run_stream
-from rainband.streams.ordering import Ordering
 from rainband.windows import Last, Tumbling
 from rainband.worker.letters.fitting import input_for
 
@@ -155,12 +153,6 @@ def tracking_job(**options):
     return rows.builder.create_topology()
 
 
-def fused(job, **options):
-    """As before 0.6.0."""
-    with patch.object(Ordering, "split_at", return_value=0):
-        return job(**options)
-
-
 def fail_deploy_and_replay(old, new):
     WORLD.errors = [KeyError("status")]
     with LocalCluster(virtual_clock=True) as cluster:
@@ -172,7 +164,8 @@ def fail_deploy_and_replay(old, new):
 
 
 def test_a_dead_letter_of_the_fused_bolt_replays_after_the_split(events):
-    assert fail_deploy_and_replay(fused(tracking_job, max_retries=0), tracking_job()) == ["first"]
+    events.key_by("id").first(max_retries=0).map(checked).map(lambda event: remember(event["status"]))
+    assert fail_deploy_and_replay(events.builder.create_topology(), tracking_job()) == ["first"]
     assert sorted(WORLD.seen) == STATUSES
 
 
