@@ -111,7 +111,7 @@ class RunOperator(FoldOperator):
                 if contained not in totals:
                     partials = partials_in(oldest, span[0], span[1])
                     totals[contained] = self.merged(copied(partials[0]), partials[1:])
-                values[span] = self.merged(known, [totals[contained]])
+                values[span] = self.continued(known, [totals[contained]])
             except Exception:  # not the fault of the current element. The window reports it when it ends
                 self.scope.enter(None)
                 return
@@ -125,6 +125,12 @@ class RunOperator(FoldOperator):
         """A copy, so that a failed `merge` leaves no trace."""
         state = self.scope.state()
         return state["value"] if "value" in state else copied(self.aggregate.start)
+
+    def continued(self, known: Any, partials: list[Any]) -> Any:
+        """The value of a record, with these partial results. They already begin with `start`, so it is not merged."""
+        if same(known, self.aggregate.start):
+            return self.merged(copied(partials[0]), partials[1:])
+        return self.merged(known, partials)
 
     def merged(self, value: Any, partials: list[Any]) -> Any:
         """`value` may be modified, but the `partials` are not."""
@@ -158,7 +164,7 @@ class RunOperator(FoldOperator):
             return
         partials, self.partials = self.partials, []
         self.scope.callback = "execute_window"
-        value = self.aggregate.result(self.merged(self.bolt.current_value(), partials))
+        value = self.aggregate.result(self.continued(self.bolt.current_value(), partials))
         self.bolt.chain.push(Windowed(self.bolt.key[0], value, window.start, window.end))
 
     def give_up(self, at: float, name: Any) -> dict[str, Any]:
@@ -181,5 +187,5 @@ class RunOperator(FoldOperator):
         """The states of a record, as they would be if each element had been added to it."""
         if not partials:
             return state
-        value = self.merged(copied(state.get("value", self.aggregate.start)), partials)
+        value = self.continued(copied(state.get("value", self.aggregate.start)), partials)
         return {} if same(value, self.aggregate.start) else {"value": value}

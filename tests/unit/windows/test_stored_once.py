@@ -71,10 +71,10 @@ def add(total, row):
     return total + row["n"]
 
 
-def summed(rows, ends=False, function=add, after=tuple, kind=SLIDING, **options):
+def summed(rows, ends=False, function=add, after=tuple, kind=SLIDING, start=0, **options):
     builder = StreamBuilder("sums")
     windows = builder.source(jobs.Rows(rows, ends)).key_by("key").window(kind, lateness_s=1)
-    windows.aggregate(0, function, name="sums", **{"merge": operator.add, **options}).filter(after)
+    windows.aggregate(start, function, name="sums", **{"merge": operator.add, **options}).filter(after)
     return builder.create_topology()
 
 
@@ -122,6 +122,19 @@ def test_dropping_the_value_drops_its_partial_results(cluster):
     running = cluster.submit(summed(ROWS, True), replace=True, drop_state=["sums.value"])
     running.wait_drained(30)
     assert totals(running) == [0, 4, 4, 4]
+
+
+def test_a_new_start_does_not_count_in_windows_that_are_open(cluster):
+    cluster.submit(summed(ROWS[:2]))
+    cluster.advance(1)
+    running = cluster.submit(summed(ROWS, True, start=100), replace=True)
+    running.wait_drained(30)
+    assert totals(running) == [1, 7, 7, 6]
+
+
+def test_merge_only_gets_values_that_have_elements():
+    topology = summed(ROWS, True, lambda first, row: first or row["n"], start=None, merge=lambda first, _: first)
+    assert totals(complete_topology(topology)) == [1, 1, 1, 2]
 
 
 def refuse_seven(total):
