@@ -31,6 +31,18 @@ class Project(msgspec.Struct):
     dynamic: list[str] = []
 
 
+class Index(msgspec.Struct):
+    url: str
+    default: bool = False
+    explicit: bool = False  # only for packages in [tool.uv.sources]
+    format: str = "simple"
+
+    def as_line(self) -> str:
+        if self.format == "flat":
+            return f"--find-links {self.url}"
+        return f"--index-url {self.url}" if self.default else f"--extra-index-url {self.url}"
+
+
 class PyProject(msgspec.Struct):
     project: Project | None = None
     tool: dict[str, Any] = {}
@@ -66,6 +78,7 @@ def _dependencies_in(file: Path) -> list[str]:
     export = "Pass a requirements file instead, such as the output of uv export or poetry export"
     try:
         document = msgspec.toml.decode(_text_of(file), type=PyProject)
+        indexes = msgspec.convert(document.tool.get("uv", {}).get("index", []), list[Index])
     except msgspec.DecodeError as error:
         raise UsageError(f"cannot read the dependencies in {file}: {error}", export) from None
     if document.project is None or "dependencies" in document.project.dynamic:
@@ -74,7 +87,7 @@ def _dependencies_in(file: Path) -> list[str]:
     # The default index may have somebody else's package of the same name.
     if elsewhere := needed.intersection(map(package_in, document.tool.get("uv", {}).get("sources", ()))):
         raise UsageError(f"{file} takes {min(elsewhere)} from [tool.uv.sources], which supervisors do not read", export)
-    return document.project.dependencies
+    return [*[index.as_line() for index in indexes if not index.explicit], *document.project.dependencies]
 
 
 def package_in(line: str) -> str:
