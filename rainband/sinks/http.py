@@ -38,7 +38,7 @@ class HttpSink(MessageSink):
     """
 
     delivery_guarantee = "each row is sent at least once, and a repeated request has the same Idempotency-Key"
-    _commits_atomically = True  # a merged batch fits into one request
+    _commits_atomically = True  # up to `batch_rows`, which fit into one request
     __refusals: Sequence[int] = ABOUT_ROWS
 
     def __init__(

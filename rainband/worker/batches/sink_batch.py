@@ -11,6 +11,12 @@ stored a part of batch 7 with its number, and the sink would skip the rest of 6.
 A sink that writes row by row repeats a whole batch after each failure, so a large one might never succeed. It merges
 nothing while its write fails, and a batch grows only until two writes have returned, however long the queue before it.
 The queue still shrinks, because two batches leave it for each one that joins.
+
+A slow first retry counts as a slow write, with a new batch behind it. Otherwise each isolated failure would leave one
+batch per checkpoint, and a slow sink that fails now and then would fall ever further behind.
+
+A sink with a limit of rows per commit merges up to that limit. Beyond it, a batch grows like that of a row-by-row sink,
+and only until its commits are nearly full. Half-empty commits would halve the throughput of a slow sink.
 """
 
 from __future__ import annotations
@@ -23,6 +29,7 @@ from rainband.topology.tuples import Tuple
 from rainband.worker.batches.gathering import Gathering, weight_of
 
 GROWTH_WRITES: Final = 2
+UNUSED_SHARE_MAX: Final = 0.1  # room left in the last commit, per row of the batch. So it grows to about ten commits
 
 
 class MergePolicy(NamedTuple):
@@ -32,9 +39,11 @@ class MergePolicy(NamedTuple):
     rows_max: int | None
 
     def allows(self, last: SinkBatch, new_rows: int, is_failing: bool) -> bool:
-        if self.rows_max is not None and last.count + new_rows > self.rows_max:
-            return False
-        return self.is_atomic or (not is_failing and last.writes_waited < GROWTH_WRITES)
+        may_grow = not is_failing and last.writes_waited < GROWTH_WRITES
+        if self.rows_max is None or last.count + new_rows <= self.rows_max:
+            return self.is_atomic or may_grow
+        unused_rows = -last.count % self.rows_max
+        return may_grow and unused_rows > UNUSED_SHARE_MAX * last.count
 
 
 class SinkBatch:

@@ -31,7 +31,7 @@ from rainband.topology.tuples import Tuple
 from rainband.topology.whole_rows import taking_whole_rows
 from rainband.worker.batches.early_writes import EarlyWrites
 from rainband.worker.batches.gathering import Gathering, weight_of
-from rainband.worker.batches.sink_batch import MergePolicy, SinkBatch, merge_into_last
+from rainband.worker.batches.sink_batch import GROWTH_WRITES, MergePolicy, SinkBatch, merge_into_last
 from rainband.worker.bolts.processor import Processor
 from rainband.worker.bolts.status import TaskStatus
 from rainband.worker.bolts.transaction import Transaction
@@ -194,7 +194,8 @@ class SinkProcessor(Processor):
         """Make a batch of the gathered tuples, and of the batch before them if that is still waiting for its turn."""
         made_at, writes_waited = snapshot.now, 0
         merged: Gathering | None = None
-        if self.batches and self.merge_policy.allows(self.batches[-1], self.gathered.count, self.failures > 0):
+        is_failing = self.failures > 1 or (self.failures == 1 and not self.is_writing)
+        if self.batches and self.merge_policy.allows(self.batches[-1], self.gathered.count, is_failing):
             merged = merge_into_last(self.batches, self.gathered, UNWRITTEN_MAX // 2)
         if merged is not None:
             older = self.batches.pop()
@@ -319,6 +320,8 @@ class SinkProcessor(Processor):
     def wait(self, error: BaseException) -> None:
         """Make the same call again later."""
         self.failures += 1
+        if self.batches:
+            self.batches[-1].writes_waited = GROWTH_WRITES  # so that no batch grows across a failure
         self.last_error = describe_error(error)
         asked = RetryLater.of(error, self.task.limiter.wall())
         self.outage_kind = outage_kind_of(error) if asked is None else SERVICE

@@ -1,6 +1,7 @@
 """Batches that wait for a slow sink are written together."""
 
 import asyncio
+from math import ceil
 
 import pytest
 
@@ -45,7 +46,7 @@ class Slow(Sink):
 
 
 class Recovering(Sink):
-    """It is down for the first 25 rows. Then a write takes `write_s`, and `row_s` for each row."""
+    """It is down for the first 25 rows. Then each commit takes `write_s`, and `row_s` for each row."""
 
     allows_at_least_once = True
 
@@ -59,7 +60,8 @@ class Recovering(Sink):
         self.up_at = self.up_at or tups[0]["at"] + 5
         if now() < self.up_at:
             raise ConnectionError("down")
-        await asyncio.sleep(self.write_s + self.row_s * len(tups))
+        commits = ceil(len(tups) / (self._merged_rows_max() or len(tups)))
+        await asyncio.sleep(self.write_s * commits + self.row_s * len(tups))
         WRITES.append((now(), [tup.values for tup in tups]))
 
 
@@ -119,6 +121,33 @@ def test_an_outage_is_merged_into_as_many_rows_as_the_sink_commits_at_once(like,
     written, _ = run(Recovering(like=like), "exactly-once", seconds=18)
     assert written == list(range(len(written)))
     assert max(len(rows) for _, rows in WRITES) in sizes
+
+
+@pytest.mark.slow
+def test_a_slow_http_sink_fills_its_requests_although_two_checkpoints_exceed_one(monkeypatch):
+    monkeypatch.setitem(globals(), "ROWS", 1000)
+    sink = Recovering(write_s=1.3, like=HttpSink("http://localhost", batch_rows=9))
+    written, _ = run(sink, "exactly-once", seconds=120)
+    assert written == list(range(len(written)))
+    written_at, rows = WRITES[-1]
+    assert written_at - rows[0][1] < 10
+
+
+@pytest.mark.slow
+def test_a_slow_sink_that_fails_now_and_then_keeps_up(monkeypatch):
+    class Flaky(Slow):
+        calls = 0
+
+        async def write(self, tups, batch):
+            self.calls += 1
+            if self.calls % 6 == 2:
+                raise ConnectionError("reset")
+            await super().write(tups, batch)
+
+    monkeypatch.setitem(globals(), "ROWS", 1000)
+    written, _ = run(Flaky(), "exactly-once", seconds=120)
+    assert written == list(range(len(written)))
+    assert max(written_at - rows[0][1] for written_at, rows in WRITES) < 6 * WRITE_S
 
 
 def test_a_subclass_with_its_own_write_is_not_taken_for_atomic():
