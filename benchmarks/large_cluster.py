@@ -98,6 +98,8 @@ def measure(load: Load, topologies: int, seconds: float) -> dict[str, float]:
     submits = load.clients.submit(load.submit, topologies)
     load.run_until(submits.done, "submitting")
     submits.result()
+    for number, host in enumerate(hosts):
+        host.first_part_at = time.monotonic() + number / len(hosts)
     load.await_checkpoints(workers, "the first checkpoints")
 
     pid = daemons.children["nimbus"].pid
@@ -135,7 +137,7 @@ def nimbus(cluster: Cluster, wish: Wish) -> Result:
         hosts = [Supervisor(context, cluster.daemons.address, f"host-{number:05}", ports) for number in range(count)]
         for number, host in enumerate(hosts):
             stack.enter_context(host.socket)
-            host.beat_at = time.monotonic() + number / count
+            host.beat_at, host.first_part_at = time.monotonic() + number / count, float("inf")
         figures = measure(Load(cluster, hosts, clients), topologies, wish.seconds)
     sizes = {"supervisors": count, "topologies": topologies}
     return result("nimbus", workers=wish.workers, acking=wish.acking, lost=0, duplicated=0, **sizes, **figures)

@@ -92,6 +92,7 @@ class Supervisor:
         self.workers: dict[int, Worker] = {}  # by port
         self.beat_at = self.waits_until = 0.0
         self.replies = 0
+        self.first_part_at = 0.0  # its workers take no checkpoint before
         self.waits_s: list[float] = []
 
     def step(self, now: float) -> float:
@@ -100,7 +101,7 @@ class Supervisor:
             self._receive(*self.socket.recv_multipart(), now)
         workers = self.workers.values()
         for worker in workers:
-            if now >= worker.due_at:
+            if now >= max(worker.due_at, self.first_part_at):
                 part = worker.write_part(self.offered_s, now)
                 self._send(PassPart(self.name, 1, worker.assignment.topology_id, worker.port, part))
         if now >= max(self.beat_at, self.waits_until):
@@ -109,7 +110,8 @@ class Supervisor:
             known = {one.assignment.topology_id: (one.assignment.epoch, one.assignment.version) for one in workers}
             python = platform.python_version()
             self._send(SupervisorHeartbeat(self.name, "127.0.0.1", 1, self.ports, beats, known, python))
-        return min([max(self.beat_at, self.waits_until), *[worker.due_at for worker in workers]])
+        part_at = min([worker.due_at for worker in workers], default=inf)
+        return min(max(self.beat_at, self.waits_until), max(part_at, self.first_part_at))
 
     def _send(self, request: Request) -> None:
         self.socket.send_multipart([NUMBER.pack(1), msgspec.msgpack.encode(request)])
