@@ -67,6 +67,7 @@ log = logging.getLogger("rainband.nimbus")
 
 STILL_S = 5.0
 SLOW_S = 1.0
+REQUEST_S = 0.1  # a request that takes longer is blocked, for example by the store
 UNTICKED_S = 0.05
 
 
@@ -140,6 +141,7 @@ class NimbusService:
         self._manifests = ManifestWriter(opened.blobs, server.wake)
         self._ports = PortChecker(server.wake)
         self._ticked_at = clock.now()
+        self._busy_s = 0.0  # with the requests of the last round
         self._backlog = RequestBacklog(clock.now())
         self._askers: dict[str, tuple[bytes, int]] = {}  # the clients that wait for states, by token
         self._held = HeldSubmits(self._copy)
@@ -186,23 +188,17 @@ class NimbusService:
 
     def turn(self, requests: Sequence[tuple[bytes, int, Request]], now: float, late_s: float) -> None:
         """One round: answer requests, process copied bundles, and do what is due. It starts `late_s` too late."""
+        # Ordinary work is no pause. Otherwise an overloaded Nimbus would extend the leases of dead hosts for ever.
+        late_s, self._busy_s = late_s - self._busy_s, 0.0
         if late_s > STILL_S:
             log.warning("this process was paused for %.1f s; extending all supervisor leases by that", late_s)
         if late_s > SLOW_S and self._nimbus is not None:
             self._nimbus.paused(late_s)
         self._look_who_leads(now)
         for peer, request_id, request in requests:
-            if isinstance(request, Submit) and self._must_wait(peer, request_id, request):
-                continue
-            if isinstance(request, PassPart):
-                self._take_part(request, peer)
-                continue
-            response = self._answer(request, peer)
-            self._orders.add(request, response)
-            if isinstance(request, GetStates) and isinstance(response, Done):
-                self._askers[request.token] = peer, request_id
-            else:
-                self._server.reply(peer, request_id, response)
+            began_at = self.clock.now()
+            self._dispatch(peer, request_id, request)
+            self._busy_s += min(self.clock.now() - began_at, REQUEST_S)
         self._backlog.add_batch(len(requests), self._server.has_more, len(self._peers), now)
         self._pass_states(now)
         # Questions about state change nothing, and the next one should not wait for a round of upkeep.
@@ -212,6 +208,19 @@ class NimbusService:
         self._ticked_at = now
         self._take_copies()
         self._tick(now)
+
+    def _dispatch(self, peer: bytes, request_id: int, request: Request) -> None:
+        if isinstance(request, Submit) and self._must_wait(peer, request_id, request):
+            return
+        if isinstance(request, PassPart):
+            self._take_part(request, peer)
+            return
+        response = self._answer(request, peer)
+        self._orders.add(request, response)
+        if isinstance(request, GetStates) and isinstance(response, Done):
+            self._askers[request.token] = peer, request_id
+        else:
+            self._server.reply(peer, request_id, response)
 
     def _take_part(self, request: PassPart, peer: bytes) -> None:
         began_at = self.clock.now()

@@ -4,7 +4,7 @@ import pytest
 
 from rainband.nimbus.entries import read_entries
 from rainband.nimbus.hosts import bad_hosts
-from rainband.records.requests import GetStatistics
+from rainband.records.requests import Done, GetLeftStaged, GetStatistics
 from simulation.faults import Fault
 from simulation.options import Options
 from simulation.world import World
@@ -305,3 +305,22 @@ def test_checkpoints_at_the_usual_interval_use_short_messages_that_may_be_lost(k
     assert len({done.number for done in lost if done}) > 1
     story.strike("kill_worker")
     story.finish()
+
+
+def test_an_overloaded_nimbus_still_finds_a_silent_host():
+    story = Story(**STATELESS, lease_s=12.0)
+    leader = story.world.leader()
+
+    def answer_slowly(request, now, wall):
+        leader.clock.spent_s += 0.05
+        return Done()
+
+    def ask(reply=None):
+        leader.arrive("client", GetLeftStaged("t0"), ask)
+
+    leader.service.nimbus._handlers[GetLeftStaged] = answer_slowly
+    for _ in range(50):
+        ask()
+    story.strike("kill_host")
+    story.wait(20)
+    assert story.hosts == {"h0", "h2"}
