@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from decimal import Decimal
 from functools import cache
 from importlib import import_module
-from typing import Any
+from typing import Any, NamedTuple
 
 from rainband import UsageError
 from rainband.extras import missing_extra
@@ -24,6 +24,14 @@ def fastavro() -> Any:
         return import_module("fastavro")
     except ImportError:
         raise missing_extra("Avro", "fastavro", "avro") from None
+
+
+class Branches(NamedTuple):
+    """What a type or union offers to lists and to dicts, and which types of numbers it stores as `float`."""
+
+    arrays: list[Any]
+    mappings: list[Any]
+    rounded: set[type]
 
 
 class AvroSchema:
@@ -46,6 +54,7 @@ class AvroSchema:
         self.holder = self._holder_of(json.loads(text)) if references and not is_record else None
         self.field_types = {name: _field_types(schema) for name, schema in self.named.items()}
         self.holders: dict[str, Any] = {}
+        self.branches: dict[int, Branches] = {}  # by the id of a part of the parsed schema
 
     def encode(self, record: dict[str, Any], optional: Collection[str] = ()) -> tuple[Any, bytes]:
         """The record as it is written, and its bytes. Raises ValueError unless it reads back the same.
@@ -77,19 +86,24 @@ class AvroSchema:
 
     def _rounded(self, value: Any, schema: Any, name: str) -> Any:
         """`value`, with the numbers in its `float` fields rounded to 32 bits."""
-        if type(value) not in (float, int, Decimal, list, dict):
-            return value
-        if isinstance(schema, str) and not isinstance(value, list | dict):
-            return nearest_single(value, name) if schema == "float" else value
+        arrays, mappings, rounded = self.branches.get(id(schema)) or self._branches_of(schema)
+        kind = type(value)
+        if kind is list and arrays:
+            return [self._rounded(item, arrays[0]["items"], name) for item in value]
+        if kind is dict:
+            return self._rounded_dict(value, mappings, name)
+        return nearest_single(value, name) if kind in rounded else value
+
+    def _branches_of(self, schema: Any) -> Branches:
         union = schema if isinstance(schema, list) else [schema]
         branches = [self.named.get(each, {"type": each}) if isinstance(each, str) else each for each in union]
-        if isinstance(value, list):
-            arrays = [each for each in branches if each["type"] == "array"]
-            return [self._rounded(item, arrays[0]["items"], name) for item in value] if arrays else value
-        if isinstance(value, dict):
-            return self._rounded_dict(value, [each for each in branches if each["type"] in ("record", "map")], name)
         kinds = {each.get(entry) for each in branches for entry in ("type", "logicalType")}
-        return nearest_single(value, name) if "float" in kinds and kinds.isdisjoint(WIDER[type(value)]) else value
+        found = self.branches[id(schema)] = Branches(
+            [each for each in branches if each["type"] == "array"],
+            [each for each in branches if each["type"] in ("record", "map")],
+            {number for number, wider in WIDER.items() if "float" in kinds and kinds.isdisjoint(wider)},
+        )
+        return found
 
     def _rounded_dict(self, value: dict[str, Any], branches: list[Any], name: str) -> Any:
         if len(branches) > 1:  # fastavro takes a map, or else the valid record that shares the most fields

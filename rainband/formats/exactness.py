@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import struct
-from contextlib import suppress
 from datetime import datetime, time, timedelta
 from decimal import Decimal
 from math import isinf
@@ -25,10 +24,12 @@ def single_of(number: float) -> float:
 
 def nearest_single(number: float | Decimal, name: str) -> float:
     """Rounded to 32 bits, for the field `name` of a schema that asks for this precision. Raises ValueError."""
-    with suppress(OverflowError):
+    try:
         (short,) = struct.unpack("<f", struct.pack("<f", float(number)))
         if not isinf(short) or short == number:
             return float(short)
+    except OverflowError:
+        pass
     raise ValueError(f"field '{name}': {number!r:.80} is out of range for the schema's 32-bit float")
 
 
@@ -42,6 +43,8 @@ def deeply_plain(value: Any) -> Any:
 
 def check_kept(given: Any, kept: Any, name: str = "") -> None:
     """Raises ValueError if `kept`, which was read back, has lost something of `given`."""
+    if given == kept:
+        return
     if isinstance(given, dict) and isinstance(kept, dict):
         for key, value in given.items():
             if key not in kept:
@@ -52,5 +55,5 @@ def check_kept(given: Any, kept: Any, name: str = "") -> None:
             check_kept(*pair, name)
     # Another type is another spelling, such as the milliseconds of a timestamp, unless it is a narrower one.
     elif (type(kept) in (type(given), float) or isinstance(given, datetime)) and given is not None:
-        if given != kept and given == given:
+        if given == given:
             raise ValueError(f"field '{name}': its type in the schema would turn {given!r:.80} into {kept!r:.80}")

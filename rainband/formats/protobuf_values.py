@@ -10,12 +10,21 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from functools import cache
 from importlib import import_module
-from typing import Any
+from typing import Any, NamedTuple
 
 from rainband.formats.exactness import check_kept, deeply_plain, nearest_single
 
 STRUCT, LIST, VALUE = "google.protobuf.Struct", "google.protobuf.ListValue", "google.protobuf.Value"
 WRAPPERS = "google/protobuf/wrappers.proto"
+
+
+class Field(NamedTuple):
+    """What writing needs to know of a field. Asking its descriptor for each row would be slow."""
+
+    descriptor: Any
+    oneof: Any
+    is_converted: bool
+    holds_messages: bool
 
 
 def of_protobuf(value: Any) -> Any:
@@ -83,22 +92,30 @@ def _names_fields(value: dict[str, Any], descriptor: Any) -> bool:
 
 
 def _of_fields(kind: Any, record: dict[str, Any]) -> Any:
-    fields, arguments = kind.DESCRIPTOR.fields_by_name, {}
+    fields, arguments = _fields_of(kind), {}
     for name, value in record.items():
-        if name not in fields:
+        if (field := fields.get(name)) is None:
             raise ValueError(f"field '{name}' is not in the schema")
         if value is not None:
-            arguments[name] = _argument(fields[name], value)
+            arguments[name] = _argument(field.descriptor, value) if field.is_converted else value
     message = kind(**arguments)
     for name, value in arguments.items():
-        if (oneof := fields[name].containing_oneof) and record[name] and not message.HasField(name):
+        if (oneof := fields[name].oneof) and record[name] and not message.HasField(name):
             raise ValueError(f"field '{name}' would be lost, because another field of the oneof '{oneof.name}' is set")
-        if not _holds_messages(fields[name]):  # which have been checked already
-            check_kept(value, of_protobuf(getattr(message, name)), name)
+        if not fields[name].holds_messages and (kept := getattr(message, name)) != value:  # messages are checked
+            check_kept(value, of_protobuf(kept), name)
     return message
 
 
 @cache
+def _fields_of(kind: Any) -> dict[str, Field]:
+    fields = {}
+    for field in kind.DESCRIPTOR.fields:
+        is_converted = field.message_type is not None or field.type == field.TYPE_FLOAT
+        fields[field.name] = Field(field, field.containing_oneof, is_converted, _holds_messages(field))
+    return fields
+
+
 def _holds_messages(field: Any) -> bool:
     kind = field.message_type
     if kind is not None and kind.GetOptions().map_entry:
