@@ -123,8 +123,9 @@ def local_command(
     with contextlib.ExitStack() as stack:
         stack.enter_context(silence_user_code(as_json))
         given = topology_settings(config_file, settings, workers)
+        package_warnings: list[str] = []
         if built is None:
-            pinned = install_requirements(target, requirements, wheels, submitting=False)
+            pinned = install_requirements(target, requirements, wheels, package_warnings, submitting=False)
             topology = load_target(target, arguments, given, None, storm)
         else:  # by `builder.run()`
             pinned, topology = [], built.with_config(given) if given else built
@@ -133,7 +134,7 @@ def local_command(
             print_note(describe_sinks(topology))
         if not as_json:
             print_warnings(topology)
-        warnings = topology.warnings
+        warnings = (*package_warnings, *topology.warnings)
         if "topology.workers" in given and topology.plan.workers > 1 and not processes:
             warnings += (ONE_PROCESS.format(workers=topology.plan.workers),)
             if not as_json:

@@ -30,10 +30,19 @@ def requirements_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return click.option("--requirements", metavar="FILE", multiple=True, help=packages)(command)
 
 
-def install_requirements(target: str, named: Sequence[str], wheels: str | None, *, submitting: bool) -> list[str]:
-    """Make the packages of the topology FILE[:NAME] importable here. Returns them, pinned. Raises a RainbandError."""
+def install_requirements(
+    target: str, named: Sequence[str], wheels: str | None, warnings: list[str], *, submitting: bool
+) -> list[str]:
+    """Make the packages of the topology FILE[:NAME] importable here. Returns them, pinned. Raises a RainbandError.
+
+    Warnings are added to `warnings`, and printed at once, because they may explain why the topology fails to load.
+    """
     from rainband.packaging.requirements import FOLDER, HASH, read_header, read_requirements
     from rainband.supervisor import environments
+
+    def warn(text: str) -> None:
+        warnings.append(text)
+        print_note(f"warning: {text}")
 
     script = Path(target if target.endswith(".py") else target.rpartition(":")[0]).resolve()
     # streamparse installs a project's list only on the cluster.
@@ -52,11 +61,11 @@ def install_requirements(target: str, named: Sequence[str], wheels: str | None, 
         return []
     lines = list(dict.fromkeys(lines))  # uv rejects a second --index-url, even an equal one
     if not (named or wheels or environments.find_uv()):
-        print_note(f"warning: the packages that {origin} lists are not installed without uv: pip install uv")
+        warn(f"the packages that {origin} lists are not installed without uv: pip install uv")
         return []
     if wheels:
         if any(map(HASH.search, lines)):
-            print_note("warning: --wheels skips the check of hashes, which a wheel that you have built cannot match")
+            warn("--wheels skips the check of hashes, which a wheel that you have built cannot match")
             lines = [HASH.sub("", line) for line in lines]
         lines += ["--no-index", f"{FOLDER}{Path(wheels).resolve()}"]
     if pinned := environments.resolve(lines, origin.parent):

@@ -216,8 +216,9 @@ def submit_command(
     if verify_strict and verify_s is None:
         raise UsageError("--verify-strict needs --verify", "Add --verify SECONDS")
     renamed = parse_renames(rename_state)
+    package_warnings: list[str] = []
     with silence_user_code(as_json):
-        pinned = install_requirements(target, requirements, wheels, submitting=True)
+        pinned = install_requirements(target, requirements, wheels, package_warnings, submitting=True)
         with recording_variables(target) as variables, recording_imports() as imports:
             topology = load_target(target, arguments, topology_settings(config_file, settings, workers), name, storm)
         if project is not None:
@@ -229,7 +230,7 @@ def submit_command(
     uploaded = project_of(topology)
     for warning in warnings:
         note(f"warning: {warning}")
-    warnings = [*topology.warnings, *warnings]
+    warnings = [*package_warnings, *topology.warnings, *warnings]
     warn: Callable[[str], None] = warnings.append if as_json else print_note
     left_behind = modules_left_behind(topology, uploaded, imports) if uploaded else []
     sent = {"project": uploaded and str(uploaded), "warnings": warnings, "not_imported_by_workers": left_behind}

@@ -1,6 +1,7 @@
 """Packages travel with a topology, by a real uv and a folder of wheels."""
 
 import hashlib
+import json
 import os
 import subprocess
 import sys
@@ -72,7 +73,11 @@ def test_workers_get_the_packages_and_a_failed_build_changes_nothing(tmp_path):
         assert [topology.topology_id for topology in client.topologies()] == before
         (project / ".rainbandignore").unlink()
         (project / "pyproject.toml").write_text('[project]\nname = "job"\ndependencies = ["rainband"]')
-        assert submit("--requirements", "newest.txt", "--requirements", "pyproject.toml", "--replace").returncode == 0
+        (project / "locked.txt").write_text(f"greeting==2 --hash=sha256:{'0' * 64}")
+        files = [f"--requirements={name}" for name in ("newest.txt", "pyproject.toml", "locked.txt")]
+        done = submit(*files, "--replace", "--json")
+        assert done.returncode == 0
+        assert "skips the check of hashes" in json.loads(done.stdout)["warnings"][0]
         wait(lambda: seen.read_text() == "version 2")
     assert len(list(tmp_path.glob("cluster/*/environments/*"))) == 2
 
