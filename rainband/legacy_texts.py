@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from rainband.error_kinds import BUG, DISK_FULL, SERVICE, TABLE_HAD_ROWS, names_service_error
-from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat
+from rainband.records.heartbeats import ErrorRecord, EventClock, WorkerHeartbeat
 from rainband.records.statistics import RebalanceOutcome, Statistics
 
 
@@ -37,3 +37,8 @@ def rebalance_outcome_of(statistics: Statistics) -> RebalanceOutcome:
 def has_full_disk(beat: WorkerHeartbeat) -> bool:
     """Its `disk_full`, which a worker before 0.6.0 does not report."""
     return DISK_FULL.search(beat.write_error) is not None if beat.disk_full is None else beat.disk_full
+
+
+def is_held_by_partition(clock: EventClock) -> bool:
+    """Its `held_by_partition`, which a worker before 0.6.0 does not report."""
+    return clock.held_by.startswith("partition ") if clock.held_by_partition is None else clock.held_by_partition

@@ -31,15 +31,15 @@ from rainband.editor.spelling import MISSING
 from rainband.errors import RainbandError, UsageError, describe_error
 from rainband.sql.database import connect
 from rainband.sql.planning.relations import Relation
-from rainband.sql.planning.script import KEY_OR_LOG
-from rainband.sql.planning.windows import ADD_WATERMARK
-from rainband.sql.syntax import AppendOnlySink, Node, parse
+from rainband.sql.syntax import AppendOnlySink, NeedsWatermark, Node, parse
 from rainband.topology.secrets import Secrets
 
 PLACE = re.compile(r"line (\d+), column (\d+): ")
 IN_FORMS = {
-    ADD_WATERMARK: "Choose the event time in the form of its source, which gives it a WATERMARK",
-    KEY_OR_LOG: "Use a sink with a key, such as SQLite, which needs no server. Or write a log of the changes",
+    NeedsWatermark.subcode: "Choose the event time in the form of its source, which gives it a WATERMARK",
+    AppendOnlySink.subcode: (
+        "Use a sink with a key, such as SQLite, which needs no server. Or write a log of the changes"
+    ),
 }
 
 Progress = tuple[str, StepPreview | None]
@@ -238,6 +238,8 @@ class Trial:
     def _error(self, error: Exception, statement: Statement, others: set[Step] | None = None) -> StepError:
         """It lies in the statement, or in one of the `others`."""
         message, fix = (error.message, error.fix) if isinstance(error, RainbandError) else (describe_error(error), "")
+        reason = error.subcode if isinstance(error, RainbandError) else ""
+        fix = IN_FORMS.get(reason, fix)
         place = self.flow.place(statement.start)
         if found := PLACE.match(message):
             said, message = (int(found[1]), int(found[2])), message[found.end() :]
@@ -253,9 +255,7 @@ class Trial:
         sink = usable_connector(statement.step.connector) if statement.step and is_append_only else None
         if sink and sink.takes_deletions:
             fix = "Choose its key in the form. For a total that has only one row, any column will do"
-        # The planner wraps a source's error to add its place.
-        reason = getattr(error, "subcode", "") or getattr(error.__context__, "subcode", "")
-        return StepError(message, *place, IN_FORMS.get(fix, fix), reason)
+        return StepError(message, *place, fix, reason)
 
 
 def _about_path(step: Step) -> str:

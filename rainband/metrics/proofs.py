@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from rainband.legacy_texts import is_held_by_partition
 from rainband.metrics.diagnosis import HELD_BACK, full_places, listed, stuck_workers
 from rainband.metrics.standstill import clock_of, explanation, origin_of, waits_for_time
 from rainband.metrics.terms import Terms
@@ -128,9 +129,8 @@ def of_event_time(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Fin
             return
         origin = origin_of(components, name)
         if any(lately.of(spout).keeps_emitting for spout in spouts) and is_late(now, name, origin):
-            held_by = clock_of(components, origin).held_by
             cure = f"See: rainband errors {now.name} {origin}" if components[origin].errors else ""
-            if held_by.startswith("partition "):
+            if is_held_by_partition(clock_of(components, origin)):
                 cure = f"If that partition has no rows, lower the idle_s of `{origin}`. {cure}".strip()
             yield degraded("standstill", explanation(components, name), cure, origin)
             return

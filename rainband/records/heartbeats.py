@@ -77,6 +77,7 @@ class EventClock(Record, frozen=True):
     held_by: str = ""
     still_s: float = 0.0
     due: float | None = None
+    held_by_partition: bool | None = None  # None from workers before 0.6.0
 
 
 class StateSize(Record, frozen=True):

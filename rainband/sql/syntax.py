@@ -54,6 +54,12 @@ class AppendOnlySink(QueryRefused):
     subcode = "append_only_sink"
 
 
+class NeedsWatermark(QueryRefused):
+    """The query would run if its source had a WATERMARK."""
+
+    subcode = "needs_watermark"
+
+
 class NeedsAllRows(QueryRefused):
     """This part of a query can be computed only at the end of its input, which an endless stream does not have."""
 

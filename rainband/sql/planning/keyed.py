@@ -32,7 +32,7 @@ from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.relations import Relation, Running, Schedule, compacting, released, revised, staged
 from rainband.sql.planning.times import Time
 from rainband.sql.planning.windows import ADD_WATERMARK, seconds
-from rainband.sql.syntax import Node, all_of, column, columns_in, listed, quote, spelling, verbatim
+from rainband.sql.syntax import NeedsWatermark, Node, all_of, column, columns_in, listed, quote, spelling, verbatim
 from rainband.sql.types import SQL_TYPES
 from rainband.sql.weights import exactly, negated, netted, scan, together
 
@@ -51,7 +51,9 @@ def as_source(table: Table, ends: bool, is_written: bool) -> Table:
         if type(ttl_s) not in (int, float) or ttl_s <= 0:
             raise UsageError(f"ttl_s is {ttl_s!r}", "Use a positive number of seconds, such as 86400")
         if not table.times:
-            raise UsageError(f"{table.name} has ttl_s, but no watermark that could expire its rows", ADD_WATERMARK)
+            error = UsageError(f"{table.name} has ttl_s, but no watermark that could expire its rows", ADD_WATERMARK)
+            error.subcode = NeedsWatermark.subcode  # `located` adds the place
+            raise error
         table = replace(table, ttl=round(ttl_s * SECOND))
     if not table.key or (ends and not marks and not is_debezium(table)):
         return table

@@ -112,7 +112,9 @@ def in_own_words(text: str) -> Iterator[None]:
         message, fix = [without_internal_names(part, text) for part in (error.message, error.fix)]
         if (message, fix) == (error.message, error.fix):
             raise
-        raise type(error)(message, fix) from None
+        reworded = type(error)(message, fix)
+        reworded.subcode = error.subcode
+        raise reworded from None
 
 
 @contextmanager
@@ -123,7 +125,9 @@ def located(node: Node) -> Iterator[None]:
     except QueryRefused:
         raise
     except UsageError as error:
-        raise QueryRefused(at(node, in_sql(error.message)), in_sql(error.fix)) from None
+        refusal = QueryRefused(at(node, in_sql(error.message)), in_sql(error.fix))
+        refusal.subcode = error.subcode
+        raise refusal from None
     except duckdb.Error as error:
         raise QueryRefused(at(node, reason(error))) from error
     except RecursionError:

@@ -20,6 +20,7 @@ from rainband.sql.planning.relations import Relation, Schedule, released, revise
 from rainband.sql.planning.times import Time, after_waiting, either
 from rainband.sql.planning.windows import ADD_WATERMARK
 from rainband.sql.syntax import (
+    NeedsWatermark,
     Node,
     QueryRefused,
     at,
@@ -197,7 +198,7 @@ def joined_as_of(left: Relation, right: Relation, item: Item, needed: set[str]) 
     times = [_followed(rows, value) for rows, value in zip((left, right), moments, strict=True)]
     if times[0] is None or times[1] is None:
         problem = f"{label(moments[times[0] is not None])} has no watermark, so this ASOF JOIN would wait forever"
-        raise QueryRefused(at(item.node, problem), ADD_WATERMARK)
+        raise NeedsWatermark(at(item.node, problem), ADD_WATERMARK)
     keys = [f"__key{place}" for place in range(len(pairs))]
     own = [{name: kind for name, kind in rows.columns.items() if name in needed} for rows in (left, right)]
     shared = dict(zip([*keys, "__at"], [*pairs, moments], strict=True))

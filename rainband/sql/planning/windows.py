@@ -17,6 +17,7 @@ from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.relations import Relation, Schedule, released, staged
 from rainband.sql.planning.times import NO_WATERMARK, Time, after_waiting, floored
 from rainband.sql.syntax import (
+    NeedsWatermark,
     Node,
     QueryRefused,
     at,
@@ -101,7 +102,7 @@ class Window:
             return NO_WATERMARK
         known = [name for name, time in rows.times.items() if not time.is_optional]
         problem = f"{label(self.time)} has no watermark, so a window over this unbounded stream would never close"
-        fix = f"Use {' or '.join(known)}" if known else ADD_WATERMARK
+        fix = f"Use {' or '.join(known)}" if known else ""
         if not known and any(isinstance(branch.feed, Revising) for branch in rows.branches):
             fix = "A join keeps the watermark only with a time bound or ASOF. Or GROUP BY time_bucket(size, time)"
         if rows.now.is_in(self.time):
@@ -109,6 +110,8 @@ class Window:
         if isinstance(local := unwrapped(self.time), exp.AtTimeZone) and rows.time_of(local.this):
             form = f"TUMBLE(table, {label(local.this)}, INTERVAL 1 DAY, {text(local.args['zone'])})"
             fix = f"For windows of local time, name the zone last: {form}"
+        if not fix:
+            raise NeedsWatermark(at(self.time, problem), ADD_WATERMARK)
         raise QueryRefused(at(self.time, problem), fix)
 
     def times(self, rows: Relation) -> dict[str, Time]:

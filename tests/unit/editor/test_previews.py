@@ -109,6 +109,7 @@ def test_what_only_finite_input_allows_is_an_error_although_the_sample_ends():
     window = "CREATE VIEW w AS SELECT window_start, count(*) FROM TUMBLE(t, ts, INTERVAL 1 MINUTE) GROUP BY ALL;"
     steps = preview(f"{QUEUE.format('')}{window}\nSELECT * FROM w", samples={"t": ROWS})
     assert "no watermark" in steps["w"].error.message
+    assert steps["w"].error.fix.startswith("Choose the event time")
     assert "event time" in steps["w"].error.fix
     assert (steps["w"].error.line, steps["w"].count, steps["result"].error) == (3, 2, None)
 
@@ -284,3 +285,10 @@ def test_values_that_can_never_be_compared_are_an_error_that_names_their_types(f
         "the types differ: name is VARCHAR, but id is BIGINT",
     ]
     assert (steps["one"].error.line, steps["fits"].count) == (4, 30)
+
+
+def test_errors_keep_their_reason_when_the_planner_adds_their_place():
+    untyped = "CREATE TABLE t WITH (connector = 'rabbitmq', url = 'amqp://127.0.0.1:1');"
+    assert [preview(text)["t"].error.reason for text in (TIMED, untyped)] == ["needs_pasted_rows"] * 2
+    expiring = QUEUE.format(", PRIMARY KEY (k)").replace("url =", "ttl_s = 5, url =")
+    assert preview(expiring, samples={"t": ROWS})["t"].error.fix.startswith("Choose the event time")

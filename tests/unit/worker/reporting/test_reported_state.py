@@ -69,6 +69,7 @@ def test_components_say_how_far_their_time_is_who_holds_it_back_and_how_much_the
     assert count.event_clock is not None
     assert (count.event_clock.clock, count.event_clock.held_by) == (98, "clicks")
     assert count.event_clock.still_s > 10
+    assert (clicks.event_clock.held_by_partition, count.event_clock.held_by_partition) == (True, False)
     assert count.state is not None
     # The window before 60 is closed; the 16 others have clicks of each page.
     assert (count.state.keys, count.state.windows, count.state.timers) == (10, 160, 0)
