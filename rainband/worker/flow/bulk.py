@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from array import array
 from collections import deque
 from itertools import islice
 from typing import Any, Final
@@ -16,6 +17,7 @@ WATCHED_ROWS: Final = 256  # that are all weighed after a large one
 VALUE_BYTES: Final = 16
 SAMPLED_ITEMS: Final = 4
 SAMPLED_FIELDS: Final = 64
+ROW_ITEMS_MAX: Final = 16  # a list this short may be a row, whose items differ in size
 DEPTH: Final = 5
 UNLIMITED: Final = 1 << 60
 
@@ -27,7 +29,7 @@ def size_of(value: Any, depth: i64) -> i64:
     if depth == 0 or type(value) in SURE_TYPES:
         return VALUE_BYTES
     if isinstance(value, (list, set, frozenset)):
-        return size_of_parts(value, SAMPLED_ITEMS, depth)
+        return size_of_parts(value, ROW_ITEMS_MAX if len(value) <= ROW_ITEMS_MAX else SAMPLED_ITEMS, depth)
     if isinstance(value, (tuple, dict)):
         return size_of_parts(value.values() if isinstance(value, dict) else value, SAMPLED_FIELDS, depth)
     return size_of_object(value, depth)
@@ -37,16 +39,26 @@ def size_of_object(value: Any, depth: i64) -> i64:
     """The size of a table, an array or a model. It calls no method that a user may have written."""
     if type(value) is deque:
         return size_of_parts(value, SAMPLED_ITEMS, depth)
-    if type(value) in (bytearray, memoryview):
+    if type(value) in (bytearray, memoryview, array):
         return memoryview(value).nbytes
     library = type(value).__module__.partition(".")[0]
     if library in ("numpy", "pyarrow"):
         return int(getattr(value, "nbytes", 0) or getattr(value, "size", 0))
+    if library == "torch" and hasattr(value, "element_size") and hasattr(value, "numel"):
+        return int(value.numel() * value.element_size())
+    if library == "PIL" and hasattr(value, "getbands"):
+        return int(value.width * value.height * len(value.getbands()))
     if library == "polars" and hasattr(value, "estimated_size"):
         return int(value.estimated_size())
     if library == "pandas":
         return size_of_frame(value, depth) if hasattr(value, "iloc") else VALUE_BYTES
-    fields = shapes.get(type(value))
+    kind: Any = type(value)
+    # A source weighs its items before any is emitted, so their class may not be in `shapes` yet.
+    fields: Any = (
+        shapes.get(kind) or getattr(kind, "__struct_fields__", None) or getattr(kind, "__dataclass_fields__", None)
+    )
+    if fields is None and hasattr(kind, "__attrs_attrs__"):
+        fields = [attribute.name for attribute in kind.__attrs_attrs__]
     if fields is None:
         return size_of(getattr(value, "__dict__", None), depth - 1)
     return size_of_parts([getattr(value, name, None) for name in fields], SAMPLED_FIELDS, depth)

@@ -1,5 +1,9 @@
 """An iterator is read ahead by count and by size."""
 
+from array import array
+from dataclasses import make_dataclass
+
+import msgspec
 import numpy as np
 import pytest
 
@@ -10,6 +14,10 @@ ITEMS = {
     "small": (1, AHEAD_MAX),
     "frame": ({"frame": np.zeros(QUARTER, np.uint8)}, 4),
     "buffer": (("name", bytearray(QUARTER)), 4),
+    "samples": (array("h", bytes(QUARTER)), 4),
+    "row as a list": (["door", 1, 640, 480, bytes(QUARTER)], 4),
+    "slots": (make_dataclass("Frame", ["image"], slots=True)(bytes(QUARTER)), 4),
+    "struct": (msgspec.defstruct("Frame", ["image"])(bytes(QUARTER)), 4),
     "larger than the limit": (bytes(5 * QUARTER), 1),
 }
 
