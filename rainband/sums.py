@@ -64,6 +64,9 @@ def widened(value: Any) -> Any:
     """An array of integers or booleans in the type that its sums have. Any other value is unchanged."""
     if not _is_array(value, "biu"):
         return value
+    numpy = sys.modules["numpy"]
+    if isinstance(value, numpy.memmap):  # which could not be emitted
+        value = numpy.asarray(value)
     fits = value.itemsize < 8 or _magnitude(value) <= INT64_MAX
     return value.astype("int64" if fits else object, copy=False)
 
@@ -78,13 +81,14 @@ def _plus_arrays(one: Any, other: Any) -> Any:
 def _magnitude(value: Any) -> int:
     """The largest absolute value of an integer or of the integers in an array, and otherwise 0."""
     if _is_array(value, "biu"):
-        return max(int(value.max(initial=0)), -int(value.min(initial=0)))
+        items = sys.modules["numpy"].asarray(value)  # a masked array does not take `initial`
+        return max(int(items.max(initial=0)), -int(items.min(initial=0)))
     return abs(value) if type(value) is int else 0
 
 
 def _is_array(value: Any, kinds: str) -> bool:
     numpy = sys.modules.get("numpy")
-    return numpy is not None and type(value) is numpy.ndarray and value.dtype.kind in kinds
+    return numpy is not None and isinstance(value, numpy.ndarray) and value.dtype.kind in kinds
 
 
 def _as_decimal(value: Any) -> Decimal | None:

@@ -64,6 +64,13 @@ def test_nor_do_those_of_aggregate_bolts(item, dtype):
         assert result.tolist() == [expected] * 2
 
 
+def test_nor_do_those_of_mapped_or_masked_arrays():
+    totals = run_stream(numbers().key_by(lambda n: "all").sum(lambda n: np.uint8([200]).view(np.memmap)))
+    assert totals[-1][1].tolist() == [600]
+    masked = np.ma.array([200, 1], np.uint8, mask=[False, True])
+    assert plus(masked, masked).tolist() == [400, None]
+
+
 def test_a_stored_narrow_total_is_widened_but_floats_keep_their_type():
     assert plus(np.uint8([200]), np.uint8([200])).tolist() == [400]
     assert plus(np.float32([1]), np.float32([2])).dtype == np.float32
