@@ -52,7 +52,7 @@ class Rescheduler:
             entry, topology_id = known.entry, known.entry.topology_id
             if entry.row.status is TopologyStatus.KILLED:  # it only finishes its tuples
                 continue
-            if is_full and topology_id in retried and known.missing == _slots_missing(entry):
+            if is_full and topology_id in retried and _lacks_only_slots(known):
                 self._lacking.add(topology_id)
             elif not topologies.attempt(topology_id, partial(self._reschedule, known)):
                 topologies.changed.add(topology_id)  # the store has refused the write, so try again next time
@@ -103,6 +103,10 @@ class Rescheduler:
         held = {worker.port for worker in beat.workers if f"topology/{worker.topology_id}" in damaged}
         ports = {slot.port for slot in entry.slots_by_supervisor[supervisor]}
         return ports <= set(beat.ports) - held and can_run(entry.plan, beat)
+
+
+def _lacks_only_slots(known: KnownTopology) -> bool:
+    return known.missing == _slots_missing(known.entry) and not known.statistics.shortage
 
 
 def _slots_missing(entry: TopologyEntry) -> int:

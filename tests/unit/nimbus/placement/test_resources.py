@@ -116,3 +116,14 @@ def test_bad_amounts_name_their_component(asked):
 
 def test_tests_need_no_gpu():
     assert complete_topology(topology(resources={"gpu": 8}), sources={"lines": [["a"]]}).executed("model") == [("a",)]
+
+
+def test_a_shortage_is_not_reported_once_only_slots_are_missing():
+    cluster = Cluster(a=LARGE)
+    cluster.submit("first", workers=2)
+    cluster.submit(workers=1, resources={"gpu": 1})
+    statistics = cluster.nimbus._topologies.find("t").statistics
+    cluster.ask(heartbeat("a", ports=(6700, 6701, 6702), resources=SMALL))
+    assert "gpu" in statistics.shortage
+    cluster.ask(heartbeat("a", resources=LARGE))
+    assert statistics.shortage == ""
