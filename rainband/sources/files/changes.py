@@ -27,6 +27,12 @@ from rainband.sources.files.text import BLOCK_BYTES
 
 PARTITION = "//changes"  # which is no file's name
 CHANGE_FIELDS = ("path", "op")
+STATELESS_BYTES_MAX = 1_000_000  # without checkpoints, a host stores no position above 1 MiB
+KNOWN_FILE_BYTES = 36  # in the position, besides the path
+TOO_MANY_FILES = (
+    "it cannot store its list of {:,} files without checkpoints, so after a crash it may repeat files and miss "
+    "deletions. Add a sink or a stateful step to the topology"
+)
 
 KnownFile = tuple[bytes, bytes, bytes]
 """The path, a digest of how it was listed, and one of the content that was emitted, or b"" if none was."""
@@ -143,6 +149,13 @@ class ChangeReader(Reader):
         self.due.extend([(path, None) for path in self.known if path not in listed])
         self.due.extend([(entry.path, entry) for entry in changed if self._has_settled(entry, now)])
         self.outage_reason = ""
+        self._report_size()
+
+    def _report_size(self) -> None:
+        task = self.source.context.task
+        if not task.plan.has_state:
+            size = sum(len(path) + KNOWN_FILE_BYTES for path, _, _ in self.known.values())
+            task.report_degraded(TOO_MANY_FILES.format(len(self.known)) if size > STATELESS_BYTES_MAX else None)
 
     def _has_settled(self, entry: Entry, now: float) -> bool:
         if self.source.ends or self.files.are_whole:

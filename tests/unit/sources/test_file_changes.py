@@ -137,6 +137,18 @@ def test_a_file_that_is_too_large_is_one_dead_letter(cluster):
     assert mirror.running.statistics().dead_letters == 1
 
 
+def test_a_list_that_is_too_long_without_checkpoints_is_reported(cluster, monkeypatch):
+    monkeypatch.setattr("rainband.sources.files.changes.STATELESS_BYTES_MAX", 50)
+    builder = StreamBuilder("stateless")
+    builder.source(FileSpout("docs", format=Raw(), follow=True, changes=True, settle_s=0.3), name="rows").map(len)
+    running = cluster.submit(builder.create_topology())
+    cluster.advance(3)
+    assert "2 files" in running.statistics().components["rows"].degraded
+    Path("docs/a").unlink()
+    cluster.advance(3)
+    assert not running.statistics().components["rows"].degraded
+
+
 def test_a_url_is_mirrored(cluster, tmp_path):
     files, folder = fsspec.filesystem("memory"), f"/{tmp_path.name}"
     files.pipe({f"{folder}/a": b"one", f"{folder}/b": b"two"})
