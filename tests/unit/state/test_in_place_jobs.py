@@ -24,7 +24,7 @@ from rainband.sources import FileSpout
 from rainband.streams import StreamBuilder
 
 KEYS = 12
-CALLS = count()
+CALLS = iter(range(1_000_000))
 
 
 def start():
