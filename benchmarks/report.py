@@ -31,6 +31,7 @@ RUN = {
     "peers": "peers",
     "unacked": "peers --no-acking",
     "scaling": "scaling",
+    "hop": "hop",
     "nimbus": "nimbus",
     "flink": "sql-changes-flink",
     "changes": "sql-changes",
