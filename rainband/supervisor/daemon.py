@@ -122,7 +122,7 @@ class Supervisor:
         self.disk_space = disk_space(disk.state)
         self.resources = offered(config[OFFERED] or {})
         inherited = processes.environment(passed=config["supervisor.worker.env"])
-        self.shares = HostShares(disk, inherited, self.resources[CPU])
+        self.shares = HostShares(disk, inherited, self.resources[CPU], shares_cores=CPU not in (config[OFFERED] or {}))
         self.packages = {name: importlib.metadata.version(name) for name in PACKAGES} | {"rainband": VERSION}
         self.control = ControlServer()
         seeds = self.seeds = config["nimbus.seeds"]

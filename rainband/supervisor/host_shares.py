@@ -21,7 +21,7 @@ THREADS, DEVICES = "OMP_NUM_THREADS", "CUDA_VISIBLE_DEVICES"
 logger = logging.getLogger("rainband.supervisor")
 
 
-def threads_of(plan: Plan, assignment: Assignment, slot: Slot, cores: float) -> int:
+def threads_of(plan: Plan, assignment: Assignment, slot: Slot, cores: float, shares_cores: bool) -> int:
     """The threads for the worker on `slot`, whose host offers `cores`."""
     executors = [placement.executor for placement in assignment.on(slot)]
     bolts = [one.component for one in executors if plan.components[one.component].kind == "bolt"]
@@ -29,16 +29,24 @@ def threads_of(plan: Plan, assignment: Assignment, slot: Slot, cores: float) -> 
     # A bolt that reserves nothing may be the one that needs the cores.
     if reserved and all(CPU in plan.resources.get(bolt, {}) for bolt in bolts):
         return math.ceil(reserved)
-    workers_here = {slot, *[other for other in assignment.slots() if other.supervisor == slot.supervisor]}
+    supervisors = {slot.supervisor}
+    if shares_cores:
+        address = assignment.hosts.get(slot.supervisor)
+        supervisors |= {name for name, host in assignment.hosts.items() if host == address}
+    workers_here = {slot, *[other for other in assignment.slots() if other.supervisor in supervisors]}
     return max(1, int(cores / len(workers_here)))
 
 
 class HostShares:
-    """`inherited` are the supervisor's variables for its workers. `allocation` has the GPUs of each port."""
+    """`inherited` are the supervisor's variables for its workers. `allocation` has the GPUs of each port.
 
-    def __init__(self, disk: SupervisorDisk, inherited: Mapping[str, str], cores: float) -> None:
+    With `shares_cores`, other supervisors at the same address offer the same cores, as in a local cluster.
+    """
+
+    def __init__(self, disk: SupervisorDisk, inherited: Mapping[str, str], cores: float, shares_cores: bool) -> None:
         self._disk = disk
         self._cores = cores
+        self._shares_cores = shares_cores
         self._sets_threads = not inherited.get(THREADS)
         self._devices = devices_in(inherited.get(DEVICES, ""))
         self._plans: dict[str, Plan] = {}
@@ -52,7 +60,8 @@ class HostShares:
         variables, memory = dict(self.whole_host), self._disk.memory
         plan, assignment = self._plan(topology_id), memory.assignments.get(topology_id)
         if self._sets_threads and plan is not None and assignment is not None:
-            variables[THREADS] = str(threads_of(plan, assignment, Slot(memory.supervisor, port), self._cores))
+            slot = Slot(memory.supervisor, port)
+            variables[THREADS] = str(threads_of(plan, assignment, slot, self._cores, self._shares_cores))
         if port in self.allocation:
             variables[DEVICES] = ",".join(self.allocation[port])
         return variables

@@ -25,7 +25,7 @@ def disk(tmp_path):
     disk.close()
 
 
-def variables(disk, name, bolts, inherited=None, cores=8):
+def variables(disk, name, bolts, inherited=None, cores=8, there="10.0.0.2", shares_cores=True):
     """The variable on each port. The spout is on port 1, and ports above 9 are on another host."""
     builder = TopologyBuilder("job")
     builder.set_spout("rows", IterableSpout([1], outputs=["n"]))
@@ -36,10 +36,11 @@ def variables(disk, name, bolts, inherited=None, cores=8):
     plan = builder.create_topology().plan
     where = {executor: ports.get(executor.component, 1) for executor in plan.executors()}
     placements = [Placement(one, Slot("here" if port < 10 else "there", port), 1) for one, port in where.items()]
-    disk.memory.assignments["job-1-1"] = Assignment("job-1-1", 1, TopologyStatus.ACTIVE, tuple(placements), {})
+    hosts = {"here": "10.0.0.1", "there": there}
+    disk.memory.assignments["job-1-1"] = Assignment("job-1-1", 1, TopologyStatus.ACTIVE, tuple(placements), hosts)
     disk.home("job-1-1").mkdir()
     (disk.home("job-1-1") / PLAN).write_bytes(plan.encode())
-    shares = HostShares(disk, inherited or {}, cores)
+    shares = HostShares(disk, inherited or {}, cores, shares_cores)
     shares.update()
     return [shares.environment("job-1-1", port).get(name) for port in sorted(set(where.values())) if port < 10]
 
@@ -112,3 +113,9 @@ def test_caches_and_thread_limits_reach_workers_but_tokens_do_not():
     kept = {"HF_HOME", "HF_HUB_OFFLINE", "TIKTOKEN_CACHE_DIR", "MKL_NUM_THREADS", "TOKENIZERS_PARALLELISM", DEVICES}
     secrets = {"HF_TOKEN", "HF_HUB_TOKEN", "HF_TOKEN_PATH", "HUGGING_FACE_HUB_TOKEN", "OPENAI_API_KEY"}
     assert environment(dict.fromkeys(kept | secrets, "1")).keys() - {"PYTHONPATH"} == kept
+
+
+@pytest.mark.parametrize(("shares_cores", "threads"), [(True, ["4"]), (False, ["8"])])
+def test_supervisors_on_one_machine_share_its_cores(disk, shares_cores, threads):
+    options = {"cores": 8, "there": "10.0.0.1", "shares_cores": shares_cores}
+    assert variables(disk, name="OMP_NUM_THREADS", bolts=[(1, {}), (11, {})], **options) == threads
