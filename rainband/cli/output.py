@@ -7,7 +7,7 @@ import json
 import re
 import sys
 import traceback
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from rainband.errors import InvalidTopology, RainbandError, UsageError, without_passwords
 
@@ -57,6 +57,16 @@ SURROGATES = range(0xD800, 0xE000)  # they cannot be encoded, so writing them wo
 ESCAPES = {code: repr(chr(code))[1:-1] for code in [*COMMANDING, *SURROGATES] if chr(code) not in "\n\t"}
 
 
+@contextlib.contextmanager
+def keeping_warnings(warnings: list[str]) -> Iterator[None]:
+    """An error takes the place of a command's JSON document, so it has to carry that document's warnings."""
+    try:
+        yield
+    except RainbandError as error:
+        vars(error)["earlier_warnings"] = warnings
+        raise
+
+
 def print_error(error: BaseException, as_json: bool, with_traceback: bool = False) -> int:
     """Print an error in one line, or as {code, message, fix}. Returns the exit code."""
     if with_traceback:
@@ -66,6 +76,8 @@ def print_error(error: BaseException, as_json: bool, with_traceback: bool = Fals
         document = {"code": code, "message": message, "fix": fix}
         if isinstance(error, RainbandError) and error.subcode:
             document["reason"] = error.subcode
+        if warnings := getattr(error, "earlier_warnings", None):
+            document["warnings"] = warnings
         print_note(json.dumps(document))
     elif isinstance(error, InvalidTopology):
         for problem in error.problems:

@@ -16,7 +16,7 @@ from rainband.cli.deploy_checks import point_to_rollback, print_dry_run, report_
 from rainband.cli.failures import FirstErrors, describe_error
 from rainband.cli.from_storm import StormTarget, storm_options
 from rainband.cli.loading import TIMEOUT_HELP, wait_through_loading
-from rainband.cli.output import one_line, print_error, print_json, print_note, print_text
+from rainband.cli.output import keeping_warnings, one_line, print_error, print_json, print_note, print_text
 from rainband.cli.progress import replace_progress
 from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
 from rainband.cli.shutdowns import ShutdownWatch
@@ -255,7 +255,8 @@ def submit_command(
     before = stopped_at(client, topology.name) if replace else saved_spouts(start_from)
     old = client.topology(topology.name).summary() if replace and before is not None else None
     shutdowns = ShutdownWatch(client.topology(topology.name)) if old else None
-    with replace_progress(client.topology(topology.name), elapsed_s, note) if old else contextlib.nullcontext():
+    progress = replace_progress(client.topology(topology.name), elapsed_s, note) if old else contextlib.nullcontext()
+    with progress, keeping_warnings(warnings):
         running = client.submit(
             topology, replace=replace, wait_s=wait_s, start_from=start_from, drop_state=drop_state,
             rename_state=renamed, active=not inactive,

@@ -9,7 +9,7 @@ import click
 
 from rainband.cli import options
 from rainband.cli.loading import TIMEOUT_HELP
-from rainband.cli.output import format_table, print_json, print_note, print_text
+from rainband.cli.output import format_table, keeping_warnings, print_json, print_note, print_text
 from rainband.cli.shutdowns import ShutdownWatch
 from rainband.cli.submit import (
     announce_status,
@@ -99,7 +99,8 @@ def rollback_command(
         announce_status(was, inactive, name, print_text)
     warnings: list[str] = []
     note = print_nothing if as_json else print_note
-    wait_for_workers(running, timeout_s, warnings.append if as_json else print_note, progress=note)
+    with keeping_warnings(warnings):
+        wait_for_workers(running, timeout_s, warnings.append if as_json else print_note, progress=note)
     warnings += shutdowns.report(None if as_json else print_note, timeout_s)
     if as_json:
         if not inactive:

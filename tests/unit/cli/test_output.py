@@ -68,3 +68,10 @@ def test_nothing_that_is_shown_commands_a_terminal(capsys: pytest.CaptureFixture
 def test_one_error_is_one_line() -> None:
     record = ErrorRecord(component="bolt", task=2, error=f"ValueError: {HOSTILE}", host="h", port=1, at=0.0)
     assert "\n" not in monitor._describe(record)
+
+
+def test_an_error_in_json_has_the_warnings_before_it(capsys):
+    with pytest.raises(Refused) as caught, output.keeping_warnings(["a large upload"]):
+        raise Refused("no slots")
+    output.print_error(caught.value, as_json=True)
+    assert json.loads(capsys.readouterr().err)["warnings"] == ["a large upload"]
