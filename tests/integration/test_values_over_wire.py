@@ -93,7 +93,9 @@ def test_64_mib_pass_and_more_fails_while_the_link_stays(tmp_path: Path) -> None
     assert arrived == [(str(size), f"{size} {size}") for size in passed]
     assert told(tmp_path, "fail") == refused
     assert sorted(told(tmp_path, "ack")) == sorted([*map(str, passed), *map(str, range(REST))])
-    errors = [error.error for error in placed.errors]
+    (notice,) = [error.error for error in placed.errors if not error.count]
+    assert "more than 32 MB" in notice
+    errors = [error.error for error in placed.errors if error.count]
     assert len(errors) == len(refused)
     for size, error in zip(refused, errors, strict=True):
         assert "'bolt' emitted on stream 'default', field 'value': " in error

@@ -11,7 +11,6 @@ import enum
 import math
 import threading
 import uuid
-from collections import OrderedDict
 from collections.abc import Callable
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
@@ -139,7 +138,7 @@ SPOILT: dict[str, tuple[Callable[[], object], str]] = {
     "generator": (lambda: (letter for letter in "ab"), "generator cannot be sent"),
     "lock": (threading.Lock, "lock cannot be sent"),
     "subclass": (lambda: Text("a"), "a value of type travellers:Text cannot be sent; write str(value)"),
-    "ordered dict": (OrderedDict, "write dict(value)"),
+    "dict subclass": (type("Settings", (dict,), {}), "write dict(value)"),
     "bytearray": (lambda: bytearray(b"a"), "bytearray cannot be sent"),
     "complex": (lambda: 1j, "complex cannot be sent"),
     "object in a list": (lambda: [1, {"a": (object(),)}], "a value of type object cannot be sent"),
