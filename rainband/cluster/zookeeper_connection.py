@@ -176,6 +176,10 @@ class ZooKeeperConnection:
             with contextlib.suppress(OSError):
                 socket.socket.shutdown(open_socket, socket.SHUT_RDWR)  # below TLS, which only kazoo's thread may use
 
+    @property
+    def is_connected(self) -> bool:
+        return bool(self._client.connected)
+
     def _hear(self, state: str) -> None:
         if state == KazooState.LOST:
             self._lost()

@@ -132,7 +132,9 @@ class ZooKeeperElection:
         with self._lock:
             resigned, self._resigned = self._resigned, False
             if resigned:
-                self._shown = ElectionStatus(False)
+                # Without a connection, this round only times out, and no election is under way meanwhile.
+                trouble = "" if self._connection.is_connected else unavailable("ZooKeeper is not connected").message
+                self._shown = ElectionStatus(False, trouble=trouble)
                 self._left.add(self._identity)
                 self._identity = identity_from(secrets.token_hex(16))
         if self._left:  # repeat until none of our old places can block the others
