@@ -148,10 +148,15 @@ class Custom:
     def merged(self, known: Any, partial: Any) -> Any:
         assert self.merge is not None
         merged = self.merge(known, partial)
-        if merged is None and self.start is not None:
+        if merged is None:
+            self.check_merged_none()
+        return merged
+
+    def check_merged_none(self) -> None:
+        """`merge` may return None only if that is the start value."""
+        if self.start is not None:
             problem = "merge= of aggregate returned None: return the new value, even if it is the same"
             raise bad_value(TypeError(problem))
-        return merged
 
     def can_combine(self) -> bool:
         """Each partial result begins with `start`. So one such as 100 for a sum would count many times."""

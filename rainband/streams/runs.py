@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from rainband import Tuple, UsageError, Window
 from rainband.records.checkpoints import LACKS_MERGE, PARTIAL_RESULTS
-from rainband.state.values import copied, same
+from rainband.state.values import copied, is_constant, same
 from rainband.streams.elements import Windowed
 from rainband.streams.links import Chain
 from rainband.streams.operators import FoldOperator
@@ -27,20 +27,24 @@ RUNS_PER_WINDOW: Final = 3  # that a key may have. Elements that are in order ne
 MOVED_RUNS_MAX: Final = 256  # in one call, which has to stay short
 
 
-def partials_in(runs: list[Any], start: float, end: float) -> list[Any]:
-    partials: list[Any] = []
-    for run in runs:
-        pane_start: float = run[0]
-        if start <= pane_start < end:
-            partials.append(run[1])
-    return partials
+def start_of(run: tuple[Any, ...]) -> float:
+    start: float = run[0]
+    return start
+
+
+def partials_in(runs: list[tuple[Any, ...]], start: float, end: float) -> list[Any]:
+    return [run[1] for run in runs if start <= start_of(run) < end]
+
+
+def runs_from(runs: list[Any], start: float) -> list[Any]:
+    return [run for run in runs if start_of(run) >= start]
 
 
 def nearest_run(runs: list[Any], pane: Pane) -> int:
     """The position of the last run in the pane, or else of one in the nearest pane with a common window, or -1."""
     found, distance = -1, inf
     for position in range(len(runs) - 1, -1, -1):
-        start: float = runs[position][0]
+        start = start_of(runs[position])
         if start == pane.start:
             return position
         if pane.first_start <= start < pane.last_end and abs(start - pane.start) < distance:
@@ -139,13 +143,15 @@ class RunOperator(FoldOperator):
                 "this window has partial results from an earlier version, but aggregate() no longer has merge=",
                 "Deploy it with merge= again, and replay the dead letters",
             )
-        merge = self.aggregate.merged
         if self.is_edge:
             for partial in partials:
-                value = merge(value, partial)
+                value = self.aggregate.merged(value, partial)
             return copied(value)
+        merge = self.aggregate.merge  # a call of `merged` for each pane would take longer than most merges
         for partial in partials:
-            value = merge(value, copied(partial))
+            value = merge(value, partial if is_constant(partial) else copied(partial))
+            if value is None:
+                self.aggregate.check_merged_none()
         return value
 
     # Closing
@@ -153,7 +159,7 @@ class RunOperator(FoldOperator):
     def _take_shared(self, start: float, end: float, panes: SlidingPanes, keep_from: float) -> list[Tuple]:
         runs = self.kept.read()
         self.partials = partials_in(runs, start, end)
-        needed = [run for run in runs if run[0] >= keep_from]
+        needed = runs_from(runs, keep_from)
         if len(needed) < len(runs):
             self.kept.replace(0, len(runs), needed)
         return []
