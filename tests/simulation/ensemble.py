@@ -311,6 +311,10 @@ class SimKeeper(ZooKeeperConnection):
     def session_s(self) -> float:  # type: ignore[override]
         return self.line.world.options.session_s if self.line.session else 0.0
 
+    @property
+    def is_connected(self) -> bool:
+        return self.line.connected
+
     def ask(self, *parts: str, until: float) -> Any:
         return lambda: self._read("/".join(parts))
 
