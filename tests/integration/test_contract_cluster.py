@@ -242,10 +242,10 @@ class Typed:
         """The one document that a command answers with --json."""
         return json.loads(self.run(words[0], "--json", *words[1:], **more)[0])
 
-    def error(self, *words: str, code: int) -> dict[str, str]:
-        """The error that a command says with --json on stderr."""
-        error: dict[str, str] = json.loads(self.run(words[0], "--json", *words[1:], code=code)[1])
-        assert set(error) == {"code", "message", "fix"}
+    def error(self, *words: str, code: int, extra: tuple[str, ...] = ()) -> dict[str, Any]:
+        """The error that a command says with --json on stderr. It must have the usual fields, and the `extra` ones."""
+        error: dict[str, Any] = json.loads(self.run(words[0], "--json", *words[1:], code=code)[1])
+        assert set(error) == {"code", "message", "fix", *extra}
         return error
 
 
@@ -277,7 +277,9 @@ def test_a_topology_from_submit_to_kill(typed: Typed) -> None:
     assert document["spouts"] == {"words": "replays"}
     assert "topology.workers" in document["warnings"][0], "more executors than workers take turns"
     assert [row["name"] for row in typed.answer("list")["topologies"]] == ["live"]
-    assert typed.error("submit", "counting.py", "--", "live", code=3)["code"] == "topology_exists"
+    exists = typed.error("submit", "counting.py", "--", "live", code=3, extra=("warnings",))
+    assert exists["code"] == "topology_exists"
+    assert "topology.workers" in exists["warnings"][0], "an error hides no warning"
     assert typed.answer("deactivate", "live")["done"] == "deactivated"
     assert typed.answer("activate", "live")["done"] == "activated"
     typed.answer("rebalance", "live", "-n", "1", "-e", "shout=1", "-w", AGES)  # ends as soon as nothing is pending
