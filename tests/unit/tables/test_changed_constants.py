@@ -61,9 +61,10 @@ def test_what_the_function_changes_is_no_constant(tmp_path, program):
 
 
 def test_the_first_matching_code_adopts_the_answers_of_0_3_0(tmp_path):
-    program = "MODEL, LABELS = 'small', [{}]\nfrom functools import partial\nf = partial(sorted, MODEL, LABELS)"
+    # This function has neither bytecode nor a module, both of which differ between Pythons and are part of the hash.
+    program = "MODEL, LABELS = 'small', [{}]\nfrom functools import partial\nf = partial(str.format, MODEL, LABELS)"
     old = answers_of(tmp_path, program, 7)
-    assert old.version.hex()[:16] == "3a96dfc963a33936"
+    assert old.version.hex()[:16] == "e902d05e2b6761c1"
     del old.fingerprint, old.prefix  # as that release has pickled it
     assert kept(old, "old") == "old"
     assert [kept(answers_of(tmp_path, program, constant), constant) for constant in (7, 8, 7)] == ["old", 8, "old"]
