@@ -22,8 +22,11 @@ class SlowStore(Store):
 
     allows_at_least_once = True
 
-    def __init__(self, is_atomic):
-        self.is_atomic = is_atomic
+    def __init__(self, is_atomic, rows_max):
+        self.is_atomic, self.rows_max = is_atomic, rows_max
+
+    def _merged_rows_max(self):
+        return self.rows_max
 
     def has_atomic_commits(self):
         return self.is_atomic
@@ -60,7 +63,8 @@ def run_with_kills(seed, early):
         return merged
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(EarlyLoad if early else StatefulLoad, "sink", lambda load: SlowStore(is_atomic=seed % 2 == 0))
+        commits = {"is_atomic": seed % 2 == 0, "rows_max": 25 if seed % 4 == 0 else None}
+        patch.setattr(EarlyLoad if early else StatefulLoad, "sink", lambda load: SlowStore(**commits))
         patch.setattr(sinks, "merge_into_last", merge_and_kill)
         cluster = DenseCluster(seed, early=early)
         cluster.oracle.begun = {}

@@ -84,6 +84,16 @@ class Gathering:
             read_times[at] = read_times.get(at, 0) + count
         self.read_times = read_times
 
+    def split(self, count: int) -> tuple[Gathering, Gathering]:
+        """Its first `count` tuples, and the others."""
+        tups = self.to_write()
+        if len(tups) < self.count:
+            tups = self.all_tuples()
+        first, rest = Gathering(self.key), Gathering(self.key)
+        first.add(tups[:count])
+        rest.add(tups[count:])
+        return first, rest
+
     def note_read_time(self, anchor: object, count: i64) -> None:
         if isinstance(anchor, Tree) and (at := read_at(anchor)) != inf:
             self.read_times[at] = self.read_times.get(at, 0) + int(count)

@@ -12,15 +12,16 @@ A sink that writes row by row repeats a whole batch after each failure, so a lar
 nothing while its write fails, and a batch grows only until two writes have returned, however long the queue before it.
 The queue still shrinks, because two batches leave it for each one that joins.
 
-A slow first retry counts as a slow write, with a new batch behind it. Otherwise each isolated failure would leave one
-batch per checkpoint, and a slow sink that fails now and then would fall ever further behind.
+Once a retry has succeeded, it was only a slow write, so the batches that were made during it are merged afterwards.
+Otherwise a slow sink that fails now and then would fall ever further behind.
 
-A sink with a limit of rows per commit merges up to that limit. Beyond it, a batch grows like that of a row-by-row sink,
-and only until its commits are nearly full. Half-empty commits would halve the throughput of a slow sink.
+A sink with a limit of rows per request only fills the last request of a batch, and the other new rows begin the next
+batch. The filled batch keeps its name, which is safe because it was not attempted, and waits for the new checkpoint.
 """
 
 from __future__ import annotations
 
+import sys
 from collections import deque
 from typing import Any, Final, NamedTuple
 
@@ -29,21 +30,6 @@ from rainband.topology.tuples import Tuple
 from rainband.worker.batches.gathering import Gathering, weight_of
 
 GROWTH_WRITES: Final = 2
-UNUSED_SHARE_MAX: Final = 0.1  # room left in the last commit, per row of the batch. So it grows to about ten commits
-
-
-class MergePolicy(NamedTuple):
-    """What a sink has declared about its commits."""
-
-    is_atomic: bool
-    rows_max: int | None
-
-    def allows(self, last: SinkBatch, new_rows: int, is_failing: bool) -> bool:
-        may_grow = not is_failing and last.writes_waited < GROWTH_WRITES
-        if self.rows_max is None or last.count + new_rows <= self.rows_max:
-            return self.is_atomic or may_grow
-        unused_rows = -last.count % self.rows_max
-        return may_grow and unused_rows > UNUSED_SHARE_MAX * last.count
 
 
 class SinkBatch:
@@ -60,7 +46,7 @@ class SinkBatch:
         self.is_saved = True  # False while no snapshot has it, which is usual for an at-least-once sink
         self.read_times: dict[float, int] = {}  # see Gathering. Empty after a restore
         self.extensible: Gathering | None = None  # never after a restore, because it may have been written before
-        self.writes_waited = 0  # how many writes have returned while it was the last batch
+        self.writes_waited = 0  # how many writes have returned since its first rows were saved
 
     @property
     def count(self) -> int:
@@ -71,6 +57,37 @@ class SinkBatch:
 
     def encode(self, task: int, inputs: list[Any]) -> None:
         self.record = encode_record((task, SINK, [(self.number, self.name, inputs)]))
+
+
+def batch_of(rows: Gathering, number: int, name: str, made_at: float) -> SinkBatch:
+    """A batch that no snapshot has yet."""
+    batch = SinkBatch(number, name, rows.to_write(), made_at, rows.weight)
+    batch.is_saved, batch.read_times = False, rows.read_times
+    if len(batch.tups) < rows.count:
+        batch.whole = rows
+    return batch
+
+
+class MergePolicy(NamedTuple):
+    """What a sink has declared about its commits."""
+
+    is_atomic: bool
+    rows_max: int | None  # in one request
+
+    def room_in_last(self, batches: deque[SinkBatch], is_failing: bool) -> int:
+        """How many more rows the last batch may take."""
+        if len(batches) < 2 or (is_failing and not self.is_atomic):
+            return 0
+        return sys.maxsize if self.rows_max is None else -batches[-1].count % self.rows_max
+
+    def write_returned(self, batches: deque[SinkBatch]) -> None:
+        """End the growth of the batches that have waited long enough. A write that has failed counts too."""
+        for batch in reversed(batches):
+            if self.is_atomic or batch.extensible is None:
+                return
+            batch.writes_waited += 1
+            if batch.writes_waited == GROWTH_WRITES:
+                batch.extensible = None
 
 
 def merge_into_last(batches: deque[SinkBatch], gathered: Gathering, weight_max: int) -> Gathering | None:

@@ -31,7 +31,7 @@ from rainband.topology.tuples import Tuple
 from rainband.topology.whole_rows import taking_whole_rows
 from rainband.worker.batches.early_writes import EarlyWrites
 from rainband.worker.batches.gathering import Gathering, weight_of
-from rainband.worker.batches.sink_batch import GROWTH_WRITES, MergePolicy, SinkBatch, merge_into_last
+from rainband.worker.batches.sink_batch import MergePolicy, SinkBatch, batch_of, merge_into_last
 from rainband.worker.bolts.processor import Processor
 from rainband.worker.bolts.status import TaskStatus
 from rainband.worker.bolts.transaction import Transaction
@@ -191,31 +191,44 @@ class SinkProcessor(Processor):
             snapshot.records.append(batch.record)
 
     def save_gathered(self, snapshot: Snapshot, is_early: bool) -> None:
-        """Make a batch of the gathered tuples, and of the batch before them if that is still waiting for its turn."""
-        made_at, writes_waited = snapshot.now, 0
-        merged: Gathering | None = None
-        is_failing = self.failures > 1 or (self.failures == 1 and not self.is_writing)
-        if self.batches and self.merge_policy.allows(self.batches[-1], self.gathered.count, is_failing):
-            merged = merge_into_last(self.batches, self.gathered, UNWRITTEN_MAX // 2)
-        if merged is not None:
-            older = self.batches.pop()
-            self.gathered, made_at, writes_waited = merged, older.made_at, older.writes_waited
+        """Make a batch of the gathered tuples, and of the waiting batches before them that may still grow."""
+        if 0 < self.room_in_last < self.gathered.count:
+            self.fill_last_batch(snapshot.number)
+        older: SinkBatch | None = None
+        while self.gathered.count <= self.room_in_last:
+            if (merged := merge_into_last(self.batches, self.gathered, UNWRITTEN_MAX // 2)) is None:
+                break
+            self.gathered, older = merged, self.batches.pop()
         gathered = self.gathered
-        batch = self.end_batch(self.complete if is_early and merged is None else snapshot.number, snapshot.now)
-        batch.made_at, batch.writes_waited = made_at, writes_waited
+        batch = self.end_batch(self.complete if is_early and older is None else snapshot.number, snapshot.now)
+        if older is not None:
+            batch.made_at, batch.writes_waited = older.made_at, older.writes_waited
         batch.encode(self.task.task, gathered.to_save())
-        if len(self.batches) > 1:  # only the last batch can grow, so the others need not keep their packed rows
+        if len(self.batches) == 1:
+            return
+        if self.merge_policy.is_atomic or not self.failures:  # the one before is full, and can drop its packed rows
             self.batches[-2].extensible, batch.extensible = None, gathered
+        elif self.is_writing:  # for the case that this retry succeeds
+            batch.extensible = gathered
+
+    @property
+    def room_in_last(self) -> int:
+        return self.merge_policy.room_in_last(self.batches, self.failures > 0)
+
+    def fill_last_batch(self, checkpoint: int) -> None:
+        """Move as many gathered tuples into the last batch as it has room for."""
+        first, rest = self.gathered.split(self.room_in_last)
+        if (merged := merge_into_last(self.batches, first, UNWRITTEN_MAX // 2)) is not None:
+            older = self.batches.pop()
+            self.batches.append(batch_of(merged, checkpoint, older.name, older.made_at))
+            self.gathered = rest
 
     def end_batch(self, checkpoint: int, now: float) -> SinkBatch:
         """Make a batch of the gathered tuples, which may be written once that checkpoint is complete."""
         gathered, self.gathered = self.gathered, Gathering(self.gathered.key)
         # Exactly once, the same tuples get the same name after a restart, because the number is that of their snapshot.
         number = checkpoint if self.early is None else self.early.next_number(now)
-        batch = SinkBatch(checkpoint, f"{self.writer}-{number}", gathered.to_write(), now, gathered.weight)
-        batch.is_saved, batch.read_times = False, gathered.read_times
-        if len(batch.tups) < gathered.count:
-            batch.whole = gathered
+        batch = batch_of(gathered, checkpoint, f"{self.writer}-{number}", now)
         self.batches.append(batch)
         self.count_batches()
         return batch
@@ -294,7 +307,7 @@ class SinkProcessor(Processor):
             self.failures = 0
             self.retries.queue.succeeded(WRITE)
             self.written += batch.count
-            self.batches[-1].writes_waited += 1
+            self.merge_policy.write_returned(self.batches)
             self.note_delays(batch, call)
             self.last_written = self.batches.popleft().name
             kept = min(LAST_ROWS, LAST_WEIGHT * batch.count // max(1, batch.weight))
@@ -320,8 +333,7 @@ class SinkProcessor(Processor):
     def wait(self, error: BaseException) -> None:
         """Make the same call again later."""
         self.failures += 1
-        if self.batches:
-            self.batches[-1].writes_waited = GROWTH_WRITES  # so that no batch grows across a failure
+        self.merge_policy.write_returned(self.batches)
         self.last_error = describe_error(error)
         asked = RetryLater.of(error, self.task.limiter.wall())
         self.outage_kind = outage_kind_of(error) if asked is None else SERVICE
@@ -373,7 +385,6 @@ class SinkProcessor(Processor):
         kept = [tup for tup in batch.tups if id(tup) not in refused]
         if error.rest_is_written:  # so a restart finds the whole batch or none, and never sends a part in another way
             self.written += len(kept)
-            self.batches[-1].writes_waited += 1
             kept = []
         batch.tups, batch.record = kept, b""
         if batch.number != MOVED and batch.is_saved:
@@ -381,6 +392,7 @@ class SinkProcessor(Processor):
             if self.early is not None:
                 self.early.wait_for(batch.number)
         if not batch.tups:
+            self.merge_policy.write_returned(self.batches)
             self.batches.popleft()
 
     @property

@@ -113,7 +113,7 @@ def test_a_slow_sink_catches_up_after_an_outage_while_its_input_goes_on(monkeypa
     ("like", "sizes"),
     [
         (SqlSink("t", url="sqlite://"), range(40, 100)),
-        (HttpSink("http://localhost", batch_rows=20), range(15, 21)),
+        (HttpSink("http://localhost", batch_rows=20), [20]),
         (HttpSink("http://localhost", batch_rows=1), range(1, 7)),
     ],
 )
@@ -131,6 +131,25 @@ def test_a_slow_http_sink_fills_its_requests_although_two_checkpoints_exceed_one
     assert written == list(range(len(written)))
     written_at, rows = WRITES[-1]
     assert written_at - rows[0][1] < 10
+    assert max(len(rows) for _, rows in WRITES) == 9
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("delivery", ["exactly-once", "at-least-once"])
+def test_nothing_is_merged_during_retries_that_time_out(delivery):
+    class TimingOut(Sink):
+        allows_at_least_once = True
+        calls = 0
+
+        async def write(self, tups, batch):
+            self.calls += 1
+            if self.calls <= 4:
+                await asyncio.sleep(WRITE_S if self.calls > 1 else 0)
+                raise TimeoutError
+            WRITES.append((0, [tup.values for tup in tups]))
+
+    assert run(TimingOut(), delivery, seconds=35) == (list(range(ROWS)), 0)
+    assert max(len(rows) for _, rows in WRITES) <= 6  # those of one checkpoint
 
 
 @pytest.mark.slow
