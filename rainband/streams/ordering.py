@@ -18,6 +18,7 @@ from rainband.streams.steps import Head, Read, Step, Write, unused
 
 TOTALS = ("sum", "min", "max", "mean")  # whose updates depend on the order, unlike those of count
 DEPEND_ON_ORDER = ("first", "map_with_state", "aggregate", "match", "latest_join", "asof_join", *TOTALS)
+KEEP_ELEMENTS = ("filter", "branch", "yes", "no", "key_by", "first")
 
 
 class Ordering:
@@ -50,23 +51,28 @@ class Ordering:
         head = stage.first
         if not (isinstance(head, Head) and has_state(head) and head.key) or key_function_of(head) is no_key:
             return 0
-        at = next((at for at, step in enumerate(stage.steps) if at and has_user_function(step)), 0)
-        return at if at and self.other_state_follows(stage.steps[at], head) else 0
+        rest = stage.steps[1:]
+        if not any(map(has_user_function, rest)):
+            return 0
+        # Both sides of a branch move with it.
+        first = next(step for step in rest if has_user_function(step) or step.method == "branch")
+        return stage.steps.index(first) if self.other_state_follows(rest[0], head) else 0
 
     def other_state_follows(self, step: Step, head: Head) -> bool:
-        """Whether the results of `step` reach state that depends on their order, and lacks the key of `head`."""
-        following = [step]
-        for later in following:  # which grows
-            if later.label in self.feeding_state or (self.depends_on_order(later) and not has_key_of(later, head)):
+        """Whether the results of `step` reach state that depends on their order, and may lack the key of `head`.
+
+        A function that makes new elements may change the key's value but not its name, so any key after it is another.
+        """
+        following = [(step, head.method != "map_with_state")]
+        for later, is_unchanged in following:  # which grows
+            if later.label in self.feeding_state:
+                return True
+            if self.depends_on_order(later) and not (is_unchanged and has_key_of(later, head)):
                 return True
             if not is_time_window(later):  # whose results are ordered by the watermark
-                following += [reader for reader in self.readers[later] if reader not in following]
+                found = [(reader, is_unchanged and later.method in KEEP_ELEMENTS) for reader in self.readers[later]]
+                following += [pair for pair in found if pair not in following]
         return False
-
-    def trusts_key_name(self, stage: Stage, reader: Step) -> bool:
-        """Whether a function has stayed in this keyed stage, and could change the key on its way to `reader`."""
-        has_function = any(map(has_user_function, stage.steps[1:]))
-        return has_state(stage.first) and has_function and self.depends_on_order(reader)
 
     def depends_on_order(self, step: Step) -> bool:
         bolt: Any = getattr(step, "bolt", None)
@@ -99,7 +105,7 @@ def key_function_of(step: Head) -> object:
 
 
 def has_key_of(step: Step, head: Head) -> bool:
-    """Whether the key of `step` includes that of `head`. Fields with the same name are assumed to be the same."""
+    """Whether the key of `step` includes that of `head`, if it gets the elements that `head` has emitted."""
     function = key_function_of(head)
     fields = head.key if function is None else fields_read_by(function)
     if isinstance(step, Write):

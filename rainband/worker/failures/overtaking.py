@@ -4,8 +4,6 @@ grouped by shop, while the sink's key is the order:
 (north, order 7, draft) fails        only the rows of "north" wait for it
 (south, order 7, final) returns      its result is sent
 (north, order 7, draft) succeeds     its result replaces the newer one, so the user is told
-
-The same holds for a later keyed step of a stream, if a function has changed the value of the key but not its name.
 """
 
 from __future__ import annotations
@@ -15,26 +13,16 @@ from contextlib import suppress
 
 from rainband.worker.failures.outage import KEYS_MAX
 
-Keys = Mapping[str, Sequence[tuple[str, tuple[int, ...]]]]  # by stream: each reader, and the positions of its key
-IN_SINK = (
-    "a row was overtaken while it waited for a retry, so an older row may have replaced a newer one with "
-    "the same key in the sink '{reader}'. Retries keep the order only within the key that this step is "
-    "grouped by. Group it by the key of '{reader}', or add its grouping key to that key"
-)
-IN_STATE = (
-    "a row was overtaken while it waited for a retry, so '{reader}' may have seen the rows of a key out of order. A "
-    "function in this bolt changes the value of the key. Store the new key in a field with another name"
-)
-
 
 class Overtaking:
     """Sees the results of a task only while some of its work waits for a retry."""
 
-    def __init__(self, sink_keys: Keys, state_keys: Keys, notify: Callable[[str], None]) -> None:
+    def __init__(
+        self, sink_keys: Mapping[str, Sequence[tuple[str, tuple[int, ...]]]], notify: Callable[[str], None]
+    ) -> None:
         self.sink_keys = sink_keys
-        self.keys = {**state_keys, **sink_keys}
         self.notify = notify
-        self.sent: dict[object, object] = {}  # for each key of a reader, the group that last had a result for it
+        self.sent: dict[object, object] = {}  # for each key of a sink, the group that last had a result for it
         self.has_reported = False
 
     def forget(self) -> None:
@@ -44,15 +32,19 @@ class Overtaking:
     def see(self, group: object, rows: Iterable[tuple[str, Sequence[object]]], was_delayed: bool) -> None:
         """A call for a tuple with the grouping key `group` has emitted `rows` on their streams."""
         for stream, row in rows:
-            for reader, positions in self.keys.get(stream, ()):
+            for sink, positions in self.sink_keys.get(stream, ()):
                 with suppress(TypeError, ValueError):  # a key that cannot be hashed or compared
-                    key = (reader, *[row[at] for at in positions])
+                    key = (sink, *[row[at] for at in positions])
                     if was_delayed and self.sent.get(key, group) != group:
-                        self._report(IN_SINK if stream in self.sink_keys else IN_STATE, reader)
+                        self._report(sink)
                     elif len(self.sent) < KEYS_MAX:
                         self.sent[key] = group
 
-    def _report(self, text: str, reader: str) -> None:
+    def _report(self, sink: str) -> None:
         if not self.has_reported:
             self.has_reported = True
-            self.notify(text.format(reader=reader))
+            self.notify(
+                "a row was overtaken while it waited for a retry, so an older row may have replaced a newer one with "
+                f"the same key in the sink '{sink}'. Retries keep the order only within the key that this step is "
+                f"grouped by. Group it by the key of '{sink}', or add its grouping key to that key"
+            )

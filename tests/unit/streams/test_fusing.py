@@ -81,7 +81,7 @@ def test_a_retry_after_a_keyed_step_keeps_the_order_of_another_key(events, keyed
         (lambda rows: tracked(rows.branch(bool)[1]), True),
         (lambda rows: rows.to("own", Tracking(), fields=["order"], key=["order"]), True),
         (lambda rows: rows.builder.set_bolt("own", Tracking()).global_grouping(rows.component()[0]), True),
-        (lambda rows: rows.key_by("order", "id").map_with_state(track), False),
+        (lambda rows: rows.key_by("order", "id").map_with_state(track), True),
         (lambda rows: rows.key_by("order").count(), False),
         (lambda rows: rows.key_by("order").sum("id").write(Table("key")), False),
         (lambda rows: rows.key_by("order").window(Tumbling(5), lateness_s=0).sum("id"), False),
@@ -92,6 +92,22 @@ def test_a_retry_after_a_keyed_step_keeps_the_order_of_another_key(events, keyed
 def test_only_order_dependent_state_with_another_key_starts_a_bolt(events, follows, splits):
     follows(events.key_by("id").first().map(checked))
     assert (checked not in bolts_of(events)["first"].program.functions) == splits
+
+
+@pytest.mark.parametrize(("between", "splits"), [(lambda rows: rows, False), (lambda rows: rows.map(dict), True)])
+def test_a_key_stays_the_same_while_no_function_makes_new_elements(events, between, splits):
+    again = events.key_by("id").first().filter(checked).key_by("id").first(name="again")
+    between(again).key_by("order", "id").map_with_state(track)
+    assert (checked not in bolts_of(events)["first"].program.functions) == splits
+
+
+def test_both_sides_of_a_branch_run_after_a_split(events):
+    others, initial = events.key_by("id").first().branch("id")
+    tracked(others.map(checked)).map(remember)
+    initial.map(lambda event: remember(event["status"]))
+    with LocalCluster(virtual_clock=True, raise_errors=True) as cluster:
+        cluster.submit(events.builder.create_topology()).wait_drained(10)
+    assert sorted(WORLD.seen) == STATUSES
 
 
 def test_other_bolts_keep_their_names_and_retry_options_carry_over(events):
@@ -204,15 +220,11 @@ def test_autoscaling_does_not_spread_the_function_over_more_tasks():
     assert task_limits(plan, plan.components["checked"]) == (1, 1)
 
 
-@pytest.mark.parametrize("change", [{}, {"id": 0}])
-def test_a_changed_key_with_the_same_name_is_reported_when_it_is_overtaken(events, change):
+@pytest.mark.parametrize("keyed", KEYED)
+def test_a_function_that_changes_the_value_of_the_key_keeps_the_order(events, keyed):
     WORLD.errors = [ConnectionError("reset")]
-    distinct = events.key_by("id").first(retry_delay_s=0.5)
-    distinct.map(lambda event: checked(event) | change).key_by("id").map_with_state(track, name="status")
-    with LocalCluster(virtual_clock=True) as cluster:
-        running = cluster.submit(events.builder.create_topology())
-        running.wait_drained(10)
-        assert any("'status' may have seen" in record.error for record in running.errors()) == bool(change)
+    merged = KEYED[keyed](events).map(lambda event: checked(event) | {"id": 0})
+    assert list(run_stream(merged.key_by("id").map_with_state(track))) == STATUSES
 
 
 def test_a_step_reserves_resources_for_its_own_bolt(events):
