@@ -105,6 +105,15 @@ class UserMetrics:
             raise UsageError(f"a task may have {METRICS_MAX} metrics, and '{name}' is one too many", fix)
         self.metrics[name] = metric
 
+    def restart_counts(self) -> None:
+        """Count from zero, in the same objects. Gauges and an outage describe the present, so they stay."""
+        self.more_executed = self.more_emitted = 0
+        for metric in self.metrics.values():
+            if isinstance(metric, Counter):
+                metric.value = 0
+            elif isinstance(metric, Observations):
+                metric.values = Histogram()
+
     def counters(self) -> dict[str, float]:
         return {name: metric.value for name, metric in self.metrics.items() if isinstance(metric, Counter)}
 

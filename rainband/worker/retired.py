@@ -1,6 +1,6 @@
 """Lets the garbage collector free the tasks of a generation that has ended.
 
-A spout that cannot seek continues in the next generation. Its context and its routes still lead into the old worker,
+A spout that cannot seek continues in the next generation. Its routes still lead into the old worker,
 so they would keep every old bolt alive, with its model and its state.
 """
 

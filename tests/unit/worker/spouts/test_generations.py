@@ -10,7 +10,7 @@ from typing import ClassVar
 import msgspec
 import pytest
 
-from rainband import LocalCluster, ReliableSpout, Spout, State, StatefulBolt, TopologyBuilder, Tuple
+from rainband import LocalCluster, ReliableSpout, Spout, State, StatefulBolt, TopologyBuilder, TopologyContext, Tuple
 from rainband.checkpoints.files import MemoryStateFiles
 from rainband.checkpoints.pieces import END
 from rainband.clock import VirtualClock
@@ -67,6 +67,38 @@ def test_it_continues_after_workers_have_died_while_the_topology_was_inactive(de
         running.activate()
         cluster.advance(20)
         assert running.state("count") == {"rows": ROWS}
+
+
+class Reporting(Numbers):
+    limit: ClassVar[int]
+
+    def open(self, context: TopologyContext) -> None:
+        super().open(context)
+        self.context, self.read = context, context.counter("read")
+
+    def next_tuple(self) -> None:
+        if self.last < Reporting.limit:
+            self.read.inc()
+            super().next_tuple()
+            if self.last == ROWS:
+                self.context.report_notice("that was the last row")
+                self.context.report_degraded("no more rows")
+                self.context.dead_letter([0], "a footer")
+
+
+@pytest.mark.slow
+def test_what_it_reports_after_a_recovery_arrives() -> None:
+    Reporting.limit = 3
+    with LocalCluster(virtual_clock=True, supervisors=2) as cluster:
+        running = cluster.submit(topology(Reporting()))
+        cluster.advance(2)
+        cluster.kill_worker("count")
+        cluster.advance(3)
+        Reporting.limit = ROWS
+        cluster.advance(3)
+        numbers = running.statistics().components["numbers"]
+        assert (numbers.counters, numbers.degraded, numbers.dead_letters) == ({"read": ROWS}, "no more rows", 1)
+        assert "that was the last row" in [record.error for record in running.errors()]
 
 
 def worker_for(
