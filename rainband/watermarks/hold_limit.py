@@ -1,7 +1,7 @@
 """Decides which unfinished trees no longer hold the watermark, under `topology.event.hold.secs`. Pure.
 
-The limit is meant for a slow row, and not for the rows that wait behind it to keep their order. Those are in the same
-trees and in newer ones, in queues all the way up to the spout, so a *stall* extends the limit for all trees:
+The limit is meant for a slow row, and not for the rows that wait behind it. Those are in the same trees and in newer
+ones, in queues all the way up to the spout, so a *stall* extends the limit for all trees:
 
     rows have waited behind one for 2 s     the limit is 2 s longer
     ... for half of the limit               it is suspended

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from rainband.groupings.hashing import plain_key
 from rainband.topology.tuples import Tuple
-from rainband.worker.failures.outage import NO_KEY
+from rainband.worker.failures.outage import NEVER, NO_KEY
 
 OVERTAKEN: Final = (
     "this bolt changes the fields that it is grouped by, so a result may have been overtaken by a later one with the "
@@ -110,12 +110,9 @@ class OutputOrder:
     def oldest(self) -> Place:
         return next(iter(self.places.values()))
 
-    def stalled_s(self, has_input: bool, now: float) -> float:
-        """The age of the oldest unfinished tuple that others wait behind, or 0."""
-        for place in self.places.values():
-            if len(self.lines[place.key]) > 1 or (has_input and not self.is_per_key):
-                return now - place.since
-        return 0.0
+    def stalled_since(self) -> float:
+        """When the oldest unfinished tuple that others wait behind got its place, or NEVER."""
+        return next((place.since for place in self.places.values() if len(self.lines[place.key]) > 1), NEVER)
 
     def with_others(self, others: list[Tuple]) -> list[Tuple]:
         """The tuples that have a place, in order, and then those of `others` that have none."""

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from kit.timed_rows import CONFIG, backlog, now, timed_cluster, timed_rows, trickle
+from rainband import RetryLater
 from rainband.streams import StreamBuilder
 from rainband.watermarks.hold_limit import NO_WAIT, HoldLimit
 from rainband.windows import Tumbling
@@ -113,6 +114,34 @@ def test_rows_behind_a_slow_one_outlast_the_hold_limit(cluster, arrivals, worker
     cluster.advance(11)
     assert running.statistics().late == 0
     assert sum(WORLD.seen) >= len(arrivals) - 5
+
+
+def unavailable(state, row):
+    if row["n"] == 10 and now() < 6:
+        raise ConnectionError("refused")
+    return state, row["n"]
+
+
+def throttled(row):
+    if row["n"] == 10 and now() < 6:
+        raise RetryLater(after_s=5)
+    return row["n"]
+
+
+WAITS = {
+    "behind its key": lambda rows: rows.key_by("key").map_with_state(unavailable, retry_delay_s=5),
+    "for a free call": lambda rows: rows.map(locate, max_in_flight=1),
+    "for a rate limit": lambda rows: rows.map(throttled),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("wait", WAITS)
+def test_rows_outlast_the_hold_limit_wherever_they_wait(cluster, wait):
+    running = submit_windows(cluster, trickle(10, 8), WAITS[wait], workers=2)
+    cluster.advance(11)
+    assert running.statistics().late == 0
+    assert WORLD.seen[:15] == [5] * 15
 
 
 @pytest.mark.slow
