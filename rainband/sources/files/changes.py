@@ -2,13 +2,17 @@
 
 There is one partition, whose position is the list of those files. So what changes while the topology is down is found
 in the same way as any other change.
+
+An at-least-once sink may write a change that a crash then erases from that list. If the file changes back meanwhile, no
+listing would show a difference. So for such a sink, a path is first *announced* in the position, and its change is
+emitted only after a checkpoint. After a restart, announced paths are *in doubt*, and are emitted whatever they contain.
 """
 
 from __future__ import annotations
 
 import os
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from datetime import UTC, datetime
 from hashlib import sha256
@@ -33,6 +37,10 @@ TOO_MANY_FILES = (
     "it cannot store its list of {:,} files without checkpoints, so after a crash it may repeat files and miss "
     "deletions. Add a sink or a stateful step to the topology"
 )
+NO_CHECKPOINT = (
+    "it resumes without a checkpoint. After a crash, it misses the deletion of a file that was created just before, "
+    "and is gone now. To prevent that, write the results with a sink"
+)
 
 KnownFile = tuple[bytes, bytes, bytes]
 """The path, a digest of how it was listed, and one of the content that was emitted, or b"" if none was."""
@@ -54,9 +62,19 @@ class FileChanges(Source):
         self.ends = not follow
         self.blocking = remote
         self.settle_s = settle_s
+        self.is_bounded = self.announces = False
 
     def stop_at_end(self) -> None:
-        self.ends = True
+        self.ends = self.is_bounded = True
+
+    def start(self, context: SourceContext) -> None:
+        super().start(context)
+        if context.feed is not None and not self.is_bounded:  # a bounded run never commits
+            self.announces = context.feed.results_written() == "at once"
+
+    def resume(self, positions: Mapping[str, Any]) -> None:
+        if PARTITION in positions and self.is_own(PARTITION) and not self.context.task.plan.has_state:
+            self.context.task.report_notice(NO_CHECKPOINT)
 
     def partitions(self) -> list[str]:
         return [PARTITION]
@@ -93,16 +111,22 @@ class FileChanges(Source):
 
 
 class ChangeReader(Reader):
-    """Its position is a counter, whether the files of the first listing are still being read, and each `KnownFile`."""
+    """Its position is a counter, whether the first listing is still being read, the known files and announced paths."""
 
     def __init__(self, source: FileChanges, position: Any) -> None:
         self.source = source
         self.files = source.find(source.context)
         self.position = position
-        revision, is_snapshot, known = (0, True, ()) if position is None else position
+        revision, is_snapshot, known, announced = (0, True, (), ()) if position is None else position
         self.revision: int = revision
         self.is_snapshot: bool = is_snapshot
         self.known: dict[str, KnownFile] = {os.fsdecode(file[0]): tuple(file) for file in known}
+        self.in_doubt: set[str] = set(map(os.fsdecode, announced))
+        for path in self.in_doubt:
+            name, _, emitted = self._file(path)
+            self.known[path] = name, b"", emitted  # which matches no listing
+        self.announced: set[str] = set()
+        self.announced_in = self.committed = 0  # revisions
         self.snapshot: set[str] = set()  # the paths of the first listing that have not been read
         self.changed_since: dict[Entry, float] = {}
         self.due: deque[tuple[str, Entry | None]] = deque()  # without an entry, the path was not listed
@@ -114,7 +138,8 @@ class ChangeReader(Reader):
             self._list()
         changes: list[Change] = []
         self.bytes_read = 0
-        while self.due and len(changes) < limit and self.bytes_read < BLOCK_BYTES:
+        self.awaits_commit = bool(self.due) and self.committed < self.announced_in
+        while self.due and not self.awaits_commit and len(changes) < limit and self.bytes_read < BLOCK_BYTES:
             path, entry = self.due.popleft()
             try:
                 change = self._deletion(path) if entry is None else self._new_content(entry)
@@ -126,30 +151,48 @@ class ChangeReader(Reader):
                 changes += [change] if change is not None else []
         self.is_snapshot = bool(self.snapshot)
         if self.position is None or tuple(self.position[:2]) != (self.revision, self.is_snapshot):
-            self.position = self.revision, self.is_snapshot, tuple(self.known.values())
+            announced = tuple(map(os.fsencode, self.announced | self.in_doubt))
+            self.position = self.revision, self.is_snapshot, tuple(self.known.values()), announced
         self.has_unread = bool(self.due)
         self.ended = self.source.ends and not (self.due or self.changed_since or self.outage_reason)
         return self.source.block(changes) if changes else ()
+
+    def commit(self, position: Any) -> None:
+        self.committed = position[0]
 
     def lag(self) -> int:
         return max(len(self.due), len(self.changed_since))
 
     def wakeup(self) -> Wakeup | None:
+        if self.awaits_commit:
+            return Wakeup()
         return None if self.due else Wakeup(at=self.list_at)
+
+    def _file(self, path: str) -> KnownFile:
+        return self.known.get(path) or (os.fsencode(path), b"", b"")
 
     def _list(self) -> None:
         listed, now = self.files.by_path(), self.source.context.now()
         is_first = self.list_at == -inf
         if is_first and self.source.ends and not listed:
             self.source.context.task.report_notice("no file matches the spout's path on this worker")
-        self.snapshot = listed.keys() - self.known if is_first and self.is_snapshot else self.snapshot & listed.keys()
+        if is_first and self.is_snapshot:
+            self.snapshot = {path for path in listed if not any(self._file(path)[1:])}
+        self.snapshot &= listed.keys()
         self.list_at = now + max(REMOTE_FOLLOW_S if self.source.blocking else FOLLOW_S, len(listed) / LISTED_PER_S)
-        changed = [one for path, one in listed.items() if path not in self.known or self.known[path][1] != _stamp(one)]
+        changed = [one for path, one in listed.items() if self._file(path)[1] != _stamp(one)]
         self.changed_since = {entry: self.changed_since.get(entry, now) for entry in changed}
         self.due.extend([(path, None) for path in self.known if path not in listed])
         self.due.extend([(entry.path, entry) for entry in changed if self._has_settled(entry, now)])
+        if self.source.announces:
+            self._announce({entry.path for entry in changed} | (self.known.keys() - listed.keys()))
         self.outage_reason = ""
         self._report_size()
+
+    def _announce(self, paths: set[str]) -> None:
+        if not paths <= self.announced:
+            self.announced_in = self.revision = self.revision + 1
+        self.announced = paths
 
     def _report_size(self) -> None:
         task = self.source.context.task
@@ -174,12 +217,14 @@ class ChangeReader(Reader):
                 return None
         self.revision += 1
         _, _, emitted = self.known.pop(path)
-        return Change(None, path, DELETE) if emitted else None
+        self.announced.discard(path)
+        was_in_doubt = self._resolve_doubt(path)
+        return Change(None, path, DELETE) if emitted or was_in_doubt else None
 
     def _new_content(self, entry: Entry) -> Change | None:
         """None if the file was only touched, or has changed again since it was listed. Raises OSError."""
         path = entry.path
-        emitted = self.known[path][2] if path in self.known else b""
+        name, _, emitted = self._file(path)
         content: bytes | Damaged
         try:
             content = self._content(entry)
@@ -192,12 +237,19 @@ class ChangeReader(Reader):
             return None
         new = "snapshot" if path in self.snapshot else "insert"
         self.revision += 1
-        self.known[path] = os.fsencode(path), _stamp(entry), digest
+        self.known[path] = name, _stamp(entry), digest
         self.snapshot.discard(path)
+        self.announced.discard(path)
         del self.changed_since[entry]
-        if digest == emitted and isinstance(content, bytes):
+        if isinstance(content, bytes) and not self._resolve_doubt(path) and digest == emitted:
             return None
         return Change(content, path, "update" if emitted else new)
+
+    def _resolve_doubt(self, path: str) -> bool:
+        """Returns whether the path was in doubt."""
+        was_in_doubt = path in self.in_doubt
+        self.in_doubt.discard(path)
+        return was_in_doubt
 
     def _content(self, entry: Entry) -> bytes:
         bytes_max = self.source.context.task.config["topology.max.value.bytes"]

@@ -4,12 +4,13 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
+from typing import ClassVar
 
 import fsspec
 import pytest
 
 from kit.reading import keeping, kept, read
-from rainband import LocalCluster, UsageError
+from rainband import LocalCluster, Sink, TopologyBuilder, UsageError
 from rainband.formats import Parquet, Raw
 from rainband.sources import FileSpout
 from rainband.sources.files.finding import LocalFiles
@@ -137,11 +138,15 @@ def test_a_file_that_is_too_large_is_one_dead_letter(cluster):
     assert mirror.running.statistics().dead_letters == 1
 
 
+def stateless():
+    builder = StreamBuilder("stateless", config={"topology.spout.wait.ms": 100})
+    builder.source(FileSpout("docs", format=Raw(), follow=True, changes=True, settle_s=0.3), name="rows").map(len)
+    return builder.create_topology()
+
+
 def test_a_list_that_is_too_long_without_checkpoints_is_reported(cluster, monkeypatch):
     monkeypatch.setattr("rainband.sources.files.changes.STATELESS_BYTES_MAX", 50)
-    builder = StreamBuilder("stateless")
-    builder.source(FileSpout("docs", format=Raw(), follow=True, changes=True, settle_s=0.3), name="rows").map(len)
-    running = cluster.submit(builder.create_topology())
+    running = cluster.submit(stateless())
     cluster.advance(3)
     assert "2 files" in running.statistics().components["rows"].degraded
     Path("docs/a").unlink()
@@ -176,7 +181,73 @@ def test_the_mirror_is_exact_through_kills_and_deploys(cluster):
         assert (table.pop(path, None) is not None) == (op in ("update", "delete"))
         if op != "delete":
             table[path] = content
-    assert table == {str(path): path.read_bytes() for path in Path("docs").iterdir()}
+    assert table == folder()
+
+
+class Table(Sink):
+    """An at-least-once destination, which keeps what it was given before a crash."""
+
+    allows_at_least_once = True
+    rows: ClassVar[dict[str, bytes]] = {}
+
+    def write(self, tups, batch):
+        for content, path, op in (tup.values for tup in tups):
+            if op == "delete":
+                self.rows.pop(path, None)
+            else:
+                self.rows[path] = content
+
+
+def into_table(follow=True):
+    Table.rows.clear()
+    builder = TopologyBuilder(
+        "early", config={"topology.sink.delivery": "at-least-once", "topology.spout.wait.ms": 100}
+    )
+    builder.set_spout("rows", FileSpout("docs", format=Raw(), follow=follow, changes=True, settle_s=0))
+    builder.set_bolt("table", Table()).global_grouping("rows")
+    return builder.create_topology()
+
+
+def folder():
+    return {str(path): path.read_bytes() for path in Path("docs").iterdir()}
+
+
+def put(path, content):
+    path.unlink() if content is None else path.write_bytes(content)
+
+
+@pytest.mark.parametrize(("name", "briefly"), [("c", b"new"), ("a", b"edited"), ("a", None)])
+def test_a_change_that_is_undone_during_a_crash_leaves_no_trace_in_an_at_least_once_sink(cluster, name, briefly):
+    running, path = cluster.submit(into_table()), Path("docs", name)
+    cluster.advance(3)
+    before = folder()
+    put(path, briefly)
+    for _ in range(300):
+        if Table.rows != before:
+            break
+        cluster.advance(0.01)
+    assert Table.rows == folder()
+    cluster.kill_worker()
+    put(path, before.get(str(path)))
+    running.wait_running(60)
+    cluster.advance(3)
+    assert Table.rows == before
+
+
+@pytest.mark.parametrize("is_bounded", [False, True])
+def test_a_run_that_ends_fills_an_at_least_once_sink(cluster, is_bounded):
+    topology = into_table(follow=is_bounded)
+    cluster.submit(topology.bounded() if is_bounded else topology).wait_drained(30)
+    assert Table.rows == folder()
+
+
+def test_a_crash_without_checkpoints_gets_a_notice(cluster):
+    running = cluster.submit(stateless())
+    cluster.advance(5)
+    assert not running.errors()
+    cluster.kill_worker()
+    cluster.advance(5)
+    assert any("misses the deletion" in error.error for error in running.errors())
 
 
 @dataclass
