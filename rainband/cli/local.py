@@ -28,7 +28,7 @@ from rainband.cli.failures import (
     slow_states,
 )
 from rainband.cli.from_storm import StormTarget, storm_options
-from rainband.cli.output import format_table, print_json, print_note, print_text
+from rainband.cli.output import escape_controls, format_table, print_json, print_note, print_text
 from rainband.cli.progress import has_end, status_line, wait_for_news, with_bar
 from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
 from rainband.cli.stopped_line import StoppedLine, retry_times_s
@@ -112,6 +112,7 @@ def local_command(
     With --bounded, all windows close at the end of the input, and sinks write as usual.
     """
     from rainband import LocalCluster
+    from rainband.local.printed_lines import LOG_SETTINGS
     from rainband.worker.scheduling.garbage import GC_THRESHOLDS
 
     if bounded and state is not None:
@@ -147,9 +148,12 @@ def local_command(
         stack.enter_context(exit_deadline)
         stack.callback(gc.set_threshold, *gc.get_threshold())
         gc.set_threshold(*GC_THRESHOLDS)  # as in a worker. A LocalCluster leaves its caller's process alone
-        cluster = LocalCluster(processes=processes, check_values="sample", secrets=secrets, state=state)
+        config = LOG_SETTINGS if processes else None
+        cluster = LocalCluster(processes=processes, check_values="sample", config=config, secrets=secrets, state=state)
         debugger = Debugger()
-        if not processes:
+        if cluster._processes is not None:
+            cluster._processes.follow_prints(print_for_worker)
+        else:
             exit_deadline.watch(cluster)
             stack.enter_context(cluster.do(debugger.watching))
         stack.enter_context(cluster)
@@ -208,6 +212,14 @@ def local_command(
             fix = f"{statistics.retrying:,} rows failed and are waiting for a retry"
         raise NotReached(f"{topology.name} was not drained after {timeout_s} s", fix)
     return 1 if gave_up(statistics) else 0
+
+
+def print_for_worker(stream_name: str, text: str) -> None:
+    stream = getattr(sys, stream_name)
+    encoding = stream.encoding or "utf-8"
+    shown = escape_controls(text) if stream.isatty() else text
+    stream.write(shown.encode(encoding, "backslashreplace").decode(encoding))
+    stream.flush()
 
 
 def check_attributes(engine: Engine) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -12,6 +12,7 @@ from rainband.client.running import sleep
 from rainband.client.savepoints import Adjustments
 from rainband.client.submission import submit
 from rainband.errors import UsageError
+from rainband.local.printed_lines import PrintFollower
 from rainband.messaging.rpc import RpcClient
 from rainband.records.placement import Slot
 from rainband.records.requests import GetStatistics, GetTopology, Request, Response
@@ -47,6 +48,11 @@ class ProcessCluster:
             raise
         self.client = RpcClient([self.cluster.address], TIMEOUT_S)
         self.names: list[str] = []
+        self.follower: PrintFollower | None = None
+
+    def follow_prints(self, write: Callable[[str, str], None]) -> None:
+        """Pass on what workers print, up to their `cleanup`. See `PrintFollower`."""
+        self.follower = PrintFollower(self.directory, write)
 
     def submit(
         self, topology: Topology, active: bool, replace: bool, wait_s: float | None, start_from: Path | str | None,
@@ -87,5 +93,7 @@ class ProcessCluster:
         self.client.close()
         try:
             self.cluster.stop()
+            if self.follower is not None:
+                self.follower.close()
         finally:
             shutil.rmtree(self.directory, ignore_errors=True)

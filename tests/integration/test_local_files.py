@@ -16,15 +16,21 @@ topology = builder.create_topology()
 """
 
 
-def local(folder, arguments, text=""):
+def local(folder, arguments, text="", options=()):
     (folder / "job.py").write_text(PROGRAM % arguments)
-    command = [sys.executable, "-m", "rainband", "local", "job.py"]
+    command = [sys.executable, "-m", "rainband", "local", "job.py", *options]
     return subprocess.run(command, input=text, cwd=folder, capture_output=True, text=True, check=False)
 
 
 def test_standard_input_gives_its_fields_and_rows(tmp_path):
     done = local(tmp_path, '"-", format=Csv()', "a;b\n1;2\n3;4")
     assert (done.returncode, done.stdout[:12]) == (0, "a,b\n1,2\n3,4\n"), done.stderr
+
+
+def test_real_workers_print_their_rows_but_not_their_logs(tmp_path):
+    (tmp_path / "a.csv").write_text("a;b\n1;2\n3;4")
+    done = local(tmp_path, repr(str(tmp_path / "a.csv")), options=["--processes"])
+    assert (done.returncode, done.stdout.partition("COMPONENT")[0]) == (0, "a,b\n1,2\n3,4\n"), done.stderr
 
 
 def test_a_wrong_name_stops_the_bar_and_ends_with_the_error(tmp_path):
