@@ -168,7 +168,9 @@ class ReadAhead:
 
     def put(self, item: Any) -> None:
         """Waits for room."""
-        size = size_of(item, DEPTH)
+        size = 0
+        with suppress(Exception):  # an error would restart the iterator; the emit decides whether an item is valid
+            size = size_of(item, DEPTH)
         with self.changed:
             self.changed.wait_for(self.has_room)
             self.items.append((item, size))

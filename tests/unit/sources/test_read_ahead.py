@@ -10,6 +10,8 @@ import pytest
 from rainband.sources.iterables import AHEAD_BYTES_MAX, AHEAD_MAX, ReadAhead
 
 QUARTER = AHEAD_BYTES_MAX // 4
+RELEASED = memoryview(b"")
+RELEASED.release()
 ITEMS = {
     "small": (1, AHEAD_MAX),
     "frame": ({"frame": np.zeros(QUARTER, np.uint8)}, 4),
@@ -18,6 +20,7 @@ ITEMS = {
     "row as a list": (["door", 1, 640, 480, bytes(QUARTER)], 4),
     "slots": (make_dataclass("Frame", ["image"], slots=True)(bytes(QUARTER)), 4),
     "struct": (msgspec.defstruct("Frame", ["image"])(bytes(QUARTER)), 4),
+    "cannot be weighed": (RELEASED, AHEAD_MAX),
     "larger than the limit": (bytes(5 * QUARTER), 1),
 }
 
