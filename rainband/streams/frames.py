@@ -111,7 +111,8 @@ def array_rows(result: Any) -> list[Any]:
     """Each row is a copy. A view would keep the whole batch in memory, and change if the function reuses its buffer."""
     if not hasattr(result, "__array__"):
         return items_of(result)
-    array = import_module("numpy").asarray(result)
+    numpy = import_module("numpy")
+    array = result if numpy.ma.is_masked(result) else numpy.asarray(result)  # which would reveal the masked values
     return [row.copy() for row in array] if array.ndim > 1 else list(array)
 
 

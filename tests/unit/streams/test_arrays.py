@@ -33,6 +33,11 @@ def test_the_rows_of_a_result_can_stay_arrays(shape):
     assert run_stream(numbers().map_batches(fill, size=1)) == [row.tolist() for row in rows]
 
 
+def test_masked_values_stay_masked():
+    rows = numbers(2).map_batches(lambda batch: np.ma.masked_equal([[n, 9] for n in batch], 9), of=np.ndarray)
+    assert run_stream(rows.map(lambda row: row.tolist())) == [[0, None], [1, None]]
+
+
 @pytest.mark.parametrize(
     ("shape", "of", "count"), [((1, 2, 2), None, 1), ((1, 2), None, 0), ((1, 2, 2), np.ndarray, 0)]
 )
