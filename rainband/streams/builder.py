@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, overload
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, Unpack, overload
 
 from rainband import (
     Config,
@@ -33,7 +33,7 @@ from rainband.streams.operators import TRUNCATIONS
 from rainband.streams.ordering import Ordering
 from rainband.streams.split_steps import ForwardGrouping
 from rainband.streams.stateful import Lookup
-from rainband.streams.steps import Address, Read, Shape, Step, Write, reads_above, unused
+from rainband.streams.steps import Address, Read, Resources, Shape, Step, Write, reads_above, unused
 from rainband.streams.stream import Stream
 from rainband.streams.writing import automatic_name, is_same_destination
 
@@ -111,11 +111,17 @@ class StreamBuilder(TopologyBuilder):
         return self.add_step(read)
 
     @overload
-    def source(self, source: Spout, /, *, of: type[T], name: str = "", parallelism: int = 1) -> Stream[T]: ...
+    def source(
+        self, source: Spout, /, *, of: type[T], name: str = "", parallelism: int = 1, **reserved: Unpack[Resources]
+    ) -> Stream[T]: ...
     @overload
-    def source(self, source: SourceSpout[T], /, *, name: str = "", parallelism: int = 1) -> Stream[T]: ...
+    def source(
+        self, source: SourceSpout[T], /, *, name: str = "", parallelism: int = 1, **reserved: Unpack[Resources]
+    ) -> Stream[T]: ...
     @overload
-    def source(self, source: Spout, /, *, name: str = "", parallelism: int = 1) -> Stream[Any]: ...
+    def source(
+        self, source: Spout, /, *, name: str = "", parallelism: int = 1, **reserved: Unpack[Resources]
+    ) -> Stream[Any]: ...
     @overload
     def source(
         self,
@@ -126,27 +132,40 @@ class StreamBuilder(TopologyBuilder):
         name: str = "",
         parallelism: int = 1,
         event_time: str | EventTime | Callable[[T], object] | None = None,
+        **reserved: Unpack[Resources],
     ) -> Stream[T]: ...
     def source(
-        self, source: Any, /, *, of: Any = None, name: str = "", parallelism: int = 1, event_time: Any = None
+        self,
+        source: Any,
+        /,
+        *,
+        of: Any = None,
+        name: str = "",
+        parallelism: int = 1,
+        event_time: Any = None,
+        cpu: float | None = None,
+        memory_mb: float | None = None,
+        resources: Mapping[str, float] | None = None,
     ) -> Stream[Any]:
         """Add a spout, a collection, or a function that returns an iterator, and return its stream.
 
         If you pass `of`, either here or to the spout, the elements are instances of that class, and their values are
-        converted to the types of its fields. `event_time` is a field or a function of an element.
+        converted to the types of its fields. `event_time` is a field or a function of an element. `cpu`, `memory_mb`
+        and `resources` work as in `set_spout`.
 
         >>> words = StreamBuilder("words").source(["rain", "sun"])
         >>> list(run_stream(words.map(str.upper)))
         ['RAIN', 'SUN']
         """
+        placement = {"parallelism": parallelism, "cpu": cpu, "memory_mb": memory_mb, "resources": resources}
         if name:
-            return self._source(source, of, name, parallelism, event_time)
+            return self._source(source, of, name, placement, event_time)
         name = self.unused_name("source")
-        stream = self._source(source, of, name, parallelism, event_time)
+        stream = self._source(source, of, name, placement, event_time)
         self.mark_automatic_name(name)
         return stream
 
-    def _source(self, source: Any, of: Any, name: str, parallelism: int, event_time: Any) -> Stream[Any]:
+    def _source(self, source: Any, of: Any, name: str, placement: Mapping[str, Any], event_time: Any) -> Stream[Any]:
         if isinstance(source, (Spout, type)):
             if event_time is not None:
                 raise InvalidTopology("source() was given a spout and event_time", "Pass event_time to the spout")
@@ -154,16 +173,16 @@ class StreamBuilder(TopologyBuilder):
         elif fields_of(of) and not callable(event_time):
             spout = IterableSpout(source, of=of, event_time=event_time)
         else:
-            self.set_spout(name, ElementSpout(source, event_time), parallelism)
+            self.set_spout(name, ElementSpout(source, event_time), **placement)
             shape = shape_of(source) if of is None else Shape(of, fields_of(of))
             return self._whole_items(name, shape, self._converter(name, of))
         if isinstance(spout, PushSource) and spout.is_whole:
-            self.set_spout(name, spout, parallelism)
+            self.set_spout(name, spout, **placement)
             return self._whole_items(name, Shape(of, fields_of(of)), self._converter(name, of))
         own_model = spout.source_model() if isinstance(spout, SourceSpout) else None
         converter = None if of is own_model else self._converter(name, of)
         converts_itself = converter is not None and isinstance(spout, SourceSpout) and own_model is None
-        self.set_spout(name, spout.converting_to(of) if converts_itself else spout, parallelism)
+        self.set_spout(name, spout.converting_to(of) if converts_itself else spout, **placement)
         stream = self.stream(name, of=of or own_model)
         read: Any = stream.steps[0]
         read.has_unchecked_model = converter is not None

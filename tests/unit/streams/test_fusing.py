@@ -7,6 +7,7 @@ import pytest
 from rainband import Bolt, InvalidConfig, LocalCluster, Sink, State, StatefulBolt
 from rainband.config.resources import ASKED
 from rainband.nimbus.autoscaling.sizing import task_limits
+from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder, run_stream
 from rainband.windows import Last, Tumbling
 from rainband.worker.letters.fitting import input_for
@@ -239,3 +240,10 @@ def test_a_step_reserves_resources_for_its_own_bolt(events):
     assert planned["checked"].tasks == 1
     with pytest.raises(InvalidConfig, match="cpu of bolt 'repr'"):
         bolts_of(events.map(repr, cpu="2"))
+
+
+@pytest.mark.parametrize("source", [[1], IterableSpout([[1]], outputs=["n"])])
+def test_a_source_reserves_resources(source):
+    builder = StreamBuilder("decoding")
+    builder.source(source, name="frames", cpu=2, resources={"gpu": 0.5}).map(str)
+    assert builder.create_topology().plan.components["frames"].config[ASKED] == {"cpu": 2, "gpu": 0.5}
