@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from rainband.error_kinds import BUG, DISK_FULL, SERVICE, TABLE_HAD_ROWS, names_service_error
 from rainband.records.heartbeats import ErrorRecord, EventClock, WorkerHeartbeat
+from rainband.records.states import StatesFound
 from rainband.records.statistics import RebalanceOutcome, Statistics
 
 
@@ -37,6 +38,11 @@ def rebalance_outcome_of(statistics: Statistics) -> RebalanceOutcome:
 def has_full_disk(beat: WorkerHeartbeat) -> bool:
     """Its `disk_full`, which a worker before 0.6.0 does not report."""
     return DISK_FULL.search(beat.write_error) is not None if beat.disk_full is None else beat.disk_full
+
+
+def is_too_large(answer: StatesFound) -> bool:
+    """Its `is_too_large`, which a worker before 0.6.0 does not report."""
+    return answer.refusal.endswith(" MB") if answer.is_too_large is None else answer.is_too_large
 
 
 def is_held_by_partition(clock: EventClock) -> bool:

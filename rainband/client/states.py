@@ -12,6 +12,7 @@ import msgspec
 from rainband.client.blobs import Control, expect
 from rainband.errors import NotReached, Refused, UsageError, ValueRefused, WireError
 from rainband.groupings.hashing import canonical
+from rainband.legacy_texts import is_too_large
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.records.states import GetStates, Page, Showing, States, StatesFound, WantedKey
 
@@ -93,8 +94,8 @@ class StateReader:
         while True:
             request = GetStates(self.name, secrets.token_hex(12), self.component, self.showing, keys, page, is_strict)
             states = expect(self.control.call(request), States)
-            for refusal in filter(None, [part.refusal for part in states.parts]):
-                raise Refused(refusal, "Request fewer keys at once" * refusal.endswith(" MB"))
+            if refused := next((part for part in states.parts if part.refusal), None):
+                raise Refused(refused.refusal, "Request fewer keys at once" if is_too_large(refused) else "")
             if not states.absent:
                 return states.parts
             if any(part.is_preparing for part in states.parts):

@@ -28,13 +28,12 @@ from rainband.editor.samples import (
 )
 from rainband.editor.showing import shown
 from rainband.editor.spelling import MISSING
-from rainband.errors import RainbandError, UsageError, describe_error
+from rainband.errors import RainbandError, UsageError, describe_error, without_passwords
 from rainband.sql.database import connect
 from rainband.sql.planning.relations import Relation
-from rainband.sql.syntax import AppendOnlySink, NeedsWatermark, Node, parse
+from rainband.sql.syntax import AppendOnlySink, Located, NeedsWatermark, Node, QueryRefused, parse
 from rainband.topology.secrets import Secrets
 
-PLACE = re.compile(r"line (\d+), column (\d+): ")
 IN_FORMS = {
     NeedsWatermark.subcode: "Choose the event time in the form of its source, which gives it a WATERMARK",
     AppendOnlySink.subcode: (
@@ -46,7 +45,7 @@ Progress = tuple[str, StepPreview | None]
 """A step, first without its preview when it begins. The name "" stands for a statement that is no step."""
 
 
-class Unfinished(UsageError):
+class Unfinished(QueryRefused):
     """A form lacks something, as that of a new step usually does."""
 
 
@@ -136,9 +135,8 @@ class Trial:
 
     def _check_filled(self, statement: Statement, step: Step) -> None:
         if missing := next((token for token in statement.tokens if token.text == MISSING), None):
-            line, column = self.flow.place(missing.start)
-            what = f"line {line}, column {column}: an input, a column or a value of this step has not been chosen yet"
-            raise Unfinished(what, "Choose it in the step's form")
+            what = "an input, a column or a value of this step has not been chosen yet"
+            raise Unfinished(Located.of(self.flow.place(missing.start), what), "Choose it in the step's form")
         field = missing_option(step.connector, "sink" if step.is_sink else "source", step.options)
         if field and step.name.lower() not in self.pasted:
             problem = f"the option {field.name.removeprefix(OPTION)} is missing"
@@ -241,8 +239,8 @@ class Trial:
         reason = error.subcode if isinstance(error, RainbandError) else ""
         fix = IN_FORMS.get(reason, fix)
         place = self.flow.place(statement.start)
-        if found := PLACE.match(message):
-            said, message = (int(found[1]), int(found[2])), message[found.end() :]
+        if isinstance(error, QueryRefused) and error.located:
+            said, message = error.located.place, without_passwords(error.located.problem)
             is_own = place <= said <= self.flow.place(statement.end)
             place = said if is_own or (said != (1, 1) and self._step_at(*said) in (others or ())) else place
         called = [

@@ -439,8 +439,8 @@ class Engine:
         for _, worker in host.workers():
             topology_id, bolts = worker.assignment.topology_id, worker.wiring.local_bolts.values()
             submitted = self.submitted_topologies[topology_id]
-            for line in submitted.slow_calls.check(worker.wiring.tasks.values()):
-                log.warning(line)
+            for line, extra in submitted.slow_calls.check(worker.wiring.tasks.values()):
+                log.warning(line, extra=extra)
             if submitted.unsettled is None:
                 submitted.unsettled = UnsettledTuples(worker.timeout_s)
             for task, text in submitted.unsettled.check(bolts, now, self._all_drained(topology_id)):

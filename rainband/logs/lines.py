@@ -20,7 +20,6 @@ TEXT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 AUDIT = "rainband.audit"
 USER_ERRORS = "rainband.worker.errors"  # the exceptions of user code
 STREAMS = ("stdout", "stderr")
-ABOUT = re.compile(r"component '?([^,\s']+)'?, task (\d+)")  # how rainband's own lines about a task begin
 TOPOLOGY_ID = re.compile(r"(?<![\w.-])([\w.-]+)-\d+-\d{10}\b")
 ENGINE = ("rainband.worker", "rainband.messaging")  # these log between the turns of tasks
 PRINTED_BYTES_MAX = 1 << 16
@@ -33,6 +32,11 @@ class Origin(msgspec.Struct, frozen=True):
     worker: str | None = None
     component: str | None = None
     task: int | None = None
+
+
+def about(component: str, task: int) -> dict[str, Origin]:
+    """The `extra` of a log record about a task."""
+    return {"origin": Origin(component=component, task=task)}
 
 
 class LogLine(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -108,8 +112,6 @@ class JsonFormat(logging.Formatter):
             component = task = None
         if record.name.startswith("rainband."):
             topology = topology or topology_in(message)
-            if about := ABOUT.match(message):
-                component, task = about[1], int(about[2])
         if isinstance(told := getattr(record, "origin", None), Origin):
             topology, component, task = told.topology or topology, told.component, told.task
         origin = Origin(topology, origin.worker, component, task)

@@ -15,6 +15,7 @@ from sqlglot.parsers.risingwave import RisingWaveParser
 from rainband import UsageError
 
 Node = exp.Expr
+Place = tuple[int, int]  # line and column, from 1
 WINDOW_FORMS = "TUMBLE(table, time, size), HOP(table, time, step, size) or SESSION(table, time, gap)"
 STATEMENTS = "Write SELECT, INSERT INTO, CREATE TABLE, CREATE VIEW or CREATE FUNCTION"
 WITH_KEYWORDS = ("CAST", "TRY_CAST", "EXTRACT", "OVERLAY", "POSITION", "SUBSTRING", "TRIM")
@@ -36,10 +37,27 @@ OF_OTHER_ENGINES = {
 }
 
 
+class Located(str):
+    """A message that starts with the line and column of a problem, and keeps both parts for programs."""
+
+    place: Place
+    problem: str
+
+    @classmethod
+    def of(cls, place: Place, problem: str) -> Located:
+        message = cls(f"line {place[0]}, column {place[1]}: {problem}")
+        message.place, message.problem = place, problem
+        return message
+
+
 class QueryRefused(UsageError, ValueError):
     """The query cannot run. The message starts with the line and column of the problem."""
 
     code = "query_refused"
+
+    def __init__(self, message: str, fix: str = "") -> None:
+        super().__init__(message, fix)
+        self.located = message if isinstance(message, Located) else None
 
 
 class NothingToRun(QueryRefused):
@@ -148,7 +166,7 @@ class Streaming(DuckDB):
 
         def _warn_unsupported(self) -> None:
             place = _place(self.sql, self._tokens[0].start)
-            raise QueryRefused(f"{place}: this statement is not supported", STATEMENTS)
+            raise QueryRefused(Located.of(place, "this statement is not supported"), STATEMENTS)
 
     class Generator(DuckDBGenerator):
         MULTI_ARG_DISTINCT = True
@@ -186,11 +204,11 @@ def parse(script: str) -> list[Node]:
     except TokenError:
         rest = script[tokenizer.tokens[-1].end + 1 if tokenizer.tokens else 0 :].lstrip()
         place = _place(script, len(script) - len(rest))
-        raise QueryRefused(f"{place}: a quote or comment is never closed", "Close it") from None
+        raise QueryRefused(Located.of(place, "a quote or comment is never closed"), "Close it") from None
     for token in tokens:
         for pattern, fix in OF_OTHER_ENGINES.items():
             if found := re.compile(pattern, re.IGNORECASE).match(script, token.start):
-                raise QueryRefused(f"{_place(script, token.start)}: {found[0]} is not supported", fix)
+                raise QueryRefused(Located.of(_place(script, token.start), f"{found[0]} is not supported"), fix)
     try:
         parsed = dialect.parser().parse(tokens, script)
     except ParseError as error:
@@ -203,28 +221,28 @@ def parse(script: str) -> list[Node]:
     return statements
 
 
-def _place(script: str, offset: int) -> str:
+def _place(script: str, offset: int) -> Place:
     lines = script[:offset].split("\n")
-    return f"line {len(lines)}, column {len(lines[-1]) + 1}"
+    return len(lines), len(lines[-1]) + 1
 
 
 def _syntax_error(error: dict[str, Any]) -> QueryRefused:
     word, description = error["highlight"], error["description"].partition(" but got")[0]
-    place = f"line {error['line']}, column {max(1, error['col'] - len(word) + 1)}"
+    place = error["line"], max(1, error["col"] - len(word) + 1)
     if word.upper() in ("CREATE", "INSERT"):
         description = "Expecting ; before it"
     fix = description if description.startswith("Expect") else "Look for a missing or extra comma, bracket or keyword"
-    return QueryRefused(f"{place}: syntax error at {word!r}", fix)
+    return QueryRefused(Located.of(place, f"syntax error at {word!r}"), fix)
 
 
-def at(node: Node | None, problem: str) -> str:
+def at(node: Node | None, problem: str) -> Located:
     """The problem, after the line and column of the first name or constant in `node`, or else of what surrounds it."""
     while node is not None:
         placed = [part.meta for part in node.walk(prune=lambda part: "place" in part.meta) if "place" in part.meta]
         if placed:
-            return f"{min(placed, key=lambda meta: meta['start'])['place']}: {problem}"
+            return Located.of(min(placed, key=lambda meta: meta["start"])["place"], problem)
         node = node.parent
-    return f"line 1, column 1: {problem}"
+    return Located.of((1, 1), problem)
 
 
 def text(node: Node, comments: bool = False) -> str:

@@ -20,7 +20,7 @@ from rainband.records.logs import LINES_MAX, FoundLogs, LogEntry, LogQuery
 from rainband.records.requests import Request, Response
 
 HEAD = re.compile(r"^(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3}) ([A-Z]+) (.*)", re.MULTILINE)
-ABOUT = re.compile(r"[\w.]+: component ([^,\s]+), task (\d+)")
+ABOUT = re.compile(r"[\w.]+: component '?([^,\s']+)'?, task (\d+)")  # the text format has no other field for these
 TRACE = ("Traceback (most recent", "During handling of the above", "The above exception was")
 LEVELS = {name: rank for rank, name in enumerate(("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"))}
 FIRST_BYTES = 1 << 20

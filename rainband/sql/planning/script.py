@@ -42,6 +42,7 @@ from rainband.sql.planning.writing import DELETE, as_log, by_key
 from rainband.sql.syntax import (
     STATEMENTS,
     AppendOnlySink,
+    Located,
     NeedsChanges,
     Node,
     NothingToRun,
@@ -112,6 +113,8 @@ def in_own_words(text: str) -> Iterator[None]:
         message, fix = [without_internal_names(part, text) for part in (error.message, error.fix)]
         if (message, fix) == (error.message, error.fix):
             raise
+        if error.located:
+            message = Located.of(error.located.place, without_internal_names(error.located.problem, text))
         reworded = type(error)(message, fix)
         reworded.subcode = error.subcode
         raise reworded from None

@@ -55,7 +55,7 @@ from rainband.host.heartbeat_budget import first_errors
 from rainband.host.loop_progress import LoopProgress
 from rainband.host.messages import Assign, HeartbeatMessage, Hello, Loading, PartWritten, StillRestoring, Stop
 from rainband.host.signals import handle_signals
-from rainband.logs.lines import Origin, topology_in
+from rainband.logs.lines import Origin, about, topology_in
 from rainband.messaging.keys import Keys
 from rainband.messaging.network import ZmqNetwork
 from rainband.metrics.causes import thinned
@@ -465,10 +465,11 @@ class WorkerProcess:
             if error.traceback:  # logged when it was raised
                 continue
             text = error.error + (f" ({error.count} times)" if error.count > 1 else "")
-            logger.error("component %s, task %d, tuple %s\n%s", error.component, error.task, error.tuple or "-", text)
+            who = error.component, error.task
+            logger.error("component %s, task %d, tuple %s\n%s", *who, error.tuple or "-", text, extra=about(*who))
         self.guard.check(self.worker.wiring.tasks.values())
-        for line in self.diagnostics.log_lines(self.worker.wiring, self.worker.links, now):
-            logger.warning(line)
+        for line, extra in self.diagnostics.log_lines(self.worker.wiring, self.worker.links, now):
+            logger.warning(line, extra=extra)
         waiting = self.errors + beat.errors + self._noticed(now)
         errors, later = first_errors(waiting)
         self.errors = tuple(thinned(later, ERRORS_KEPT_MAX))
@@ -499,9 +500,9 @@ class WorkerProcess:
         ]
         found += [(bolts[task], text, "") for task, text in self.diagnostics.leaking(bolts.values(), now)]
         for local_task, text, stack in found:
-            logger.warning("component '%s', task %d: %s\n%s", local_task.component, local_task.task, text, stack)
-            where = local_task.component, local_task.task, self.host, self.port
-            records.append(ErrorRecord(*where, self.clock.wall(), text, stack[-8000:]))
+            who = local_task.component, local_task.task
+            logger.warning("component '%s', task %d: %s\n%s", *who, text, stack, extra=about(*who))
+            records.append(ErrorRecord(*who, self.host, self.port, self.clock.wall(), text, stack[-8000:]))
         return tuple(records)
 
     def _crash(self, assignment: Assignment, error: BaseException) -> None:

@@ -15,7 +15,7 @@ import msgspec
 
 from rainband.error_kinds import code_of
 from rainband.errors import describe_error, without_surrogates
-from rainband.logs.lines import USER_ERRORS
+from rainband.logs.lines import USER_ERRORS, about
 from rainband.metrics.causes import cause_in, cause_of, joined
 from rainband.records.heartbeats import ErrorRecord
 
@@ -86,12 +86,13 @@ class ErrorReports:
         if is_raised:
             return
         log.disabled = False  # dictConfig disables every logger that it does not name
+        extra = about(component, task)
         with contextlib.suppress(Exception):  # a user's faulty handler must not end the worker
             # The exception would expose masked values in its arguments and frames, and no handler can write surrogates.
             if self.masked or without_surrogates(trace) != trace:
-                log.error("component %s, task %d, tuple %s\n%s", component, task, tup or "-", text)
+                log.error("component %s, task %d, tuple %s\n%s", component, task, tup or "-", text, extra=extra)
             else:
-                log.error("component %s, task %d, tuple %s", component, task, tup or "-", exc_info=error)
+                log.error("component %s, task %d, tuple %s", component, task, tup or "-", exc_info=error, extra=extra)
 
     def tell(self, component: str, task: int, text: str, wall: float, code: str = "") -> None:
         """Report a text that is no error itself, but may explain many. It is neither counted nor held back."""

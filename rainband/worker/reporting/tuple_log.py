@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import wraps
 from typing import Any
 
+from rainband.logs.lines import about
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.reporting.mask import Mask
 from rainband.worker.tasks.instruments import Instruments
@@ -55,7 +56,8 @@ class TupleLog:
         inner = emit if self.beyond is None else self.beyond.wrap_emit(component, task, emit)
 
         def tell(stream: str, row: Sequence[Any]) -> None:
-            logger.info(EMITTED, component, task, stream, self.shown(self.outputs[stream].source.fields, row, stream))
+            values = self.shown(self.outputs[stream].source.fields, row, stream)
+            logger.info(EMITTED, component, task, stream, values, extra=about(component, task))
 
         return observed(inner, emit.__name__, tell)
 
@@ -67,7 +69,7 @@ class TupleLog:
         def executed(argument: Any) -> Any:
             for tup in argument if isinstance(argument, list) else [argument]:
                 values = self.shown(tup.fields, tup.values, tup.stream)
-                logger.info(EXECUTES, component, task, tup.component, tup.stream, values)
+                logger.info(EXECUTES, component, task, tup.component, tup.stream, values, extra=about(component, task))
             return inner(argument)
 
         return executed

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from rainband.logs.lines import JsonFormat, Origin, PrintedLines, parsed
+from rainband.logs.lines import JsonFormat, Origin, PrintedLines, about, parsed
 from rainband.logs.output import Output
 
 DAEMON = """
@@ -65,7 +65,8 @@ def test_whatever_is_printed_becomes_one_object(text):
 
 def test_a_traceback_stays_in_the_line_of_its_task():
     failed = (ValueError, ValueError("no number"), None)
-    record = logging.LogRecord("rainband.worker", logging.ERROR, "", 0, "component bill, task 3, tuple -", (), failed)
+    record = logging.LogRecord("rainband.worker", logging.ERROR, "", 0, "a row failed", (), failed)
+    vars(record).update(about("bill", 3))
     line = JsonFormat().format(record)
     assert "\n" not in line
     assert (parsed(line).component, parsed(line).task) == ("bill", 3)

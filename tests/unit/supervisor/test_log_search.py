@@ -57,6 +57,11 @@ def test_a_traceback_belongs_to_what_was_logged_and_a_print_stands_alone() -> No
     assert found[4].text.endswith("\nValueError: empty")
 
 
+def test_a_warning_that_quotes_its_component_belongs_to_it() -> None:
+    text = "2026-12-18 17:21:12,000 WARNING rainband.worker: component 'count', task 2: a call took 3.0 s\n"
+    assert [(entry.component, entry.task) for entry in entries_in(text, "a", 6700, 1.0)] == [("count", 2)]
+
+
 def test_the_newest_run_is_searched_on_all_its_workers_in_order_of_time(logs: Path) -> None:
     found = texts(logs)
     assert found[1] == "rainband.worker: wc-2-200"

@@ -92,7 +92,8 @@ def test_it_is_told_once_with_the_fix() -> None:
     (made,) = worker.wiring.local_bolts.values()
     made.runner.stats.slow_s = 3.0
     slow = SlowCalls()
-    (line,) = slow.check([made])
+    ((line, extra),) = slow.check([made])
+    assert (extra["origin"].component, extra["origin"].task) == ("bolt", made.task)
     assert line == (
         f"component 'bolt', task {made.task}: an async call blocked all other async calls in its worker for "
         "3.0 s. Use an async library, or write it without async and set blocking = True on its class"
