@@ -38,9 +38,8 @@ def place(error: ErrorRecord) -> str:
 
 
 def labelled(text: str, now: Statistics) -> str:
-    """With the user's tables and views in place of the `components` of SQL. Commands need their stored names."""
-    text = re.sub(r"`([^`]+)`", lambda name: f"`{now.labels.get(name[1], name[1])}`", text)
-    return re.sub(r"(rainband errors \S+) (\S+)$", lambda hint: hint[1] if hint[2] in now.labels else hint[0], text)
+    """With the user's tables and views in place of the `components` of SQL."""
+    return re.sub(r"`([^`]+)`", lambda name: f"`{now.labels.get(name[1], name[1])}`", text)
 
 
 def describe_error(error: ErrorRecord, count: int = 1, labels: Mapping[str, str] = {}) -> str:

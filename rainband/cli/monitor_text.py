@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING
 from rainband.cli.failures import evictions, labelled, late_rows, slow_states
 from rainband.cli.output import format_duration, one_line
 from rainband.metrics.diagnosis import sentence
+from rainband.records.health import Finding, see, text_of
 from rainband.records.heartbeats import EventClock
 
 if TYPE_CHECKING:
     from rainband.records.history import HistoryPoint
-    from rainband.records.statistics import ComponentStatistics, Statistics, TaskStatistics
+    from rainband.records.statistics import ComponentStatistics, Diagnosis, Statistics, TaskStatistics
 
 NUMBER_WIDTH = 6  # of what `number` and `latency` make
 FLOW = ("tasks", "in/s", "out/s", "p50", "p99", "queued", "busy", "blocked", "errors")
@@ -38,13 +39,22 @@ def headline(now: Statistics, width: int) -> str:
 
 def explanations(now: Statistics) -> list[str]:
     """What is wrong, the worst first, then what limits the speed, and the late rows of earlier minutes."""
-    texts = [f"{finding.text} {finding.cure}" for finding in now.health.findings]
+    texts = [_with_cure(finding, now) for finding in now.health.findings]
     is_said = not now.diagnosis.cure and any(found.text == now.diagnosis.text for found in now.health.findings)
-    texts += ["" if is_said else f"{now.diagnosis.text} {now.diagnosis.cure}", now.standstill]
+    texts += ["" if is_said else _with_cure(now.diagnosis, now), now.standstill]
     if all(finding.kind != "late_rows" for finding in now.health.findings):
         texts += late_rows(now)
     texts += [*slow_states(now), evictions(now), now.scaling and sentence(f"Last decision: {now.scaling}")]
     return [labelled(text, now) for text in dict.fromkeys(map(one_line, texts)) if text]
+
+
+def _with_cure(found: Finding | Diagnosis, now: Statistics) -> str:
+    """A command needs the stored name of a component of SQL, which tells people nothing. So leave that out."""
+    if (hint := found.hint) is None:
+        return f"{found.text} {found.cure}"
+    topology, *more = hint.arguments
+    shown = [argument for argument in more if argument not in now.labels]
+    return f"{found.text} {text_of(see(hint.command, topology, *shown, advice=hint.advice))}"
 
 
 def summary(now: Statistics, width: int) -> tuple[str, str]:

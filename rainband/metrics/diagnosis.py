@@ -17,6 +17,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import structs
 
 from rainband.metrics.terms import USUAL_TERMS, ComponentTerms, Terms
+from rainband.records.health import Hint, see
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import (
     Cause,
@@ -59,7 +60,7 @@ def diagnose(statistics: Statistics, has_budget: bool = False, terms: Terms = US
     raising = next((name for name, spout in spouts.items() if spout.raising), None)
     if raising is not None:
         text = f"`{raising}` is backing off because next_tuple is raising exceptions."
-        return Diagnosis(Cause.FAILING, text, f"See: rainband errors {statistics.name} {raising}", raising)
+        return Diagnosis.of(Cause.FAILING, text, see("errors", statistics.name, raising), raising)
     held_back = max(spouts.values(), key=lambda spout: spout.blocked)
     places = full_places(statistics)
     loads = [load for load in statistics.worker_loads if (load.host, load.port) in places]
@@ -72,7 +73,7 @@ def diagnose(statistics: Statistics, has_budget: bool = False, terms: Terms = US
         return sink
     if held_back.blocked < HELD_BACK and not waits_for_turn and not piles_up:
         found = _slow_source(max(spouts.values(), key=lambda spout: (spout.busy, spout.emitted_per_s)))
-        return structs.replace(found, cure=_unwritten_rows(statistics, terms) or found.cure)
+        return Diagnosis.of(found.cause, found.text, _unwritten_rows(statistics, terms) or found.cure, found.component)
     if beside:
         return _slow_bolt(statistics, max(beside, key=lambda task: task.busy).component, [], terms)
     parts: dict[str, float] = {}
@@ -129,8 +130,8 @@ def _not_at_work(statistics: Statistics) -> Diagnosis | None:
     if running < wanted:
         ended = next((worker for worker in statistics.workers if worker.note and worker.state != "RUNNING"), None)
         why = f"; the one on {ended.host}:{ended.port} died: {ended.note}" if ended is not None else ""
-        cure = f"See: rainband errors {statistics.name}" if why else ""
-        return Diagnosis(Cause.MISSING_WORKERS, sentence(f"{running} of {wanted} workers are running{why}"), cure)
+        cure = see("errors", statistics.name) if why else ""
+        return Diagnosis.of(Cause.MISSING_WORKERS, sentence(f"{running} of {wanted} workers are running{why}"), cure)
     if statistics.window_s < WINDOW_MIN_S or not any(c.kind == "spout" for c in statistics.components.values()):
         return Diagnosis(Cause.STARTING, "It has just started.")
     return None
@@ -154,7 +155,7 @@ def stuck_workers(name: str, silent_s: Mapping[str, float], component: str = "")
     """Explain that workers have been silent for so many seconds, because of a call of `component` if that is known."""
     workers = listed([f"{worker} for {seconds:.0f} s" for worker, seconds in silent_s.items()])
     text = f"A call{component and f' of `{component}`'} has not returned and is blocking its worker: {workers}."
-    return Diagnosis(Cause.FAILING, text, f"See: rainband stacks {name}", component)
+    return Diagnosis.of(Cause.FAILING, text, see("stacks", name), component)
 
 
 def waits_for_hosts(supervisors: Sequence[str]) -> Diagnosis:
@@ -177,7 +178,7 @@ def _failing(statistics: Statistics, bolt: ComponentStatistics) -> Diagnosis:
         text += f" {percent(min(1.0, bolt.failed_per_s / max(bolt.executed_per_s, FAILS_MIN)))} of its tuples"
     waiting = bolt.retrying or statistics.retrying  # without state, they wait in the spouts
     text += f"; {waiting:,} rows are waiting for a retry." if waiting else "."
-    return Diagnosis(Cause.FAILING, text, f"See: rainband errors {statistics.name} {name}", name)
+    return Diagnosis.of(Cause.FAILING, text, see("errors", statistics.name, name), name)
 
 
 def _slow_source(spout: ComponentStatistics) -> Diagnosis:
@@ -194,14 +195,14 @@ def _slow_source(spout: ComponentStatistics) -> Diagnosis:
     return Diagnosis(Cause.SLOW_SOURCE, text, cure, name)
 
 
-def _unwritten_rows(statistics: Statistics, terms: Terms) -> str:
+def _unwritten_rows(statistics: Statistics, terms: Terms) -> str | Hint:
     """Say that results are late, or ''. Spouts keep reading meanwhile, so they look as if nothing were wrong."""
     for name, sink in statistics.components.items():
         if terms.of(name).is_sink and sink.row_age_s > UNWRITTEN_S + 2 * terms.checkpoint_interval_s:
             waited = f"But rows have waited {sink.row_age_s:.0f} s for `{name}` to write them"
             if sink.call_s or sink.retrying:
                 return f"{waited}."
-            return f"{waited}, because their checkpoint is not complete. See: rainband checkpoints {statistics.name}"
+            return see("checkpoints", statistics.name, advice=f"{waited}, because their checkpoint is not complete.")
     return ""
 
 

@@ -27,7 +27,7 @@ from rainband.metrics.proofs import degraded, failing
 from rainband.metrics.proofs import rows as rows
 from rainband.metrics.terms import USUAL_TERMS, Terms
 from rainband.metrics.trends import MANY_ROWS, STUCK_S, Lately, Trend
-from rainband.records.health import Finding, Health, Verdict
+from rainband.records.health import Finding, Health, Verdict, see
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import Cause, ComponentStatistics, Diagnosis, Statistics
@@ -69,7 +69,7 @@ def with_health(
             findings.append(degraded("held_up", text, component.advice, name))
         if component.degraded:
             text = sentence(f"`{name}` is degraded: {component.degraded}")
-            findings.append(degraded("reported", text, f"See: rainband errors {now.name} {name}", name))
+            findings.append(degraded("reported", text, see("errors", now.name, name), name))
         findings += given_up(now.name, component, lately.of(name))
     if not any(found.kind == "dead_letters" for found in findings):
         findings += given_up_before(now, lately)
@@ -94,14 +94,15 @@ def with_health(
     # Trees fail at the spout because of what is wrong below it, so that comes first.
     findings.sort(key=lambda found: (found.verdict is not Verdict.FAILING, found.kind == "trees_fail"))
     worst, diagnosis = findings[0], now.diagnosis
+    as_worst = worst.text, worst.hint or worst.cure, worst.component
     if worst.kind == "silent" and worst.verdict is Verdict.FAILING and diagnosis.cause is not Cause.MISSING_WORKERS:
-        diagnosis = Diagnosis(Cause.FAILING, worst.text, worst.cure, worst.component)  # the numbers are too old to tell
+        diagnosis = Diagnosis.of(Cause.FAILING, *as_worst)  # the numbers are too old to tell
     elif worst.kind != "held_back" and diagnosis.cause in (Cause.SLOW_SOURCE, Cause.PENDING_LIMIT):
         # These two are concluded from idle components, and something that is broken is idle too.
         if worst.verdict is Verdict.FAILING:
-            diagnosis = Diagnosis(Cause.FAILING, worst.text, worst.cure, worst.component)
+            diagnosis = Diagnosis.of(Cause.FAILING, *as_worst)
         elif diagnosis.cause is Cause.SLOW_SOURCE and now.components[diagnosis.component].busy < FULL:
-            diagnosis = Diagnosis(Cause.DEGRADED, worst.text, worst.cure, worst.component)
+            diagnosis = Diagnosis.of(Cause.DEGRADED, *as_worst)
     return msgspec.structs.replace(now, health=Health(worst.verdict, tuple(findings)), diagnosis=diagnosis)
 
 
@@ -130,7 +131,7 @@ def of_failure(now: Statistics) -> Iterator[Finding]:
 
 def of_workers(now: Statistics, lately: Lately, has_state: bool) -> Iterator[Finding]:
     """Workers that crash or are missing."""
-    see_errors = f"See: rainband errors {now.name} -v"
+    see_errors = see("errors", now.name, "-v")
     running = f"{now.workers_running} of {now.workers_wanted} workers are running"
     is_new = now.uptime_s < STUCK_S
     if reason := crash_loop(now):
@@ -152,7 +153,7 @@ def of_workers(now: Statistics, lately: Lately, has_state: bool) -> Iterator[Fin
         found = failing if is_gone and (has_state or not now.workers_running) else degraded
         if not is_gone and now.uptime_s >= STUCK_S and any(w.state is WorkerState.STARTING for w in now.workers):
             text = f"{running}; a worker is still in open or prepare, or is loading its state."
-            yield found("missing_workers", text, f"See: rainband stacks {now.name}")
+            yield found("missing_workers", text, see("stacks", now.name))
         else:
             yield found("missing_workers", f"{running}.", see_errors if is_gone or now.restarts else "")
     if over := next((worker for worker in now.workers if worker.over_memory), None):
@@ -176,8 +177,8 @@ def of_memory(workers: Sequence[WorkerHeartbeat]) -> Iterator[Finding]:
 def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend, terms: Terms) -> Finding | None:
     """The worst thing that keeps a component from its work."""
     name, is_spout = component.component, component.kind == "spout"
-    see_errors = f"See: rainband errors {now.name} {name}"
-    advice = f"{component.advice} {see_errors}".strip()
+    see_errors = see("errors", now.name, name)
+    advice = see("errors", now.name, name, advice=component.advice)
     if component.outage:
         kind, state = ("source_down", "is down") if is_spout else ("stuck", "is stuck")
         return failing(kind, sentence(f"`{name}` {state}: {component.outage}"), advice, name)
@@ -216,7 +217,7 @@ def failures_of(now: Statistics, component: ComponentStatistics) -> Finding | No
     """Tuples that fail, or wait for another try."""
     name, failed_per_s, is_spout = component.component, component.failed_per_s, component.kind == "spout"
     kind = "trees_fail" if is_spout else "tuples_fail"
-    cure = f"{component.advice} See: rainband errors {now.name}".strip() + ("" if is_spout else f" {name}")
+    cure = see("errors", now.name, *([] if is_spout else [name]), advice=component.advice)
     rows_per_s = component.emitted_per_s if is_spout else component.executed_per_s
     if failed_per_s >= max(FAILS_MIN, SOME_FAIL * rows_per_s):
         part = failed_per_s / max(failed_per_s, rows_per_s)
@@ -230,18 +231,18 @@ def failures_of(now: Statistics, component: ComponentStatistics) -> Finding | No
 
 def given_up(topology: str, component: ComponentStatistics, trend: Trend) -> Iterator[Finding]:
     """The dead letters, gaps and late rows of the last minute."""
-    name, see = component.component, f"See: rainband dead-letters {topology}"
+    name = component.component
     most = max(MANY_ROWS, FAILS * (trend.emitted if component.kind == "spout" else trend.executed))
     if trend.dead_letters:
         text = f"`{name}` has dead-lettered {rows(trend.dead_letters)} in the last minute."
-        cure = f"{retry_advice.for_dead_letters(component)} {see}".strip()
+        cure = see("dead-letters", topology, advice=retry_advice.for_dead_letters(component))
         yield (failing if trend.dead_letters >= most else degraded)("dead_letters", text, cure, name)
     if trend.gaps and component.kind == "spout":
         text = f"`{name}` detected missing rows in its source in the last minute."
-        yield degraded("lost_rows", text, f"See: rainband errors {topology} {name}", name)
+        yield degraded("lost_rows", text, see("errors", topology, name), name)
     if trend.late:
         text = f"{rows(trend.late)} arrived too late for `{name}` in the last minute."
-        cure = f"{lateness_advice(component)} {see} --late".strip()
+        cure = see("dead-letters", topology, "--late", advice=lateness_advice(component))
         yield (failing if trend.late >= most else degraded)("late_rows", text, cure, name)
 
 
@@ -250,7 +251,7 @@ def given_up_before(now: Statistics, lately: Lately) -> Iterator[Finding]:
     for name, count in lately.given_up_before.items():
         if name in now.components and (count := min(count, now.components[name].dead_letters)):
             text = f"`{name}` dead-lettered {rows(count)} just before the last deploy or rollback."
-            yield degraded("dead_letters", text, f"See: rainband dead-letters {now.name}", name)
+            yield degraded("dead_letters", text, see("dead-letters", now.name), name)
 
 
 def lateness_advice(component: ComponentStatistics) -> str:

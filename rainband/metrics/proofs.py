@@ -20,15 +20,15 @@ from rainband.metrics.diagnosis import HELD_BACK, full_places, listed, stuck_wor
 from rainband.metrics.standstill import clock_of, explanation, origin_of, waits_for_time
 from rainband.metrics.terms import Terms
 from rainband.metrics.trends import LATELY_S, STUCK_S, Lately
-from rainband.records.health import Finding, Verdict
+from rainband.records.health import Finding, Verdict, see
 from rainband.records.statistics import ComponentStatistics, Statistics
 
 SILENT_S = 10.0
 SLOWER = 2.0  # a call is stuck once it has taken so many times as long as any before it
 MINUTE_S = 60.0
 
-failing = partial(Finding, Verdict.FAILING)
-degraded = partial(Finding, Verdict.DEGRADED)
+failing = partial(Finding.of, Verdict.FAILING)
+degraded = partial(Finding.of, Verdict.DEGRADED)
 
 
 def of_reports(now: Statistics) -> Iterator[Finding]:
@@ -37,11 +37,11 @@ def of_reports(now: Statistics) -> Iterator[Finding]:
     blockers = {f"{worker.host}:{worker.port}": component_of.get(worker.blocked_by) for worker in now.workers}
     if blocker := next(filter(None, map(blockers.get, now.silent)), None):
         said = stuck_workers(now.name, now.silent, blocker)
-        yield failing("silent", said.text, said.cure, blocker)
+        yield failing("silent", said.text, said.hint or said.cure, blocker)
     elif now.silent:
         found = failing if max(now.silent.values()) >= SILENT_S else degraded
         silent = listed([f"{name} for {seconds:.0f} s" for name, seconds in now.silent.items()])
-        yield found("silent", f"There is no report from {silent}.", f"See: rainband stacks {now.name}")
+        yield found("silent", f"There is no report from {silent}.", see("stacks", now.name))
 
 
 def stuck_call(now: Statistics, component: ComponentStatistics, terms: Terms) -> Finding | None:
@@ -51,12 +51,12 @@ def stuck_call(now: Statistics, component: ComponentStatistics, terms: Terms) ->
         return None
     what = "a write" if component.call_s else "a call"
     text = f"`{name}` is stuck: {what} has not returned for {component.call_age_s:.0f} s."
-    return failing("stuck", text, f"See: rainband stacks {now.name}", name)
+    return failing("stuck", text, see("stacks", now.name), name)
 
 
 def of_rows(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Finding]:
     """Rows that do not get through. A row that is emitted again is as young as a new one, so its failures count."""
-    see_errors, see_trace = f"See: rainband errors {now.name}", f"See: rainband trace {now.name}"
+    see_errors, see_trace = see("errors", now.name), see("trace", now.name)
     for name, component in now.components.items():
         trend, age_s, is_spout = lately.of(name), component.row_age_s, component.kind == "spout"
         if trend.only_fails and not trend.timed_out:
@@ -64,7 +64,7 @@ def of_rows(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Finding]:
             yield failing("trees_fail" if is_spout else "tuples_fail", text, see_errors, name)
         elif trend.timed_out:
             text = f"{rows(trend.timed_out)} of `{name}` timed out in the last minute, after {terms.timeout_s:g} s."
-            cure = f"If rows may take that long, raise topology.message.timeout.secs. {see_trace}"
+            cure = see("trace", now.name, advice="If rows may take that long, raise topology.message.timeout.secs.")
             yield (failing if trend.only_fails else degraded)("trees_fail", text, cure, name)
         elif is_spout and is_overdue(now, component, terms):
             found = degraded if component.latency.count else failing
@@ -101,7 +101,7 @@ def of_checkpoints(now: Statistics, lately: Lately, overdue_s: float) -> Iterato
     sinks_wait = any(one.kind != "spout" and one.row_age_s >= LATELY_S for one in now.components.values())
     if overdue_s and (sinks_wait or any(trend.awaits_acks for trend in lately.trends.values())):
         text = f"No checkpoint has completed for {overdue_s:.0f} s, so sinks cannot write."
-        yield failing("no_checkpoint", text, f"See: rainband checkpoints {now.name}")
+        yield failing("no_checkpoint", text, see("checkpoints", now.name))
 
 
 def of_backlog(now: Statistics, lately: Lately) -> Iterator[Finding]:
@@ -125,14 +125,14 @@ def of_event_time(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Fin
                 f"Windows in `{name}` are not closing: `{spout}` has emitted rows, but none has advanced its watermark."
             )
             cure = "Their times may be missing, or far ahead of the wall clock, such as local times read as UTC."
-            yield failing("standstill", text, f"{cure} See: rainband errors {now.name} {spout}", spout)
+            yield failing("standstill", text, see("errors", now.name, spout, advice=cure), spout)
             return
         origin = origin_of(components, name)
         if any(lately.of(spout).keeps_emitting for spout in spouts) and is_late(now, name, origin):
-            cure = f"See: rainband errors {now.name} {origin}" if components[origin].errors else ""
-            if is_held_by_partition(clock_of(components, origin)):
-                cure = f"If that partition has no rows, lower the idle_s of `{origin}`. {cure}".strip()
-            yield degraded("standstill", explanation(components, name), cure, origin)
+            is_held = is_held_by_partition(clock_of(components, origin))
+            cure = f"If that partition has no rows, lower the idle_s of `{origin}`." if is_held else ""
+            hint = see("errors", now.name, origin, advice=cure) if components[origin].errors else None
+            yield degraded("standstill", explanation(components, name), hint or cure, origin)
             return
 
 

@@ -15,6 +15,24 @@ class Verdict(StrEnum):
     FAILING = "failing"
 
 
+class Hint(Record, frozen=True):
+    """The parts of a cure that ends by pointing to a command, such as `rainband errors`. Pages show a link instead."""
+
+    command: str
+    arguments: tuple[str, ...] = ()
+    advice: str = ""
+
+
+def see(command: str, *arguments: str, advice: str = "") -> Hint:
+    return Hint(command, arguments, advice)
+
+
+def text_of(cure: str | Hint) -> str:
+    if isinstance(cure, str):
+        return cure
+    return f"{cure.advice} See: rainband {' '.join([cure.command, *cure.arguments])}".strip()
+
+
 class Finding(Record, frozen=True):
     """One reason why a topology is not healthy. `kind` is for programs, `text` and `cure` are for people."""
 
@@ -23,6 +41,11 @@ class Finding(Record, frozen=True):
     text: str
     cure: str = ""
     component: str = ""
+    hint: Hint | None = None
+
+    @classmethod
+    def of(cls, verdict: Verdict, kind: str, text: str, cure: str | Hint = "", component: str = "") -> Finding:
+        return cls(verdict, kind, text, text_of(cure), component, cure if isinstance(cure, Hint) else None)
 
 
 class Health(Record, frozen=True):

@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import Any
 
 from rainband.records.checkpoints import CheckpointStatistics
-from rainband.records.health import Health
+from rainband.records.health import Health, Hint, text_of
 from rainband.records.heartbeats import DiskSpace, ErrorRecord, EventClock, StateSize, StreamCount, WorkerHeartbeat
 from rainband.records.placement import Assignment, TopologyStatus
 from rainband.records.probes import Probe
@@ -219,6 +219,11 @@ class Diagnosis(Record, frozen=True):
     component: str = ""
     task: int = 0
     key: str = ""
+    hint: Hint | None = None
+
+    @classmethod
+    def of(cls, cause: Cause, text: str, cure: str | Hint, component: str = "") -> Diagnosis:
+        return cls(cause, text, text_of(cure), component, hint=cure if isinstance(cure, Hint) else None)
 
 
 class RebalanceOutcome(StrEnum):

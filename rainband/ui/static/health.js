@@ -5,7 +5,6 @@ import { count } from "./format.js";
 import { linkOf, sentence, words } from "./words.js";
 
 const SIGNS = { healthy: "✓", degraded: "!", failing: "✕" }; // so that it does not depend on colours
-const HINT = /See: `?rainband (errors|stacks|dead-letters|checkpoints) .*$/; // these are for terminals
 
 export const verdict = ({ verdict: word }) => h("span", { class: `verdict ${word}` }, h("i", { "aria-hidden": "true" }, SIGNS[word]), word);
 
@@ -28,14 +27,15 @@ export function sentences(now) {
     scaling && h("p", { class: "cure" }, words(sentence(`Last scaling decision: ${scaling}`), null, link, labels)));
 }
 
-export function cureOf({ name, labels }, { cure, component }) {
-  const late = cure.endsWith("--late");
+export function cureOf({ name, labels }, { cure, hint, component }) {
+  const late = hint?.arguments.includes("--late");
   const [text, href] = {
     errors: ["See the errors", linkOf(name, component)],
     stacks: ["See the stack traces", `#/stacks/${encodeURIComponent(name)}/`],
     "dead-letters": [late ? "See the late rows" : "See the dead letters", lettersOf(name, late)],
-  }[HINT.exec(cure)?.[1]] ?? [];
-  return cure && h("p", { class: "cure" }, words(cure.replace(HINT, ""), null, null, labels), text && h("a", { href }, text));
+  }[hint?.command] ?? [];
+  const advice = text || hint?.command === "checkpoints" ? hint.advice : cure; // this page lists the checkpoints
+  return cure && h("p", { class: "cure" }, words(advice, null, null, labels), text && [advice && " ", h("a", { href }, text)]);
 }
 
 /** For each component with late rows, how to keep them. */
