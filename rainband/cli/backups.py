@@ -47,10 +47,12 @@ def backup_command(
     from rainband.records.statistics import Topologies
 
     lost_versions: dict[str, list[int]] = {}
+    warnings: list[str] = []
 
     def note_lost(name: str, number: int) -> None:
         lost_versions.setdefault(name, []).append(number)
-        print_note(f"the backup lacks the earlier version {number} of {name}, because Nimbus has lost its files")
+        warnings.append(f"the backup lacks the earlier version {number} of {name}, because Nimbus has lost its files")
+        print_note(warnings[-1])
 
     incomplete = check_path(file, "backup").with_name(f"{file.name}.incomplete")
     config = Config.layer(options.load_settings(config_file, settings))
@@ -68,7 +70,7 @@ def backup_command(
     sync_directory(file.parent)
     if as_json:
         written = {"done": "backed up", "file": str(file), "bytes": size, "topologies": list(problems)}
-        print_json({**written, "lost_versions": lost_versions})
+        print_json({**written, "lost_versions": lost_versions, "warnings": warnings})
     else:
         print_text(f"{', '.join(problems) or 'no topology'} backed up: {file}, {size / 1e3:,.0f} kB")
     return Refused.exit_code if lost_versions else 0

@@ -61,7 +61,7 @@ class ClusterLogs:
         worker, text = f"{entry.host}:{entry.port}", entry.text
         if entry.level:
             text = f"{datetime.fromtimestamp(entry.at):%Y-%m-%d %H:%M:%S} {entry.level} {text}"
-        if self.component and not entry.component and not self.as_json and not entry.text.startswith("rainband."):
+        if self.component and not entry.component and not entry.text.startswith("rainband."):
             self._note_once(UNLABELLED)
         for line in text.split("\n"):
             if self.as_json:

@@ -80,12 +80,14 @@ def advice_for_all(running: Running, component: str | None) -> list[str]:
 def replay_letters(running: Running, component: str | None, yes: bool, as_json: bool) -> int:
     """Replay, and ask first if old rows could be late or replace newer ones. Returns the exit code."""
     chosen = [one for name, one in running.statistics().components.items() if component in (None, name)]
+    warnings = []
     if late_for := sorted({name for one in chosen for name in one.replays_late_for}):
         names = ", ".join(map(repr, late_for))
-        print_note(
-            f"warning: rows whose time has passed will be late for {names}. "
+        warnings.append(
+            f"rows whose time has passed will be late for {names}. "
             "They are then stored as late rows, which cannot be replayed"
         )
+        print_note(f"warning: {warnings[-1]}")
         if not (yes or as_json) and sys.stdin.isatty() and not click.confirm("Replay them?"):
             print_text("nothing was replayed")
             return 0
@@ -99,7 +101,7 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
             return 0
         done = running.replay_dead_letters(component=component, force=True)
     if as_json:
-        print_json(done)
+        print_json({"replayed": done.replayed, "left": done.left, "reasons": done.reasons, "warnings": warnings})
     else:
         left = f"; {done.left:,} could not be replayed and remain stored:" if done.left else ""
         summary = f"{counted(done.replayed, 'dead letter')} replayed{left}"

@@ -17,7 +17,9 @@ if TYPE_CHECKING:
     from rainband.topology.plan import Plan
 
 
-def report_settings(before: Plan | None, new: Plan, report: Callable[[str], None]) -> dict[str, object]:
+def report_settings(
+    before: Plan | None, new: Plan, report: Callable[[str], None], caution: Callable[[str], None]
+) -> dict[str, object]:
     """List the settings that a deploy of `new` changes, and those that it keeps. Returns the fields for --json."""
     from rainband.checkpoints.new_columns import NewColumns, notice_of
     from rainband.client.kept_settings import changed_settings, kept_settings
@@ -38,7 +40,7 @@ def report_settings(before: Plan | None, new: Plan, report: Callable[[str], None
             report(f"setting {name} stays {shown(value)}")
     added = NewColumns(new, before.components).added
     if columns := sorted({column for own in added.values() for column in own}):
-        report(notice_of(columns))
+        caution(notice_of(columns))
     return {"changed_settings": {one.name: {"old": one.old, "new": one.new} for one in changes}, "kept_settings": kept}
 
 

@@ -84,6 +84,11 @@ def evictions(statistics: Statistics) -> str:
     return f"The store of dead letters and late rows was full, and has evicted {rows(evicted)}." if evicted else ""
 
 
+def side_notes(statistics: Statistics) -> list[str]:
+    """The warnings that statistics hold, apart from the findings of their health."""
+    return list(filter(None, [*late_rows(statistics), evictions(statistics), *slow_states(statistics)]))
+
+
 class FirstErrors:
     """Reports the first error of each component as soon as it is known, and every notice (a record with count 0)."""
 

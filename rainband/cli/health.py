@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from rainband.cli import options
+from rainband.cli.failures import labelled, side_notes
 from rainband.cli.monitor_text import explanations
 from rainband.cli.output import print_json, print_text
 
@@ -31,6 +32,7 @@ def health_command(name: str, client: Client, as_json: bool, verbose: bool) -> i
     verdict = now.health.verdict
     if as_json:
         document = {"name": now.name, "verdict": verdict, "findings": now.health.findings}
+        document["warnings"] = [*filter(None, [labelled(now.standstill, now)]), *side_notes(now)]
         print_json(document | ({"labels": now.labels} if now.labels else {}))
     else:
         print_text("\n".join([f"{now.name} is {verdict}", *explanations(now)]))

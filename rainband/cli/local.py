@@ -21,11 +21,9 @@ from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import (
     FirstErrors,
     describe_error,
-    evictions,
     group_errors,
-    late_rows,
     rows_lost,
-    slow_states,
+    side_notes,
 )
 from rainband.cli.from_storm import StormTarget, storm_options
 from rainband.cli.output import escape_controls, format_table, print_json, print_note, print_text
@@ -162,7 +160,8 @@ def local_command(
             exit_deadline.due(timeout_s, NotReached.exit_code, f"the timeout of {timeout_s:g} s")
             until = began + timeout_s
         note = print_nothing if as_json else print_note
-        start = "" if state is None else describe_start(topology, Path(state))
+        start, repeats = ("", []) if state is None else describe_start(topology, Path(state))
+        warnings += tuple(repeats)
         first_errors = FirstErrors(lambda text: None if debugger.has_quit else note(text), topology.warnings)
         interrupted, broken, was_drained = False, "", False
         try:
@@ -173,7 +172,7 @@ def local_command(
                 rename_state=parse_renames(rename_state),
             )
             if start:
-                note(start)
+                note("; ".join([start, *repeats]))
             with progress_report(topology, as_json, debugger) as (report, every_s):
                 wait = wait_for_news(cluster, topology)
                 broken, was_drained = watch(
@@ -237,17 +236,18 @@ def interrupted_topology(cluster: LocalCluster, name: str) -> LocalRunning:
         raise KeyboardInterrupt from None
 
 
-def describe_start(topology: Topology, state: Path) -> str:
+def describe_start(topology: Topology, state: Path) -> tuple[str, list[str]]:
+    """Where the run starts, and a warning for each spout that reads its rows again."""
     from rainband.local.storage import has_run
     from rainband.topology.components import can_seek
 
     if not has_run(state, topology.plan):
-        return f"{topology.name} starts from the beginning, and keeps its state in {state}"
+        return f"{topology.name} starts from the beginning, and keeps its state in {state}", []
     spouts = [name for name, component in topology.plan.components.items() if component.kind == "spout"]
     again = [name for name in spouts if not can_seek(topology.components[name])]
     again = [name for name in again if not getattr(topology.components[name], "delivery_guarantee", "")]
     repeats = [f"spout {name} starts over, because it has no position()" for name in again]
-    return "; ".join([f"{topology.name} continues from {state}", *repeats])
+    return f"{topology.name} continues from {state}", repeats
 
 
 def describe_sinks(topology: Topology) -> str:
@@ -352,6 +352,9 @@ def _summarise(
     names = ("name", "drained", "emitted", "acked", "failed", "replayed", "dead_letters", "lost", "pending", "errors")
     if as_json:
         document = {name: getattr(statistics, name) for name in (*names, "late", "evicted", "health")}
+        notices = [error for error in errors if not error.count and error.error not in warnings]
+        warnings += tuple(dict.fromkeys([describe_error(error, labels=statistics.labels) for error in notices]))
+        warnings += (*sorted(first_errors.advised), *side_notes(statistics))
         document |= {"seconds": round(seconds, 3), "warnings": warnings}
         print_json({**document, "components": statistics.components, "failures": errors})
         return
@@ -363,7 +366,7 @@ def _summarise(
         for one in _components(statistics)
     ]
     print_text(format_table(rows, [name.replace("_", " ") for name in columns]))
-    for line in filter(None, [*late_rows(statistics), evictions(statistics), *slow_states(statistics)]):
+    for line in side_notes(statistics):
         print_text(line)
     for error, count in group_errors(errors, statistics):
         is_shown = first_errors.tasks_that_noticed(error) or first_errors.by_component.get(error.component) == error

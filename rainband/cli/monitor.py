@@ -123,19 +123,18 @@ def errors_command(name: str, component: str | None, client: Client, as_json: bo
     """
     running = client.topology(name)
     errors = running.errors() if component is None else _errors_of(running, component)
-    if as_json:
-        for error in errors:
-            print_json(error)
-        return
     now = running.statistics()
     for error in errors:
+        if as_json:
+            print_json(error)
+            continue
         print_text(_describe(error, now.labels.get(error.component, "")))
         if verbose and error.traceback:
             print_text(error.traceback.rstrip() + "\n")
-    if not errors:
+    if not errors and not as_json:
         print_text(f"no errors in {component or name}")
     if component is None and (lost := rows_lost(now)):
-        print_text(f"{name}: {lost}")
+        (print_note if as_json else print_text)(f"{name}: {lost}")
 
 
 def _errors_of(running: Running, name: str) -> Sequence[ErrorRecord]:

@@ -61,9 +61,10 @@ def staged_command(
     total = sum(counts.values())
     summary = f"{total:,} staged {'row' if total == 1 else 'rows'} of {table}"
     done = ""
+    warnings = list(sink.commit_staged()) if commit else []
     if commit:
-        for notice in sink.commit_staged():
-            print_note(notice)
+        for warning in warnings:
+            print_note(warning)
         done = "committed"
     elif discard and counts:
         if not yes and not sys.stdin.isatty():
@@ -73,7 +74,7 @@ def staged_command(
             done = "discarded"
     if as_json:
         batches = [{"batch": name, "rows": rows} for name, rows in counts.items()]
-        print_json({"table": table, "batches": batches, "done": done})
+        print_json({"table": table, "batches": batches, "done": done, "warnings": warnings})
     elif not counts:
         print_text(f"no rows are staged for {table}")
     elif done:

@@ -232,6 +232,7 @@ def submit_command(
         note(f"warning: {warning}")
     warnings = [*package_warnings, *topology.warnings, *warnings]
     warn: Callable[[str], None] = warnings.append if as_json else print_note
+    caution = warn if as_json else report  # for warnings that belong to the report on stdout
     left_behind = modules_left_behind(topology, uploaded, imports) if uploaded else []
     sent = {"project": uploaded and str(uploaded), "warnings": warnings, "not_imported_by_workers": left_behind}
     if dry_run:
@@ -242,7 +243,7 @@ def submit_command(
         running_plan = Plan.decode(client.topology(topology.name).summary().plan) if is_replacing else None
         report(f"would upload {describe_upload(uploaded)}")
         print_left_behind(left_behind, report)
-        changes = report_settings(running_plan, topology.plan, report)
+        changes = report_settings(running_plan, topology.plan, report, caution)
         return print_dry_run(topology.name, found, as_json, topology.plan.labels, changes | sent)
     if uploaded is not None:
         print_upload_size(uploaded, warn)
@@ -265,7 +266,7 @@ def submit_command(
     report(f"{running.name} {verb} after {elapsed_s():.1f} s")
     report(f"uploaded {describe_upload(uploaded)}")
     print_left_behind(left_behind, report)
-    announce_status(old and old.status, inactive, running.name, warn if as_json and not inactive else report)
+    announce_status(old and old.status, inactive, running.name, report if inactive else caution)
     old_plan = None if old is None else Plan.decode(old.plan)
     if old_plan is not None:
         renamed = followers(old_plan, topology.plan, drop_state, renamed)
@@ -274,7 +275,10 @@ def submit_command(
     elif before is not None:
         before = tuple(sorted({renamed.get(spout, spout) for spout in before if spout not in drop_state}))
     document = {"name": running.name, **report_guarantee(topology, before, report), **sent}
-    document |= report_settings(old_plan, topology.plan, report)
+    spouts = {name for name, component in topology.plan.components.items() if component.kind == "spout"}
+    for removed in sorted(set(before or ()) - spouts):
+        caution(f"the spout {removed} no longer exists, so its position is deleted")
+    document |= report_settings(old_plan, topology.plan, report, caution)
     if start_from is not None:
         document["tables"] = tables = running.table_notes()
         for line in tables:
@@ -283,7 +287,7 @@ def submit_command(
         print_warnings(topology)
     code, why = 0, ""
     try:
-        document |= follow_start(running, topology.plan, timeout_s, elapsed_s, report, warn)
+        document |= follow_start(running, topology.plan, timeout_s, elapsed_s, report, warn, caution)
     except NotReached as error:
         why = error.message
         code = print_error(error, as_json) if verify_s is None else 0
@@ -294,7 +298,7 @@ def submit_command(
         document |= report_passed(running.statistics(), verify_s, report)
         code = NotReached.exit_code if verify_strict and not document["verified"] else 0
     elif old is not None and not code:
-        point_to_rollback(running, print_note)
+        point_to_rollback(running, warn)
     if shutdowns is not None:
         warnings.extend(shutdowns.report(note, timeout_s))
     if not code:
@@ -315,6 +319,7 @@ def follow_start(
     elapsed_s: Callable[[], float],
     report: Callable[[str], None],
     note: Callable[[str], None],
+    caution: Callable[[str], None],
 ) -> dict[str, object]:
     """Wait until all workers run, then for the first ack. Returns how long both took, for --json. Raises NotReached."""
     from rainband.client.verification import only_failures
@@ -322,7 +327,7 @@ def follow_start(
     try:
         statistics = wait_for_workers(running, timeout_s, note, report)
     except KeyboardInterrupt:
-        note(f"{running.name} is still on the cluster. To stop it: rainband kill {running.name}")
+        print_note(f"{running.name} is still on the cluster. To stop it: rainband kill {running.name}")
         raise
     times: dict[str, object] = {"workers_running_s": round(elapsed_s(), 3)}
     report(f"{statistics.workers_running} of {statistics.workers_wanted} workers started in {elapsed_s():.1f} s")
@@ -331,7 +336,10 @@ def follow_start(
         # In a topology with state, a tuple is also acked while it waits for a retry.
         failures = only_failures(now := running.statistics())
         waiting = "rows are in flight, but none has been acked yet" if now.emitted else "waiting for new rows"
-        report(failures or (f"first tuple acked after {seconds} s" if seconds else waiting))
+        if failures:
+            caution(failures)
+        else:
+            report(f"first tuple acked after {seconds} s" if seconds else waiting)
     return times
 
 
@@ -354,8 +362,6 @@ def report_guarantee(
     report(f"guarantee: {guarantee}, as far as the spouts and sinks allow it{of_state}")
     for line in promises(topology, spouts, starts, unread):
         report(line)
-    for removed in sorted(set(before or ()) - starts.keys()):
-        report(f"the spout {removed} no longer exists, so its position is deleted")
     return {
         "guarantee": guarantee,
         "spouts": {spout.id: spout.guarantee for spout in spouts},

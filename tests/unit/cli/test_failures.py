@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import traceback
 from pathlib import Path
 
@@ -149,6 +150,30 @@ def test_local_ends_when_prepare_raises(tmp_path: Path, capsys: pytest.CaptureFi
     first, last = capsys.readouterr().err.splitlines()
     assert first.startswith("parse: ValueError: no database (")
     assert last == "error: failing cannot start, because open or prepare raised an error"
+
+
+NOTICING = """
+from rainband import Spout, TopologyBuilder
+
+
+class Noticing(Spout):
+    def open(self, context):
+        context.report_notice("the file is old")
+
+    def next_tuple(self):
+        self.finish()
+
+
+builder = TopologyBuilder("noticing")
+builder.set_spout("rows", Noticing())
+topology = builder.create_topology()
+"""
+
+
+def test_the_notices_of_a_local_run_are_among_its_warnings(tmp_path, capsys):
+    (tmp_path / "noticing.py").write_text(NOTICING)
+    assert run(["local", str(tmp_path / "noticing.py"), "--json"]) == 0
+    assert "rows: the file is old" in json.loads(capsys.readouterr().out)["warnings"]
 
 
 @pytest.mark.parametrize("is_started", [True, False])

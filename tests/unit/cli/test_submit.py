@@ -73,16 +73,15 @@ def test_who_waits_in_vain_for_a_worker_learns_how_to_go_on() -> None:
         wait_for_workers(running, 120.0, print)
 
 
-def test_after_an_interrupt_the_topology_is_still_submitted_and_submit_says_so() -> None:
+def test_submit_says_that_an_interrupt_leaves_the_topology(capsys: pytest.CaptureFixture[str]) -> None:
     def interrupt(seconds: float) -> None:
         raise KeyboardInterrupt
 
     nimbus = Starting()
     running = Running("flow", nimbus, clock=nimbus.clock, pause=interrupt)
-    said: list[str] = []
     with pytest.raises(KeyboardInterrupt):
-        follow_start(running, Plan("flow", {}), 120.0, nimbus.clock.now, said.append, said.append)
-    assert said == ["flow is still on the cluster. To stop it: rainband kill flow"]
+        follow_start(running, Plan("flow", {}), 120.0, nimbus.clock.now, print, print, print)
+    assert capsys.readouterr().err == "flow is still on the cluster. To stop it: rainband kill flow\n"
 
 
 def test_a_project_of_notable_size_is_told_with_its_largest_file(tmp_path: Path) -> None:

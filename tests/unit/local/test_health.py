@@ -264,6 +264,24 @@ def test_the_verdict_is_the_same_everywhere(cluster, monkeypatch, capsys, times,
     assert json.loads(capsys.readouterr().out)["verdict"] == verdict
 
 
+def test_json_hides_no_warning_of_health_or_errors(cluster, monkeypatch, capsys):
+    cluster.submit(job(Rows([3, 50, 1]), Seconds()))
+    cluster.advance(5)
+    monkeypatch.setattr(options, "connect", lambda *given: cluster)
+    run(["health", "job", "--json"])
+    assert json.loads(capsys.readouterr().out)["warnings"][0].startswith("1 row arrived too late for `bolt`")
+    run(["errors", "job", "--json"])
+    assert capsys.readouterr().err == "job: 1 row dead-lettered\n"
+
+
+def test_a_cure_has_its_command_as_fields(cluster):
+    running = cluster.submit(job(Rows([50, 1]), Seconds()))
+    cluster.advance(5)
+    (finding,) = running.statistics().health.findings
+    assert (finding.hint.command, finding.hint.arguments) == ("dead-letters", ("job", "--late"))
+    assert finding.cure == f"{finding.hint.advice} See: rainband dead-letters job --late"
+
+
 def test_an_exit_in_a_task_fails_only_its_row(cluster):
     async def check(at):
         if at == 3:
