@@ -214,7 +214,7 @@ class Restorer:
                 what = f"a later restore has moved it to {states.unfound_move}, where its checkpoints cannot be found"
                 if not self.is_named:
                     option = "--state-url" if self.path is not None else "the first argument"
-                    fix = f"Mount that storage, or pass its full URL as {option}. For an older state, add its name"
+                    fix = f"Mount that storage, or pass its full URL as {option}. To accept an older state, name it"
                     raise Refused(what, fix)
                 self.warn(f"{topology.name} may repeat rows: {what}")
             if states.has_ended and not self.revives:

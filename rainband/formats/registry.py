@@ -98,4 +98,4 @@ class Registry:
         if self.format.registry and ":" in text:
             return {"basic.auth.user.info": text}
         fix = "Store https://USER:PASSWORD@HOST in it, or pass registry=URL and store USER:PASSWORD"
-        raise UsageError(f"the secret '{name}' is not in a known form", fix)
+        raise UsageError(f"the secret '{name}' has an unrecognized format", fix)

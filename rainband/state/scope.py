@@ -24,7 +24,7 @@ class Scope:
     """A task's current call, as seen by an operator. A *record* is one set of all of a key's states."""
 
     context: TopologyContext
-    """The context of the task. It is there from the operator's `open` on."""
+    """The context of the task. It is set before the operator's `open` is called."""
 
     def __init__(
         self,

@@ -122,7 +122,7 @@ class FileSpout(SourceSpout[Model]):
         self.outputs = self.outputs or ("value",)
         names = list(self.default_fields())
         if len(set(names).difference(CHANGE_FIELDS)) > 1:
-            problem = f"FileSpout: changes=True gives a file's content, path and op, but the fields are {names}"
+            problem = f"FileSpout: changes=True emits a file's content, path and op, but the fields are {names}"
             raise UsageError(problem, "Name one field besides path and op")
         self._metadata = tuple([name for name in CHANGE_FIELDS if name not in names])
         self.outputs = with_metadata("FileSpout", self.outputs, self._metadata, CHANGE_FIELDS)
