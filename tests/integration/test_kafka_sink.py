@@ -13,7 +13,8 @@ from hypothesis import given, settings
 
 from kit.registry import Registry
 from kit.sinks import BATCHES, SLOW_FAULTS_S, Colour, prepared, reads_back, tuples, write_values, writing
-from rainband import Batch, FailTuple, ReliableSpout, TopologyBuilder, Tuple, complete_topology
+from rainband import Batch, FailTuple, RainbandError, ReliableSpout, TopologyBuilder, Tuple, complete_topology
+from rainband.error_kinds import SERVICE, outage_kind_of
 from rainband.formats import Avro, Raw
 from rainband.sinks import KafkaSink
 from rainband.sinks.kafka.transactions import TopicWriter
@@ -214,6 +215,16 @@ def test_each_row_goes_to_its_topic_under_the_rules_of_that_topic(broker, is_ear
     assert sorted(refused) == list(range(2, len(rows)))
     found = [[n for n, _ in topic.rows()] for topic in (marks, large, small)]
     assert ([list(set(each)) for each in found] if is_early else found) == [[], [0], [1]]
+
+
+def test_a_missing_topic_that_a_row_names_is_an_outage(broker, monkeypatch):
+    monkeypatch.setattr("rainband.sinks.kafka.topics.TOPIC_LOOKS", 1)
+    marks, name = Topic(broker), uuid4().hex
+    sink = prepared(marks.sink(topic_field="to", settings={"allow.auto.create.topics": False}))
+    with pytest.raises(RainbandError, match=f"{name}.*Create it") as caught:
+        sink.write(tuples("to", [(name,)]), Batch(f"{marks.name}-1"))
+    sink.cleanup()
+    assert outage_kind_of(caught.value) == SERVICE
 
 
 def test_each_topic_has_its_own_subject_in_the_registry(broker):

@@ -8,11 +8,15 @@ from typing import Any, NamedTuple
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, ConfigResource
 
-from rainband import UsageError
+from rainband import RainbandError, UsageError
 
 CONNECT_S = 10.0
 TOPIC_LOOKS = 10  # a broker that creates topics on demand needs a moment
 DEFAULT_BYTES = 1_000_000  # librdkafka's batch.size and message.max.bytes
+
+
+class TopicUnavailable(RainbandError):
+    """A row names a topic that is missing or forbidden. Because of "Unavailable", even a local run waits for it."""
 
 
 class TopicRules(NamedTuple):
@@ -23,7 +27,7 @@ class TopicRules(NamedTuple):
     refusal: str = ""
 
 
-def describe_topics(client: Mapping[str, Any], names: Sequence[str]) -> dict[str, TopicRules]:
+def describe_topics(client: Mapping[str, Any], names: Sequence[str], own_topic: str) -> dict[str, TopicRules]:
     """Raises the reason if a topic cannot be reached, which a producer's timeout would not give."""
     errors: list[Any] = []
     admin = AdminClient({"allow.auto.create.topics": True, **client, "error_cb": errors.append})
@@ -46,7 +50,8 @@ def describe_topics(client: Mapping[str, Any], names: Sequence[str]) -> dict[str
         if len(found) == len(names):
             return found
         admin.poll(0.3)
-    raise UsageError(missing, "Create it, or check its name and permissions")
+    kind = UsageError if own_topic in names else TopicUnavailable
+    raise kind(missing, "Create it, or check its name and permissions")
 
 
 def _rules_of(admin: Any, topic: str) -> TopicRules:

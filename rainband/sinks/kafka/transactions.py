@@ -56,7 +56,7 @@ class TopicProducer:
         new = set(names).difference(self.topics)
         if not new:
             return False
-        self.topics |= describe_topics(self.client, sorted(new))
+        self.topics |= describe_topics(self.client, sorted(new), self.topic)
         before = self.producer_settings
         # The client itself should refuse most of what the topics would, but nothing that one of them takes.
         limits = [topic.bytes_max for topic in self.topics.values()]
