@@ -43,9 +43,33 @@ class Index(msgspec.Struct):
         return f"--index-url {self.url}" if self.default else f"--extra-index-url {self.url}"
 
 
+class Uv(msgspec.Struct, rename="kebab"):
+    index: list[Index] = []
+    index_url: str = ""
+    extra_index_url: list[str] = []
+    find_links: list[str] = []
+    sources: dict[str, Any] = {}
+
+    def index_lines(self) -> list[str]:
+        indexes = [*self.index, *map(Index, self.extra_index_url)]
+        indexes += [Index(url, format="flat") for url in self.find_links]
+        if self.index_url and not any(index.default for index in indexes):
+            indexes.append(Index(self.index_url, default=True))
+        return [index.as_line() for index in indexes if not index.explicit]
+
+
+class Poetry(msgspec.Struct):
+    dependencies: dict[str, Any] = {}
+
+
+class Tools(msgspec.Struct):
+    uv: Uv = msgspec.field(default_factory=Uv)
+    poetry: Poetry = msgspec.field(default_factory=Poetry)
+
+
 class PyProject(msgspec.Struct):
     project: Project | None = None
-    tool: dict[str, Any] = {}
+    tool: Tools = msgspec.field(default_factory=Tools)
 
 
 def read_requirements(file: Path) -> list[str]:
@@ -78,16 +102,18 @@ def _dependencies_in(file: Path) -> list[str]:
     export = "Pass a requirements file instead, such as the output of uv export or poetry export"
     try:
         document = msgspec.toml.decode(_text_of(file), type=PyProject)
-        indexes = msgspec.convert(document.tool.get("uv", {}).get("index", []), list[Index])
     except msgspec.DecodeError as error:
         raise UsageError(f"cannot read the dependencies in {file}: {error}", export) from None
-    if document.project is None or "dependencies" in document.project.dynamic:
+    project, uv = document.project, document.tool.uv
+    if project is None or "dependencies" in project.dynamic:
         raise UsageError(f"{file} does not list its dependencies under [project]", export)
-    needed = set(map(package_in, document.project.dependencies)) - {"rainband"}
+    if not project.dependencies and document.tool.poetry.dependencies.keys() - {"python"}:
+        raise UsageError(f"{file} lists its dependencies only under [tool.poetry]", export)
+    needed = set(map(package_in, project.dependencies)) - {"rainband"}
     # The default index may have somebody else's package of the same name.
-    if elsewhere := needed.intersection(map(package_in, document.tool.get("uv", {}).get("sources", ()))):
+    if elsewhere := needed.intersection(map(package_in, uv.sources)):
         raise UsageError(f"{file} takes {min(elsewhere)} from [tool.uv.sources], which supervisors do not read", export)
-    return [*[index.as_line() for index in indexes if not index.explicit], *document.project.dependencies]
+    return [*uv.index_lines(), *project.dependencies]
 
 
 def package_in(line: str) -> str:

@@ -122,6 +122,7 @@ def test_the_hashes_of_a_locked_file_are_checked(tmp_path):
         ('project.dependencies = "numpy"', "Expected `array`"),
         ('project.dynamic = ["dependencies"]', "does not list"),
         ('tool.poetry.dependencies.numpy = "*"', "poetry export"),
+        ('project.name = "job"\ntool.poetry.dependencies.numpy = "*"', "only under .tool.poetry."),
         ('project.dependencies = ["My_Lib>1"]\ntool.uv.sources.my-lib.path = "../lib"', "takes my-lib from"),
     ],
 )
@@ -131,14 +132,15 @@ def test_a_pyproject_that_cannot_be_followed_is_rejected(tmp_path, text, problem
         read_requirements(tmp_path / "pyproject.toml")
 
 
-def test_supervisors_use_the_index_of_a_pyproject_that_is_not_uploaded(tmp_path):
+@pytest.mark.parametrize("setting", ['[[tool.uv.index]]\nurl = "{}"', '[tool.uv]\nextra-index-url = ["{}"]'])
+def test_supervisors_use_the_index_of_a_pyproject_that_is_not_uploaded(tmp_path, setting):
     make_wheel(tmp_path / "index" / "greeting", "greeting", 1)
     (wheel,) = (tmp_path / "index" / "greeting").iterdir()
     wheel.with_name("index.html").write_text(f'<a href="{wheel.name}">{wheel.name}</a>')
     url = (tmp_path / "index").as_uri()
     (project := tmp_path / "project").mkdir()
     lines = ["[project]", 'name = "job"', 'version = "1"', 'dependencies = ["greeting"]']
-    (project / "pyproject.toml").write_text("\n".join([*lines, "[[tool.uv.index]]", f'url = "{url}"']))
+    (project / "pyproject.toml").write_text("\n".join([*lines, setting.format(url)]))
     pinned = resolve(read_requirements(project / "pyproject.toml"), project)
     assert pinned == [f"--extra-index-url {url}", "greeting==1"]
     assert (packages_of(build(pinned, tmp_path, tmp_path / "cache")) / "greeting.py").exists()
