@@ -6,8 +6,8 @@ A row that cannot be encoded raises ValueError or TypeError.
 from __future__ import annotations
 
 import io
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import partial
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cache, partial
 from importlib.util import find_spec
 from itertools import chain
 from typing import IO, Any, NamedTuple
@@ -51,28 +51,21 @@ class MessageEncoder:
         context: TopologyContext | None = None,
     ) -> None:
         self.format = checked_format("a message", format, MESSAGE_FORMATS)
+        self.topic = topic
         self.beside = beside
         if isinstance(format, Avro | Protobuf) or (isinstance(format, Json) and uses_registry(format)):
             registry = Registry(format, context) if uses_registry(format) else None
-            self._new_encoder = partial(message_encoder, format, optional=beside, registry=registry)
-            self._by_schema = self._new_encoder(topic)
-            self._by_topic = {topic: self._by_schema}
+            self._encoder_for = cache(partial(message_encoder, format, optional=beside, registry=registry))
+            self._encoder_for(topic)  # so that a mistake in the schema shows before the first row
 
     def encode(self, tups: Sequence[Tuple], omitted: Iterable[str] = (), topic: str = "") -> list[Any]:
         """Return the bytes of each message, leaving out the `omitted` fields. `Lines` and `Raw` keep None as None.
 
         `topic` overrides the encoder's own.
         """
-        names = list(omitted)
+        names, topic = list(omitted), topic or self.topic
         runs = [self._messages(without(columns_of(run), names), topic) for run in runs_of(tups)]
         return list(chain.from_iterable(runs))
-
-    def _encoder_for(self, topic: str) -> Callable[[dict[str, Any]], bytes]:
-        if not topic:
-            return self._by_schema
-        if topic not in self._by_topic:
-            self._by_topic[topic] = self._new_encoder(topic)
-        return self._by_topic[topic]
 
     def _messages(self, columns: Columns, topic: str) -> Iterable[bytes | None]:
         format = self.format

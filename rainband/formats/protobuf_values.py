@@ -67,10 +67,11 @@ def _message(kind: Any, value: Any, name: str) -> Any:
     if isinstance(value, dict) and type_name != STRUCT and (type_name != VALUE or _names_fields(value, descriptor)):
         return _of_fields(kind, value)
     message = kind()
-    if type_name == STRUCT and isinstance(value, dict):
-        message.update(value)
-    elif type_name == LIST and isinstance(value, list):
-        message.extend(value)
+    if (type_name == STRUCT and isinstance(value, dict)) or (type_name == LIST and isinstance(value, list)):
+        try:
+            (message.update if type_name == STRUCT else message.extend)(value)
+        except (TypeError, ValueError):  # protobuf says only "Unexpected type"
+            raise ValueError(f"field '{name}': a {type_name} holds only JSON values, unlike {value!r:.80}") from None
     elif type_name == VALUE:
         holder = _class_of(descriptor.fields_by_name["list_value"].message_type)
         return _message(holder, [value], name).values[0]

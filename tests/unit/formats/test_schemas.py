@@ -121,5 +121,5 @@ def test_protobuf_takes_other_spellings():
 
 @pytest.mark.parametrize("row", [{"card": "1", "iban": "2"}, {"extra": {"n": 2**53 + 1}}, {"extra": {"n": b""}}])
 def test_protobuf_rejects_what_it_would_lose(row):
-    with pytest.raises(ValueError):
+    with pytest.raises(ValueError, match="field '"):
         read_back(PROTOBUF, **row)
