@@ -200,9 +200,8 @@ class Table(Sink):
 
 def into_table(follow=True):
     Table.rows.clear()
-    builder = TopologyBuilder(
-        "early", config={"topology.sink.delivery": "at-least-once", "topology.spout.wait.ms": 100}
-    )
+    config = {"topology.sink.delivery": "at-least-once", "topology.checkpoint.interval.secs": 3}
+    builder = TopologyBuilder("early", config={**config, "topology.spout.wait.ms": 100})
     builder.set_spout("rows", FileSpout("docs", format=Raw(), follow=follow, changes=True, settle_s=0))
     builder.set_bolt("table", Table()).global_grouping("rows")
     return builder.create_topology()
@@ -219,7 +218,7 @@ def put(path, content):
 @pytest.mark.parametrize(("name", "briefly"), [("c", b"new"), ("a", b"edited"), ("a", None)])
 def test_a_change_that_is_undone_during_a_crash_leaves_no_trace_in_an_at_least_once_sink(cluster, name, briefly):
     running, path = cluster.submit(into_table()), Path("docs", name)
-    cluster.advance(3)
+    cluster.advance(3.5)  # just after a checkpoint
     before = folder()
     put(path, briefly)
     for _ in range(300):
