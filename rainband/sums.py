@@ -25,7 +25,7 @@ def plus(one: Any, other: Any) -> Any:
         if not isinstance(one, Decimal) and not isinstance(other, Decimal):
             if _is_array(one, "biu") or _is_array(other, "biu"):
                 return _plus_arrays(one, other)
-            return one + other
+            return _widened_pandas(one) + _widened_pandas(other)
         left, right = _as_decimal(one), _as_decimal(other)
         if left is None or right is None:
             return one + other
@@ -69,6 +69,23 @@ def widened(value: Any) -> Any:
         value = numpy.asarray(value)
     fits = value.itemsize < 8 or _magnitude(value) <= INT64_MAX
     return value.astype("int64" if fits else object, copy=False)
+
+
+def _widened_pandas(value: Any) -> Any:
+    """A Series or DataFrame with 64 bits for its integers and booleans. Any other value is unchanged."""
+    pandas = sys.modules.get("pandas")
+    if pandas is None or not isinstance(value, (pandas.Series, pandas.DataFrame)):
+        return value
+    if isinstance(value, pandas.Series):
+        return value.astype(_wide_dtype(value.dtype))
+    return value.astype({name: _wide_dtype(dtype) for name, dtype in value.dtypes.items()})
+
+
+def _wide_dtype(dtype: Any) -> Any:
+    if dtype.kind not in "biu" or dtype.itemsize >= 8:
+        return dtype
+    is_nullable = not isinstance(dtype, sys.modules["numpy"].dtype)
+    return "Int64" if is_nullable else "int64"
 
 
 def _plus_arrays(one: Any, other: Any) -> Any:

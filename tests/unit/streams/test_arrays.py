@@ -1,6 +1,7 @@
 """NumPy arrays in streams: batches, sums, and the report of a write to a received array."""
 
 import numpy as np
+import pandas as pd
 import pytest
 
 from rainband import LocalCluster, Sliding, Tumbling, run_bolt
@@ -74,6 +75,15 @@ def test_nor_do_those_of_mapped_or_masked_arrays():
     assert totals[-1][1].tolist() == [600]
     masked = np.ma.array([200, 1], np.uint8, mask=[False, True])
     assert plus(masked, masked).tolist() == [400, None]
+
+
+def test_nor_do_those_of_pandas():
+    pixels = pd.Series([200], dtype="uint8")
+    assert plus(pixels, pixels).tolist() == [400]
+    frame = pd.DataFrame({"narrow": pixels, "nullable": pixels.astype("UInt8"), "float": pixels.astype("float32")})
+    total = plus(frame, frame)
+    assert total.iloc[0].tolist() == [400, 400, 400]
+    assert list(map(str, total.dtypes)) == ["int64", "Int64", "float32"]
 
 
 def test_a_stored_narrow_total_is_widened_but_floats_keep_their_type():
