@@ -191,6 +191,15 @@ def test_aggregates_of_the_last_elements(step, results):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("options", [{"gives_up_on": (ValueError,)}, {"max_retries": 0}, {}])
+def test_the_row_that_closes_a_failing_count_window_is_not_dead_lettered(options):
+    rows = [("ann", at, n) for at, n in enumerate([7, 1, 1, 7, 1, 1, 7, 1, 1, 2, 3, 4])]
+    topology = summed(rows, True, lambda total, row: total + refuse_seven(row["n"]), kind=Last(3, every=3), **options)
+    done = complete_topology(topology, raise_errors=False)
+    assert (totals(done), done.statistics.dead_letters) == ([9], 3)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Tumbling(2), Sessions(0.5), Last(3, every=1)])
 def test_in_place_changes_no_result(kind):
     builder = StreamBuilder("t")
