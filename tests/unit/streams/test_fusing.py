@@ -143,6 +143,11 @@ def test_an_element_that_cannot_be_sent_is_still_processed_with_a_notice(events)
     assert WORLD.seen == STATUSES
 
 
+def test_the_result_of_a_window_need_not_be_serializable_either(events):
+    newest = events.key_by("id").window(Last(1, every=1)).last(Opaque)
+    assert list(run_stream(tracked(newest.map(lambda window: window.value.left)))) == STATUSES
+
+
 class Letters(Bolt):
     def execute(self, tup):
         WORLD.seen.append(tup["reason"])
