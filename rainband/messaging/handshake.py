@@ -9,7 +9,6 @@ from __future__ import annotations
 import socket as posix
 
 import zmq
-from zmq.utils.monitor import recv_monitor_message
 
 from rainband.errors import NotAllowed
 from rainband.messaging.keys import Keys
@@ -53,6 +52,8 @@ def mechanism_at(address: str) -> str:
 
 def handshake_fails(context: Context, address: str, keys: Keys) -> bool:
     """Whether the server at `address` aborts the handshake."""
+    from zmq.utils.monitor import recv_monitor_message  # it imports asyncio, which would slow every command's start
+
     socket = make_socket(context, zmq.DEALER, keys, server=False, high_water=1, bytes_max=1)
     with socket, socket.get_monitor_socket(FAILED | zmq.EVENT_HANDSHAKE_SUCCEEDED) as monitor:
         socket.connect(endpoint(*split_address(address)))
