@@ -105,4 +105,4 @@ def wait_none(look: object, timeout_s: float, what: str) -> None:
     until = time.monotonic() + timeout_s
     while left := look():
         assert time.monotonic() < until, f"{what} left after {timeout_s:g} s: {left}"
-        time.sleep(0.02)
+        time.sleep(0.05)

@@ -95,6 +95,7 @@ class ZooKeeper:
         """Start it; it answers a little later."""
         argv = [
             *self.prefix, "java", "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
+            "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote",  # it starts sooner
             "-Dzookeeper.fsync.warningthresholdms=5000", "-Dzookeeper.forceSync=no",
             # By default, a server that missed the others' votes in an election may wait a minute before it asks again.
             "-Dzookeeper.fastleader.maxNotificationInterval=1000",
@@ -163,8 +164,10 @@ class Ensemble:
         self.servers = [ZooKeeper(directory, number, named, host, prefix, more) for number in range(1, count + 1)]
 
     def start(self) -> None:
+        """Start those that are not running, and wait until all serve."""
         for server in self.servers:
-            server.start()
+            if server.process is None:
+                server.start()
         for server in self.servers:
             server.wait_serving()
 
