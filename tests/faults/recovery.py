@@ -26,7 +26,7 @@ from typing import Any
 
 from faults.sums import SumsCase, newest_batch
 
-from kit.chaos import SHORT, Arena, Case, kill_at_once, now, wait
+from kit.chaos import SHORT, STEADY, Arena, Case, kill_at_once, now, wait
 from rainband.build import describe
 
 SETTLED_S = 6.0
@@ -67,7 +67,8 @@ def main() -> int:
 def kill_workers(directory: Path, kills: int, rate: float, draw: random.Random) -> dict[str, Any]:
     """`kills` deaths of one topology's workers, the longest-lived first."""
     with Arena(directory, slots=WORKERS) as arena:
-        case = arena.case("recovery", workers=WORKERS, rate=rate, source_lines=int(rate * (kills * 4 + 60)))
+        lines = int(rate * (kills * 4 + 60))
+        case = arena.case("recovery", workers=WORKERS, rate=rate, config=STEADY, source_lines=lines)
         case.wait_flowing()
         born = {w.pid: now() for w in case.workers()}
         back, noticed = [], []
@@ -106,7 +107,8 @@ def kill_beside_state(directory: Path, kills: int, draw: random.Random) -> dict[
 def kill_hosts(directory: Path, hosts: int, rate: float) -> dict[str, Any]:
     """`hosts` times a supervisor and all its workers at once; the one that does not have the spout."""
     with Arena(directory, supervisors=2, slots=WORKERS, settings=LEASES) as arena:
-        case = arena.case("recovery", workers=WORKERS, rate=rate, source_lines=int(rate * (hosts * 30 + 60)))
+        lines = int(rate * (hosts * 30 + 60))
+        case = arena.case("recovery", workers=WORKERS, rate=rate, config=STEADY, source_lines=lines)
         case.wait_flowing()
         back = []
         for number in range(hosts):

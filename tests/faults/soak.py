@@ -30,7 +30,7 @@ from typing import Any
 import psutil
 from faults.sums import SumsCase
 
-from kit.chaos import SHORT, Arena, Case, alive, kill_at_once, now, wait
+from kit.chaos import SHORT, STEADY, Arena, Case, alive, kill_at_once, now, wait
 from rainband.build import describe
 from rainband.errors import RainbandError
 from rainband.records.heartbeats import WorkerHeartbeat
@@ -128,8 +128,8 @@ class Soak:
     def run(self) -> dict[str, Any]:
         lines = int(self.rate * (self.seconds + 300))
         with self.arena:
-            self.calm = self.arena.case("calm", workers=2, rate=self.rate / 2, source_lines=lines)
-            self.case = self.arena.case("attacked", workers=3, rate=self.rate, source_lines=lines)
+            self.calm = self.arena.case("calm", workers=2, rate=self.rate / 2, config=STEADY, source_lines=lines)
+            self.case = self.arena.case("attacked", workers=3, rate=self.rate, config=STEADY, source_lines=lines)
             rows = int(self.rate * self.seconds)
             self.sums = SumsCase(self.arena, "sums", rows, self.rate)
             self.calm_sums = SumsCase(self.arena, "calm-sums", rows, self.rate)

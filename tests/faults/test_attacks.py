@@ -19,6 +19,7 @@ import zipfile
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import Any
 
 import psutil
 import pytest
@@ -117,6 +118,7 @@ def hostile_frames(case: Case) -> list[bytes]:
     return made
 
 
+@pytest.mark.attacked(shape="chain", workers=2)
 def test_a01_hostile_frames_on_the_data_ports(case: Case) -> None:
     with unharmed(case):
         made = hostile_frames(case)
@@ -135,6 +137,8 @@ def test_a01_hostile_frames_on_the_data_ports(case: Case) -> None:
     assert counted["frames_foreign"] > 0
 
 
+@pytest.mark.attacked(shape="chain", workers=1)
+@pytest.mark.spoils_cluster
 def test_a01_flood_of_requests(case: Case) -> None:
     """Garbage, and questions whose answers nobody reads: others are answered all the time, nobody is declared dead.
 
@@ -228,6 +232,7 @@ class Trap:
         return (open, (str(self.path), "w"))
 
 
+@pytest.mark.attacked(shape="chain", workers=2)
 def test_a05_pickles_are_opened_nowhere(case: Case, tmp_path: Path) -> None:
     mark = tmp_path / "opened"
     trap = pickle.dumps(Trap(mark))
@@ -255,6 +260,7 @@ PATHS = [
 ] + ["/proc/self/root", "/dev/zero", "~root", "C:\\x", "", ".", "..", "a" * 5000]
 
 
+@pytest.mark.attacked(shape="chain", workers=1)
 def test_a07_paths_where_names_belong(case: Case) -> None:
     """More than 200 of them, in every field that becomes part of a path."""
     arena = case.arena
@@ -314,6 +320,7 @@ def test_a08_hostile_bundles(cluster: Arena, kind: str) -> None:
     other.kill()
 
 
+@pytest.mark.attacked(shape="chain", workers=2)
 def test_a14_crowd_of_idle_connections(case: Case) -> None:
     host, _, port = case.arena.address.rpartition(":")
     with unharmed(case), contextlib.ExitStack() as stack:
@@ -331,6 +338,8 @@ def test_a14_crowd_of_idle_connections(case: Case) -> None:
         case.wait_flowing()
 
 
+@pytest.mark.attacked(shape="chain", workers=1)
+@pytest.mark.spoils_cluster
 def test_a15_requests_that_are_too_large(case: Case) -> None:
     arena = case.arena
     plan = word_count("large")
@@ -349,6 +358,7 @@ def test_a15_requests_that_are_too_large(case: Case) -> None:
     wait(lambda: arena.alive_supervisors() == 1, 45.0)  # after their leases
 
 
+@pytest.mark.attacked(shape="chain", workers=1)
 def test_a16_uploads_that_never_end(case: Case) -> None:
     """So many are taken and no more; then they expire, and honest ones are taken again."""
     rpc = case.arena.client._rpc
@@ -370,6 +380,7 @@ def test_a16_uploads_that_never_end(case: Case) -> None:
         assert isinstance(rpc.call(Upload(hashlib.sha256(data).hexdigest(), 0, data, True)), Done)
 
 
+@pytest.mark.attacked(shape="chain", workers=1)
 def test_a20_no_way_round_the_checks(case: Case) -> None:
     with unharmed(case):
         rpc = case.arena.client._rpc
@@ -382,6 +393,7 @@ def test_a20_no_way_round_the_checks(case: Case) -> None:
             rpc.call(heartbeat("stranger", cluster_id="0" * 32))
 
 
+@pytest.mark.attacked(shape="chain", workers=1)
 def test_a21_stored_topology_that_is_poison(case: Case) -> None:
     """The leader leads, sets it aside, and serves the others."""
     arena = case.arena
@@ -438,7 +450,7 @@ CANARIES = {"canary.variable": secrets.token_hex(16), "canary-file": secrets.tok
 
 
 @pytest.fixture
-def keyed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Arena]:
+def keyed(clusters: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Arena]:
     """Daemons with keys and secrets, started by somebody whose umask keeps nothing private."""
     directory = tmp_path_factory.mktemp("keyed")
     (directory / "keys").mkdir(mode=0o700)
@@ -454,7 +466,7 @@ def keyed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Arena]:
     try:
         with Arena(directory, slots=4, settings=settings, extra=extra) as made:
             yield made
-            made.end_cleanly()
+            clusters.end_cleanly(made)
     finally:
         del os.environ[environment_variable("canary.variable")]
         os.umask(before)
@@ -468,7 +480,7 @@ def rate_of(case: Case) -> float:
 
 
 def test_a02_strangers_at_doors_that_need_a_key(keyed: Arena) -> None:
-    case = keyed.case("a02")
+    case = keyed.case("a02", workers=2)
     case.wait_flowing()
     theirs, before = Keys.generate(), rate_of(case)
     with unharmed(case), contextlib.ExitStack() as stack:
@@ -502,7 +514,7 @@ def test_a02_strangers_at_doors_that_need_a_key(keyed: Arena) -> None:
 
 def test_a22_a23_a26_what_is_secret_stays_so(keyed: Arena) -> None:
     """Only its own file has it, nothing of ours is open to others, workers inherit nothing they need not."""
-    case = keyed.case("a22")
+    case = keyed.case("a22", workers=2)
     case.wait_flowing()
     key_file = keyed.directory / "keys" / "cluster.key"
     key = Keys.load(key_file).secret
@@ -552,7 +564,7 @@ def assert_hidden(spellings: Sequence[bytes], path: Path) -> None:
     assert not any(spelling in text for spelling in spellings), path
 
 
-def test_a23_a_key_that_others_may_read_is_none(keyed: Arena, tmp_path: Path) -> None:
+def test_a23_a_key_that_others_may_read_is_none(tmp_path: Path) -> None:
     directory = tmp_path / "keys"
     directory.mkdir(mode=0o700)
     Keys.generate().save(directory / "cluster.key")

@@ -11,11 +11,11 @@ import threading
 import pytest
 
 from kit.chaos import QUICK, Case, wait
+from rainband.cli.main import run
 from rainband.supervisor import processes
 
 pytestmark = pytest.mark.faults
 CLUSTER = {"slots": 4, "settings": QUICK}
-SHARES_CLUSTER = True
 
 
 def rainband(case: Case, *words: str) -> subprocess.CompletedProcess[str]:
@@ -24,6 +24,7 @@ def rainband(case: Case, *words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(argv, capture_output=True, text=True, timeout=90, check=False, env=environment)
 
 
+@pytest.mark.attacked(workers=2)
 def test_kills_are_told_with_their_ledger(case: Case) -> None:
     case.fault(spout=True)
     done = rainband(case, "chaos", "kill-worker", case.name, "--times", "2", "--every", "1s", "--seed", "1", "--json")
@@ -41,6 +42,7 @@ def test_kills_are_told_with_their_ledger(case: Case) -> None:
     case.judge()
 
 
+@pytest.mark.attacked(rate=200.0)
 def test_every_goes_on_until_it_is_interrupted(case: Case) -> None:
     """Six seconds: who lives for five and is killed is started again at once, however often."""
     case.fault(spout=True)
@@ -61,6 +63,7 @@ def test_every_goes_on_until_it_is_interrupted(case: Case) -> None:
     case.judge()
 
 
+@pytest.mark.attacked(workers=2)
 def test_people_get_lines(case: Case) -> None:
     case.fault(spout=True)
     done = rainband(case, "chaos", "kill-worker", case.name, "--component", "relay")
@@ -81,12 +84,13 @@ REFUSALS = [
 ]
 
 
-def test_refusals(case: Case) -> None:
+@pytest.mark.attacked(shape="chain", workers=1)
+def test_refusals(case: Case, capsys: pytest.CaptureFixture[str]) -> None:
     for words, code, said in REFUSALS:
-        done = rainband(case, "chaos", "kill-worker", *(case.name if word == "NAME" else word for word in words))
-        assert done.returncode == code, done.stderr
-        assert said in done.stderr, done.stderr
-        assert len(done.stderr.strip().splitlines()) == 1
+        named = [case.name if word == "NAME" else word for word in words]
+        assert run(["chaos", "kill-worker", *named, "--nimbus", case.arena.address]) == code
+        [line] = capsys.readouterr().err.strip().splitlines()
+        assert said in line
 
 
 NO_SUCH = [
@@ -95,12 +99,12 @@ NO_SUCH = [
 ]  # fmt: skip
 
 
-def test_unknown_topologies_are_refused_with_those_that_run(case: Case) -> None:
+@pytest.mark.attacked(shape="chain", workers=1)
+def test_unknown_topologies_are_refused_with_those_that_run(case: Case, capsys: pytest.CaptureFixture[str]) -> None:
     for words in NO_SUCH:
-        done = rainband(case, *words, "nobody")
-        assert done.returncode == 3, (words, done.stderr)
-        assert f"error: no topology is named 'nobody'. Running: {case.name}" in done.stderr, (words, done.stderr)
-        assert len(done.stderr.strip().splitlines()) == 1
+        assert run([*words, "nobody", "--nimbus", case.arena.address]) == 3, words
+        [line] = capsys.readouterr().err.strip().splitlines()
+        assert f"error: no topology is named 'nobody'. Running: {case.name}" in line, words
 
 
 @pytest.mark.slow

@@ -41,6 +41,7 @@ RESUMED_S = 12.0
 REBALANCED_S = 10.0
 
 
+@pytest.mark.attacked(shape="chain", workers=1)
 def test_f47_fifty_clients_submit_one_name(case: Case) -> None:
     cluster = case.arena
     case.fault()
@@ -74,6 +75,7 @@ def test_f47_fifty_clients_submit_one_name(case: Case) -> None:
     assert case.judge()["again"] == 0
 
 
+@pytest.mark.attacked(shape="chain", workers=1)
 def test_f48_client_or_nimbus_dies_in_an_upload(case: Case) -> None:
     cluster = case.arena
     case.fault()
@@ -270,7 +272,10 @@ def test_f50_a_host_that_came_back_gets_its_share(case: Case) -> None:
     case.judge()
 
 
-@pytest.mark.parametrize("moment", ["before it", "in its wait", "in its move"])
+EARLY = [pytest.param(moment, marks=pytest.mark.slow) for moment in ("before it", "in its wait")]
+
+
+@pytest.mark.parametrize("moment", [*EARLY, "in its move"])
 def test_f50_worker_killed_during_a_rebalance(case: Case, moment: str) -> None:
     victim = case.worker("relay", without=("numbers",))
     placed = case.assignment().placements
@@ -303,6 +308,7 @@ def test_f50_worker_killed_during_a_rebalance(case: Case, moment: str) -> None:
     assert not alive(victim.pid)
 
 
+@pytest.mark.attacked(shape="chain", workers=2)
 def test_f56_rolling_restart(case: Case) -> None:
     cluster = case.arena
     before, placed = {w.pid for w in case.workers()}, case.assignment().placements
@@ -341,6 +347,7 @@ def submit_small(client: Client, cluster: Arena, name: str) -> Running:
         return client.submit(module.chain(name, str(directory), 100.0, {"topology.workers": 1}), project=PROJECT)
 
 
+@pytest.mark.attacked(shape="chain", workers=1)
 def test_f56_request_of_another_version(case: Case) -> None:
     """It is refused, and both versions are named; nobody else notices."""
     case.fault()

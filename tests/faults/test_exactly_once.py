@@ -21,6 +21,8 @@ CLUSTER = {"supervisors": SUPERVISORS, "slots": SLOTS, "settings": QUICK}
 BATCHES = 2  # there may be no third: if the first checkpoint takes a second, the next one has all the rest
 
 
+@pytest.mark.faults
+@pytest.mark.slow
 def test_f53_words_are_counted_once_whatever_is_killed(cluster: Arena, tmp_path: Path) -> None:
     for number in count():
         run = CountingRun(cluster, tmp_path / f"run-{number}", library_files()[:200])

@@ -14,7 +14,6 @@ from rainband.messaging.topology_numbers import topology_number
 
 pytestmark = pytest.mark.faults
 CLUSTER = {"slots": 8, "settings": QUICK}
-SHARES_CLUSTER = True
 
 EVERY = 40
 LEAST = 5
@@ -53,6 +52,7 @@ def test_f40_inits_that_are_sent_again(case: Case, tmp_path: Path) -> None:
     break_connections(case, "numbers", tmp_path)
 
 
+@pytest.mark.slow
 @needs_strace
 @pytest.mark.attacked(**apart)
 def test_f41_reports_that_overtake_each_other(case: Case, tmp_path: Path) -> None:
@@ -60,6 +60,7 @@ def test_f41_reports_that_overtake_each_other(case: Case, tmp_path: Path) -> Non
     break_connections(case, "relay", tmp_path)
 
 
+@pytest.mark.slow
 @needs_strace
 @pytest.mark.attacked(**apart)
 def test_f43_verdicts_that_are_lost(case: Case, tmp_path: Path) -> None:
@@ -111,6 +112,7 @@ def test_f45_replays_while_the_first_try_still_runs(case: Case) -> None:
     assert s.restarts == 0
 
 
+@pytest.mark.attacked(workers=2)
 def test_f37_raises_in_the_middle_of_the_work(case: Case) -> None:
     before = {w.pid for w in case.workers()}
     for component in ("numbers", "relay", "keyed", "pairs", "wide", "sink"):

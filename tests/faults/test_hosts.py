@@ -36,25 +36,30 @@ BUNDLE = b"PK"
 DIGEST = hashlib.sha256(BUNDLE).hexdigest()
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def hosts() -> Iterator[Hosts]:
     with Hosts(WORKING[-1]) as made:
         yield made
 
 
+@pytest.fixture(scope="module")
+def ensemble(hosts: Hosts, tmp_path_factory: pytest.TempPathFactory) -> Iterator[zookeeper.Ensemble]:
+    """Each test has its own root in it."""
+    directory = tmp_path_factory.mktemp("zookeeper")
+    with zookeeper.ensemble(directory, host=hosts.address(STORE), prefix=hosts.prefix(STORE)) as made:
+        yield made
+
+
 @pytest.fixture
 def nimbuses(
-    hosts: Hosts, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+    hosts: Hosts, ensemble: zookeeper.Ensemble, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Nimbuses]:
     """Nimbuses 0, 1, 2 on hosts 1, 2, 3; ZooKeeper on host 4; the test on host 0."""
     directory = tmp_path_factory.mktemp("hosts")
     where = [hosts.address(number) for number in range(1, COUNT + 1)]
     how = [hosts.prefix(number) for number in range(1, COUNT + 1)]
-    settings = sessions_of(request)
-    with (
-        zookeeper.ensemble(directory / "zk", host=hosts.address(STORE), prefix=hosts.prefix(STORE)) as ensemble,
-        Nimbuses(directory / "n", ensemble.url(), COUNT, settings, hosts=where, prefixes=how, keys=True) as made,
-    ):
+    url, settings = ensemble.url(f"/{directory.name}"), sessions_of(request)
+    with Nimbuses(directory / "n", url, COUNT, settings, hosts=where, prefixes=how, keys=True) as made:
         made.start(*range(COUNT))
         made.wait_members(COUNT)
         yield made
@@ -79,7 +84,7 @@ def rpc(nimbuses: Nimbuses) -> Iterator[RpcClient]:
 
 
 @pytest.mark.short_sessions
-@pytest.mark.parametrize("one_way", [False, True], ids=["both ways", "one way"])
+@pytest.mark.parametrize("one_way", [False, pytest.param(True, marks=pytest.mark.slow)], ids=["both ways", "one way"])
 def test_f21_leader_cut_off_from_zookeeper(nimbuses: Nimbuses, hosts: Hosts, rpc: RpcClient, one_way: bool) -> None:
     """It leads no more before another does, though people and supervisors reach it all the time."""
     rpc.call(heartbeat("a", ports=()))
@@ -107,6 +112,7 @@ def test_f21_leader_cut_off_from_zookeeper(nimbuses: Nimbuses, hosts: Hosts, rpc
     assert nimbuses.leader() == second
 
 
+@pytest.mark.attacked(shape="chain", workers=2)
 def test_f23_nobody_sees_anybody_but_zookeeper(
     nimbuses: Nimbuses, hosts: Hosts, rpc: RpcClient, case: Case, cluster: Shared
 ) -> None:

@@ -72,13 +72,14 @@ def test_f04_every_worker_killed_at_once(case: Case) -> None:
 
 
 ENDS = [
-    ("segfault", (), "signal 11 (SIGSEGV)"),
-    ("abort", (), "signal 6 (SIGABRT)"),
-    ("_exit", (3,), "exit code 3"),
+    pytest.param("segfault", (), "signal 11 (SIGSEGV)", id="segfault"),
+    pytest.param("abort", (), "signal 6 (SIGABRT)", id="abort", marks=pytest.mark.slow),
+    pytest.param("_exit", (3,), "exit code 3", id="_exit", marks=pytest.mark.slow),
 ]
 
 
-@pytest.mark.parametrize(("order", "arguments", "cause"), ENDS, ids=[end[0] for end in ENDS])
+@pytest.mark.parametrize(("order", "arguments", "cause"), ENDS)
+@pytest.mark.attacked(workers=2)
 def test_f07_worker_ends_by_itself(case: Case, order: str, arguments: tuple[int, ...], cause: str) -> None:
     victim = case.worker("keyed", without=("numbers",))  # a new spout would also repeat rows that were acked
     at = case.fault()
@@ -91,6 +92,7 @@ def test_f07_worker_ends_by_itself(case: Case, order: str, arguments: tuple[int,
 
 
 @needs_root
+@pytest.mark.spoils_cluster
 def test_f07_worker_is_killed_for_want_of_memory(case: Case) -> None:
     """The report names the cause: not just signal 9, which anybody may have sent.
 
@@ -118,6 +120,7 @@ RAISES = [("exit", "SystemExit"), ("interrupt", "KeyboardInterrupt"), ("cancel",
 
 
 @pytest.mark.parametrize(("order", "error"), RAISES, ids=[order for order, _ in RAISES])
+@pytest.mark.attacked(workers=1)
 def test_f07_raise_that_is_no_exception_fails_the_tuple(case: Case, order: str, error: str) -> None:
     before = {w.pid for w in case.workers()}
     case.fault()
@@ -136,9 +139,10 @@ def started_at(cluster: Arena, port: int) -> list[float]:
     return [datetime.strptime(line[:23], "%Y-%m-%d %H:%M:%S,%f").timestamp() for line in lines]
 
 
-@pytest.mark.attacked(config={"topology.message.timeout.secs": 300})  # rows wait through five starts and their delays
+# Rows wait through five starts and their delays.
+@pytest.mark.attacked(shape="chain", config={"topology.message.timeout.secs": 300})
 def test_f08_crash_loop_backs_off_and_bothers_nobody(case: Case) -> None:
-    other = case.arena.case("f08-bystander", shape="chain", workers=1)
+    other = case.arena.case("f08-bystander", shape="chain", workers=1, rate=100.0)
     victim = case.worker("relay", without=("numbers",))
     broken = case.directory / "broken-prepare"
     broken.touch()
@@ -164,6 +168,7 @@ def test_f08_crash_loop_backs_off_and_bothers_nobody(case: Case) -> None:
     other.kill()
 
 
+@pytest.mark.attacked(shape="chain", workers=2)
 def test_f09_killed_supervisor(case: Case) -> None:
     cluster = case.arena
     before = {w.pid for w in case.workers()}
@@ -182,6 +187,7 @@ def test_f09_killed_supervisor(case: Case) -> None:
     assert case.statistics().restarts == 0
 
 
+@pytest.mark.attacked(shape="chain", workers=2)
 def test_f09_topology_is_killed_while_its_supervisor_is_dead(case: Case) -> None:
     """Nobody is left to stop the workers: they ask Nimbus themselves."""
     pids = [worker.pid for worker in case.workers()]
@@ -193,6 +199,7 @@ def test_f09_topology_is_killed_while_its_supervisor_is_dead(case: Case) -> None
     case.arena.wait_supervisors(1)
 
 
+@pytest.mark.attacked(shape="chain", workers=2)
 def test_f12_killed_nimbus(case: Case) -> None:
     cluster = case.arena
     before, placed = {w.pid for w in case.workers()}, case.assignment().placements

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -22,7 +23,7 @@ from rainband.topology.graph import Topology
 from rainband.topology.plan import Plan
 
 zookeeper.require()
-pytestmark = pytest.mark.faults
+pytestmark = [pytest.mark.faults, pytest.mark.attacked(shape="chain", workers=2)]
 
 STANDSTILL_S = 2.0
 LEASE_S = float(SHORT["nimbus.supervisor.timeout.secs"])
@@ -32,25 +33,27 @@ REFUSED_S = 5.0
 CHANGED_S = 5.0
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def ensemble(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ensemble]:
+    """Each test has its own root in it."""
     with zookeeper.ensemble(tmp_path_factory.mktemp("zookeeper"), 3) as made:
         yield made
 
 
 @pytest.fixture
 def cluster(
-    ensemble: Ensemble, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+    ensemble: Ensemble, clusters: Any, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Shared]:
+    ensemble.start()  # a test that failed may have left servers dead
     directory = tmp_path_factory.mktemp("leaders")
     leases = SHORT if request.node.get_closest_marker("short_leases") else QUICK
     settings = {**leases, **sessions_of(request)}
-    with Nimbuses(directory / "nimbuses", ensemble.url(), 2, settings) as nimbuses:
+    with Nimbuses(directory / "nimbuses", ensemble.url(f"/{directory.name}"), 2, settings) as nimbuses:
         nimbuses.start(0, 1)
         nimbuses.wait_members(2)
         with Shared(directory / "arena", nimbuses, supervisors=2, slots=4, settings=leases) as made:
             yield made
-            made.end_cleanly()
+            clusters.end_cleanly(made)
 
 
 class Calm:
@@ -180,6 +183,7 @@ def test_f13_leader_stands_still_past_its_session(case: Case, cluster: Shared) -
     calm.check()
 
 
+@pytest.mark.slow
 @pytest.mark.short_sessions
 def test_f18_every_session_expires_once(case: Case, cluster: Shared) -> None:
     """A Nimbus with a new session takes part in elections again, and reads everything again."""

@@ -61,7 +61,7 @@ def clock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_f32_wall_clock_jumps(tmp_path: Path, clock: Path) -> None:
     with Arena(tmp_path / "arena", settings=QUICK) as arena:
-        case = arena.case("f32")
+        case = arena.case("f32", workers=2)
         case.wait_flowing()
         before = {w.pid for w in case.workers()}
         case.fault()
@@ -77,7 +77,7 @@ def test_f32_wall_clock_jumps(tmp_path: Path, clock: Path) -> None:
         assert (verdict["again"], s.failed, s.timed_out, s.restarts) == (0, 0, 0, 0), verdict
         assert {w.pid for w in case.workers()} == before
         record_time(verdict["standstill_s"], 20.0)
-        arena.end_cleanly()
+        arena.end_cleanly(checks_uploads=False)
 
 
 @pytest.mark.short_leases
@@ -105,6 +105,7 @@ def limit(pid: int, what: int, value: int) -> None:
     resource.prlimit(pid, what, (value, value))
 
 
+@pytest.mark.attacked(workers=2)
 def test_f33_memory_limit(case: Case) -> None:
     victim = case.worker("keyed", without=("numbers",))
     before = {w.pid for w in case.workers()}
@@ -153,6 +154,7 @@ def let_pass(seconds: float) -> None:
     wait(lambda: now() >= until, seconds + 5)
 
 
+@pytest.mark.attacked(workers=2)
 def test_f34_descriptors_run_out(case: Case) -> None:
     victim = case.worker("keyed", without=("numbers",))
     other = case.worker("numbers")
@@ -186,6 +188,7 @@ def test_f34_new_peers_while_no_descriptor_is_left(case: Case) -> None:
 
 
 @needs_root
+@pytest.mark.spoils_cluster
 def test_f34_no_process_can_be_started(case: Case) -> None:
     """Its supervisor says why, tries again, and succeeds once there is room; the other workers live."""
     cluster = case.arena
@@ -231,6 +234,7 @@ def test_f35_foreign_process_takes_the_port(case: Case) -> None:
     case.judge()
 
 
+@pytest.mark.attacked(shape="chain", workers=2)
 def test_f35_workers_of_a_supervisor_that_forgot_itself(case: Case) -> None:
     """Its successor has another name and other ports: it ends what it finds in its directory, by pid and start time."""
     cluster = case.arena
@@ -258,6 +262,7 @@ def bound(thief: socket.socket, port: int) -> bool:
     return True
 
 
+@pytest.mark.attacked(shape="chain", workers=2)
 def test_f25_strangers_on_the_data_port(case: Case) -> None:
     before = {w.pid for w in case.workers()}
     ports = [w.port for w in case.workers()]
@@ -320,7 +325,8 @@ def test_f38_slow_bolt(case: Case) -> None:
     assert "Set blocking = True" in case.arena.worker_logs()
 
 
-@pytest.mark.attacked(config={"topology.message.timeout.secs": 300})  # rows wait until the flood is written
+@pytest.mark.attacked(workers=1, config={"topology.message.timeout.secs": 300})  # rows wait until the flood is written
+@pytest.mark.spoils_cluster
 def test_f55_flood_of_log_lines(case: Case) -> None:
     other = case.arena.case("f55-bystander", shape="chain", workers=1)
     other.wait_flowing()

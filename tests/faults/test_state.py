@@ -51,6 +51,7 @@ def names(arena: Arena) -> set[str]:
     return {topology.name for topology in arena.client.topologies()}
 
 
+@pytest.mark.attacked(shape="chain", workers=1)
 def test_f15_second_nimbus_on_the_same_state(case: Case) -> None:
     cluster = case.arena
     case.fault()
@@ -76,6 +77,7 @@ def test_f15_second_nimbus_on_the_same_state(case: Case) -> None:
     assert case.judge()["again"] == 0
 
 
+@pytest.mark.attacked(shape="chain", workers=1)
 def test_f19_state_of_another_cluster(case: Case) -> None:
     cluster = case.arena
     before = {w.pid for w in case.workers()}
@@ -148,7 +150,8 @@ def flipped(whole: bytes) -> bytes:
 DAMAGES: dict[str, Callable[[bytes], bytes]] = {"flipped": flipped, "cut-short": lambda whole: whole[:-100]}
 
 
-@pytest.mark.parametrize("name", DAMAGES)
+@pytest.mark.parametrize("name", ["flipped", pytest.param("cut-short", marks=pytest.mark.slow)])
+@pytest.mark.attacked(shape="chain", workers=1)
 def test_f29_damaged_blob_is_never_imported(case: Case, name: str) -> None:
     cluster = case.arena
     before = {w.pid for w in case.workers()}
@@ -186,7 +189,7 @@ def test_f26_disk_of_nimbus_is_full(tmp_path: Path) -> None:
     directory = tmp_path / "arena"
     (directory / "nimbus").mkdir(parents=True)
     with small_disk(directory / "nimbus", 8 << 10) as disk, Arena(directory, settings=QUICK) as arena:
-        case = arena.case("f26-running")
+        case = arena.case("f26-running", workers=1)
         case.wait_flowing()
         case.fault()
         filler = fill(disk)
@@ -212,7 +215,7 @@ def test_f26_disk_of_a_supervisor_is_full(tmp_path: Path) -> None:
     directory = tmp_path / "arena"
     (directory / "supervisor-1").mkdir(parents=True)
     with small_disk(directory / "supervisor-1", 8 << 10) as disk, Arena(directory, settings=QUICK) as arena:
-        case = arena.case("f26-running")
+        case = arena.case("f26-running", workers=1)
         case.wait_flowing()
         before = {w.pid for w in case.workers()}
         case.fault()

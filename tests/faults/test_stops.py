@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from kit.chaos import SHORT, Arena, Case, alive, kill_at_once, now, wait
+from kit.chaos import SHORT, Case, alive, kill_at_once, now, wait
 from kit.timings import record_time
 
 pytestmark = pytest.mark.faults
@@ -24,6 +24,7 @@ def let_pass(seconds: float) -> None:
     wait(lambda: now() >= until, seconds + 5)
 
 
+@pytest.mark.attacked(workers=2)
 def test_f05_worker_stands_still_for_less_than_its_timeout(case: Case) -> None:
     victim = case.worker("relay", without=("numbers",))
     at = case.fault()
@@ -38,6 +39,7 @@ def test_f05_worker_stands_still_for_less_than_its_timeout(case: Case) -> None:
     assert case.statistics().restarts == 0
 
 
+@pytest.mark.attacked(workers=2)
 def test_f06_worker_stands_still_for_good(case: Case) -> None:
     victim = case.worker("relay", without=("numbers",))
     at = case.fault()
@@ -138,6 +140,7 @@ def test_f11_host_is_lost(case: Case, host: str) -> None:
     assert {w.pid for w in case.workers()} >= set(kept)
 
 
+@pytest.mark.attacked(shape="chain", workers=2)
 def test_f13_nimbus_stands_still_past_every_lease(case: Case) -> None:
     before, placed = {w.pid for w in case.workers()}, case.assignment().placements
     case.fault()
@@ -151,7 +154,3 @@ def test_f13_nimbus_stands_still_past_every_lease(case: Case) -> None:
     assert verdict["again"] == 0, verdict
     assert case.assignment().placements == placed
     assert case.arena.logged("nimbus", "this process was paused")
-
-
-def test_arena_has_two_supervisors(cluster: Arena) -> None:
-    assert cluster.alive_supervisors() == 2

@@ -9,7 +9,6 @@ from kit.timings import record_time
 
 pytestmark = pytest.mark.faults
 CLUSTER = {"slots": 6, "settings": QUICK}
-SHARES_CLUSTER = True
 
 SHUTDOWN_S = 3.0  # supervisor.worker.shutdown.sleep.secs, as shipped
 MORE_S = 3.0

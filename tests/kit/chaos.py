@@ -37,16 +37,20 @@ from rainband.topology.graph import Topology
 FAULTS = Path(__file__).resolve().parents[1] / "faults"
 PROJECT = FAULTS / "project"
 ORACLE = FAULTS / "oracle.py"
+WORKER_LOGS = "supervisor-*/logs/**/worker-*.log"
 SOURCE_LINES = 200_000
 MARGIN_S = 0.4
 LOOK_S = 0.01
-LOOK_MAX_S = 0.05
+LOOK_MAX_S = 0.2
 CALL_S = TIMEOUT_S * PATIENCE  # for an answer that must come
 
 # Frequent heartbeats save time. Leases stay as shipped, or a stall of a busy machine would count as a death.
 QUICK = {"supervisor.heartbeat.frequency.secs": 0.5, "nimbus.monitor.freq.secs": 0.5}
 # Only for tests that wait for a lease to end.
 SHORT = {**QUICK, "nimbus.supervisor.timeout.secs": 6, "supervisor.worker.timeout.secs": 6}
+# A paced spout that is called every millisecond wakes all workers for each row. In bursts, the same rows cost far less.
+STEADY = {"topology.spout.wait.ms": 1}
+PACE = STEADY if os.environ.get("RAINBAND_LONG") else {"topology.spout.wait.ms": 50}
 
 
 def now() -> float:
@@ -63,7 +67,7 @@ def wait(condition: Callable[[], Any], timeout_s: float = 20.0, what: Callable[[
         if waited_s > timeout_s:
             text = what() if callable(what) else what
             raise AssertionError(f"not within {timeout_s:g} s: {text or condition}")
-        time.sleep(min(LOOK_MAX_S, LOOK_S + waited_s / 20))  # many conditions cost a request to Nimbus
+        time.sleep(min(LOOK_MAX_S, LOOK_S + waited_s / 10))  # many conditions cost a request to Nimbus
     return found
 
 
@@ -139,7 +143,9 @@ class Arena:
         self.names = ["nimbus", *(f"supervisor-{number}" for number in range(1, supervisors + 1))]
         self.children: dict[str, processes.WatchedProcess] = {}
         self.stopped: set[int] = set()
+        self.was_harmed = False  # a daemon was ended or stopped
         self.cases: list[Case] = []
+        self._forgotten_bytes: dict[Path, int] = {}  # of each log
         directory.mkdir(parents=True, exist_ok=True)
         if keys:
             (directory / "keys").mkdir(mode=0o700)
@@ -204,6 +210,7 @@ class Arena:
 
     def kill(self, *names: str) -> None:
         """kill -9 daemons."""
+        self.was_harmed = True
         for name in names:
             child = self.children.pop(name)
             child.send_signal(signal.SIGKILL)
@@ -212,6 +219,7 @@ class Arena:
 
     def terminate(self, name: str, timeout_s: float = 15.0) -> int | None:
         """SIGTERM a daemon; its exit code."""
+        self.was_harmed = True
         child = self.children.pop(name)
         os.kill(child.pid, signal.SIGTERM)
         wait(lambda: not child.alive(), timeout_s, f"{name} goes on after SIGTERM")
@@ -223,6 +231,7 @@ class Arena:
         """SIGSTOP; `go_on` or the end of the arena continues it."""
         os.kill(pid, signal.SIGSTOP)
         self.stopped.add(pid)
+        self.was_harmed |= any(child.pid == pid for child in self.children.values())
 
     def go_on(self, pid: int) -> None:
         self.stopped.discard(pid)
@@ -233,17 +242,25 @@ class Arena:
         return self.children[name].pid
 
     def log(self, name: str) -> str:
-        with contextlib.suppress(OSError):
-            return (self.directory / f"{name}.log").read_text(errors="replace")
-        return ""
+        return self._read_log(self.directory / f"{name}.log")
 
     def logged(self, name: str, *words: str) -> list[str]:
         """Lines of a daemon's log that hold all the words."""
         return [line for line in self.log(name).splitlines() if all(word in line for word in words)]
 
     def worker_logs(self) -> str:
-        found = sorted(self.directory.glob("supervisor-*/logs/**/worker-*.log"))
-        return "\n".join(path.read_text(errors="replace") for path in found)
+        return "\n".join(filter(None, map(self._read_log, sorted(self.directory.glob(WORKER_LOGS)))))
+
+    def forget_logs(self) -> None:
+        """From now on, only later lines count."""
+        for path in [*self.directory.glob("*.log"), *self.directory.glob(WORKER_LOGS)]:
+            with contextlib.suppress(FileNotFoundError):
+                self._forgotten_bytes[path] = path.stat().st_size
+
+    def _read_log(self, path: Path) -> str:
+        with contextlib.suppress(OSError):
+            return path.read_bytes()[self._forgotten_bytes.get(path, 0) :].decode(errors="replace")
+        return ""
 
     def alive_supervisors(self) -> int:
         with contextlib.suppress(ClusterUnavailable):
@@ -310,19 +327,22 @@ class Arena:
                     wait(lambda pid=found.identity.pid: not alive(pid), 5.0)  # type: ignore[misc]
                     left.close()
 
+    def end_topologies(self) -> None:
+        """Kill those of the cases. Then no worker or home may be left."""
+        for case in self.cases:
+            case.kill()
+        leftovers.wait_none(self.workers, 15.0, "workers")
+        for name in self.names[1:]:
+            leftovers.wait_none(partial(self.homes, name), 10.0, f"homes of {name}")
+
     def end_cleanly(self, checks_uploads: bool = True) -> None:
         """Kill the topologies, then the daemons as a person would; then nothing may be left.
 
         No process, port and home; at Nimbus no row of a topology, no bundle and no upload. Checking
         the last two takes a restart of Nimbus.
         """
-        for case in self.cases:
-            case.kill()
-        leftovers.wait_none(self.workers, 15.0, "workers")
-        for name in self.names[1:]:
-            leftovers.wait_none(partial(self.homes, name), 10.0, f"homes of {name}")
-        if checks_uploads:
-            self.empty_shelf()
+        self.end_topologies()
+        self.check_nimbus(checks_uploads)
         held = {name: self.ports_of(name) for name in self.names}
         for name in reversed(self.names):
             if name in self.children:
@@ -335,6 +355,10 @@ class Arena:
             assert not still, f"ports of {name} still held: {[(port, ports.describe_holder(port)) for port in still]}"
             if name not in self.prefix:
                 assert all(ports.is_free("127.0.0.1", port) for port in own), f"ports of {name} cannot be had"
+
+    def check_nimbus(self, checks_uploads: bool) -> None:
+        if checks_uploads:
+            self.empty_shelf()
 
     def empty_shelf(self) -> None:
         """What no topology names any more is kept for a while: see that it goes by a Nimbus that does not wait long."""
@@ -368,7 +392,7 @@ class Case:
         self.end = 0
         self.gone = False
         write_source(self.directory / "source-0", source_lines)
-        settings = {"topology.workers": workers, **config}
+        settings = {"topology.workers": workers, **PACE, **config}
         self.tracked = config.get("topology.acker.executors") != 0
         self.rate = rate
         with imported(PROJECT) as module:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from kit import leftovers
-from kit.chaos import CALL_S, Arena
+from kit.chaos import CALL_S, Arena, answered
 from kit.nimbuses import Nimbuses
 from rainband.client.client import Client
 
@@ -37,19 +37,26 @@ class Shared(Arena):
     def log(self, name: str) -> str:
         return self.nimbuses.logs() if name == "nimbus" else super().log(name)
 
-    def empty_shelf(self) -> None:
-        """Each Nimbus in turn leads, alone; then all have ended, and ZooKeeper holds nothing of any topology."""
+    def check_nimbus(self, checks_uploads: bool) -> None:
+        """Ends them all. Then ZooKeeper holds nothing of any topology."""
         nimbuses = self.nimbuses
-        nimbuses.settings["nimbus.upload.expiry.secs"] = 0.05
+        leftovers.wait_none(lambda: answered(self.client.topologies), 10.0, "topologies")
         for number in list(nimbuses.processes):
             nimbuses.terminate(number)
+        if checks_uploads:
+            self.empty_shelf()
+        with leftovers.Nodes(nimbuses.url, nimbuses.credentials) as nodes:
+            leftovers.wait_none(nodes.left, NODES_S, "nodes in ZooKeeper")
+
+    def empty_shelf(self) -> None:
+        """Each Nimbus in turn leads, alone."""
+        nimbuses = self.nimbuses
+        nimbuses.settings["nimbus.upload.expiry.secs"] = 0.05
         for number in range(len(nimbuses.ports)):
             nimbuses.start(number)
             nimbuses.leader()
             leftovers.wait_none(partial(leftovers.blobs, nimbuses.directory / str(number)), 10.0, "bundles and uploads")
             nimbuses.terminate(number)
-        with leftovers.Nodes(nimbuses.url, nimbuses.credentials) as nodes:
-            leftovers.wait_none(nodes.left, NODES_S, "nodes in ZooKeeper")
 
     def ports_of(self, name: str) -> set[int]:
         return set(self.nimbuses.ports) if name == "nimbus" else super().ports_of(name)

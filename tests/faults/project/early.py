@@ -23,7 +23,7 @@ class SlowSink(SqlSink):
 
 def topology(url: str, delivery: str, rows: str, keys: str, rate: str) -> Topology:
     config = {"topology.workers": 2, "topology.state.memory.mb": 1, "topology.sink.delivery": delivery}
-    builder = TopologyBuilder("early", config)
+    builder = TopologyBuilder("early", {**config, "topology.spout.wait.ms": 25})
     builder.set_spout("numbers", Numbers(int(rows), int(keys), float(rate)))
     builder.set_bolt("sum", Sum(), parallelism=3).fields_grouping("numbers", ["key"])
     builder.set_bolt("store", SlowSink("sums", url=url, key=["key"]), parallelism=2).fields_grouping("sum", ["key"])

@@ -11,7 +11,8 @@ from rainband.sinks import SqlSink
 
 KEYS = 600
 BALLAST_BYTES = 8000  # for each key, so that the state is copied ahead of a pause and exceeds the budget
-RATE = 150.0
+RATE = 50.0
+BURST = 10  # rows, because single ones would keep all workers awake
 ROUND = 100
 REFUSED = 97
 
@@ -37,9 +38,10 @@ class Numbers(ReliableSpout):
         if self.n % ROUND == 0 and os.path.exists(self.end):
             self.finish()
         elif self.n < KEYS or time.monotonic() >= self.due_at:
-            self.due_at = time.monotonic() + 1.0 / RATE
             self.emit([self.n % KEYS, self.n], message_id=self.n)
             self.n += 1
+            if self.n % BURST == 0:
+                self.due_at = time.monotonic() + BURST / RATE
 
 
 class Pass(Bolt):
@@ -81,7 +83,7 @@ class Judge(Bolt):
 
 def topology(directory: str, summer: str, tasks: int, workers: int, budget_mb: int, options: str) -> Topology:
     """`summer` names the bolt with state. The option `ahead` adds a bolt, which shifts all task ids."""
-    config = {"topology.workers": workers, "topology.checkpoint.interval.secs": 0.3}
+    config = {"topology.workers": workers, "topology.checkpoint.interval.secs": 0.3, "topology.spout.wait.ms": 25}
     builder = TopologyBuilder("ledger", {**config, "topology.state.memory.mb": budget_mb or None})
     builder.set_spout("numbers", Numbers(f"{directory}/end"))
     if "ahead" in options:

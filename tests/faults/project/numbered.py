@@ -160,6 +160,7 @@ class Numbers(ReliableSpout):
         self.orders = Orders(self.directory, "numbers")
         self.look_at = 0.0
         self.due = time.monotonic()
+        self.burst_s = context.config["topology.spout.wait.ms"] / 1000
 
     def next_tuple(self) -> None:
         now = time.monotonic()
@@ -171,7 +172,7 @@ class Numbers(ReliableSpout):
         if self.end is not None and self.line >= self.end:
             self.finish()
             return
-        if now < self.due:
+        if now - now % self.burst_s < self.due:  # each ack causes a call too, which would break up the bursts
             return
         self.due = max(self.due, now - BEHIND_S) + 1.0 / self.rate
         if not self.block_at <= self.line < self.block_at + len(self.block):

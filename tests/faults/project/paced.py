@@ -11,6 +11,7 @@ from rainband import ReliableSpout, State, StatefulBolt, Topology, TopologyBuild
 from rainband.sinks import SqlSink
 
 RATE = 200.0
+BURST = 5  # rows, because single ones would keep both workers awake
 SLOW_WRITE_S = 0.4
 
 
@@ -36,9 +37,10 @@ class Numbers(ReliableSpout):
             Path(self.directory, "emitted").write_text(str(self.n))
             self.finish()
         elif time.monotonic() >= self.due_at:
-            self.due_at = time.monotonic() + 1.0 / RATE
             self.emit([self.n % self.keys, self.n], message_id=self.n)
             self.n += 1
+            if self.n % BURST == 0:
+                self.due_at = time.monotonic() + BURST / RATE
 
 
 class Sum(StatefulBolt):
@@ -71,7 +73,8 @@ class Steps(SqlSink):
 
 
 def topology(directory: str, budget_mb: int, keys: int = 50) -> Topology:
-    builder = TopologyBuilder("paced", {"topology.workers": 2, "topology.state.memory.mb": budget_mb or None})
+    config = {"topology.workers": 2, "topology.spout.wait.ms": 10, "topology.state.memory.mb": budget_mb or None}
+    builder = TopologyBuilder("paced", config)
     builder.set_spout("numbers", Numbers(directory, keys))
     builder.set_bolt("sum", Sum(), parallelism=2).fields_grouping("numbers", ["key"])
     builder.set_bolt("store", Steps(directory)).global_grouping("sum")
