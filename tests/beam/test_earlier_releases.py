@@ -12,9 +12,14 @@ from kit.releases import PROMISES, breaks, check_shop, parse, sample_fixture, su
 sample = sample_fixture("beam.zip", is_costly=True)
 
 
+@pytest.fixture(scope="module")
+def today():
+    return surface_today("beam")
+
+
 @pytest.mark.parametrize("listing", sorted(PROMISES.glob("releases/*/beam.txt")), ids=lambda path: path.parent.name)
-def test_the_surface_has_only_grown(listing):
-    assert list(breaks(parse(listing.read_text()), surface_today("beam"))) == []
+def test_the_surface_has_only_grown(listing, today):
+    assert list(breaks(parse(listing.read_text()), today)) == []
 
 
 def test_a_stored_job_starts_and_keeps_its_state_through_an_update(sample):
