@@ -17,6 +17,7 @@ OPENED = (
 )  # fmt: skip
 JAVA = [
     "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dcassandra-foreground=yes",
+    "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote",  # it starts sooner
     "-Dcassandra.skip_wait_for_gossip_to_settle=0", "-Dcassandra.superuser_setup_delay_ms=0",
     "-Dcassandra.ring_delay_ms=0", "-Dcassandra.auth_bcrypt_gensalt_log2_rounds=4",
     *[f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in OPENED],

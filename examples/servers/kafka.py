@@ -17,6 +17,7 @@ VERSION = "4.1.0"
 CACHE = SERVERS / f"kafka-{VERSION}"
 JAVA = [
     "java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
+    "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote",  # it starts sooner
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
 ]  # fmt: skip
 CLUSTER = "cmFpbmJhbmQtZXhhbXBsZQ"
