@@ -18,6 +18,9 @@ SIMILARITY_SHORT_MIN = 0.6  # for names of up to three letters, where one wrong 
 # People do not escape @ and / in passwords, so one ends at the last @. Digits before a path are a port.
 URL_PASSWORD = re.compile(r"""(://[^\s:/"\[]{0,256}:)(?!\d{1,5}[/,'?])[^\s"]{1,2048}(?=@)""", re.ASCII)
 QUERY_PASSWORD = re.compile(r"""([?&;][\w.-]{0,40}(?:password|passwd|pwd|secret|token)=)[^\s&;'"]+""", re.I | re.ASCII)
+# A message that quotes a whole row puts one of these before it, so that `topology.tap.mask` can hide the row.
+BEFORE_ONLY_ROW = "this row is dead-lettered: "
+BEFORE_FIRST_ROW = "rows are dead-lettered, the first: "
 
 
 class RainbandError(Exception):

@@ -1,4 +1,4 @@
-"""Derives fields from the texts of older workers, which do not report them. No other module reads our own messages."""
+"""Derives fields from the texts of older workers, which do not report them. Other modules decide by the fields."""
 
 from __future__ import annotations
 

@@ -13,6 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import takewhile
 from typing import Any
 
+from rainband.errors import BEFORE_FIRST_ROW, BEFORE_ONLY_ROW
 from rainband.models import family_of, field_names
 from rainband.topology.plan import PARTIAL_FIELDS, Plan
 from rainband.topology.streams import DEAD_LETTERS, LATE
@@ -23,7 +24,6 @@ DEPTH_MAX = 20
 BEGINNING = 16  # characters by which a long value is found, because messages cut it off
 QUOTED = re.compile(r"""(?<![\w'])b?'((?:[^'\\\n]|\\.)*)(?:'|$)|"[^"\n]*'[^"\n]*"|\d{6,}""", re.MULTILINE)
 BEFORE_PLACE = ("line ", "row ", "offset ", "position ")
-BEFORE_ROW = r"dead-lettered(?:, the first)?: "
 KEYED_ELEMENTS = (("key", "value"), ("key", "partial"))  # of the stream API, whose key may come from any field
 
 
@@ -42,7 +42,8 @@ class Mask:
                 if sender is not None and self.covers(sender.streams[source.stream].fields) & set(source.fields):
                     self.keyed.add(name)
         fields = "|".join(map(re.escape, self.names))
-        self.until_end = re.compile(rf"({BEFORE_ROW}|field '(?:{fields})': ).*")
+        before_row = "|".join(map(re.escape, (BEFORE_ONLY_ROW, BEFORE_FIRST_ROW)))
+        self.until_end = re.compile(rf"({before_row}|field '(?:{fields})': ).*")
 
     def covers(self, fields: Sequence[str], stream: str = "") -> frozenset[str]:
         """The masked fields of a stream, and those that may hold a masked value under another name."""

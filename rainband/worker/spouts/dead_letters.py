@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rainband.errors import RainbandError, describe_error
+from rainband.errors import BEFORE_FIRST_ROW, BEFORE_ONLY_ROW, RainbandError, describe_error
 from rainband.messaging.values import check_value
 from rainband.topology.streams import DEAD_LETTERS
 from rainband.worker.flow.emitters import NOT_GIVEN, SpoutEmitter
@@ -166,8 +166,8 @@ class DeadLetters:
         why = f"not emitted: {describe_error(reason)}"
         if isinstance(reason, RainbandError):
             count = len(unsent.rows)
-            given_up = "this row is dead-lettered" if count == 1 else f"{count} rows are dead-lettered, the first"
-            reason.message += f"; {given_up}: {unsent.rows[0]!r:.200}"
+            given_up = BEFORE_ONLY_ROW if count == 1 else f"{count} {BEFORE_FIRST_ROW}"
+            reason.message += f"; {given_up}{unsent.rows[0]!r:.200}"
         for message_id, values in zip(unsent.message_ids, unsent.rows, strict=True):
             named = None if message_id is NOT_GIVEN else message_id
             row = tuple(values) if isinstance(values, (list, tuple)) else (values,)
