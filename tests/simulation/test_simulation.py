@@ -1,7 +1,7 @@
-"""200 seeds and all that failed once break no law; one seed makes one trace; a few planted bugs must be found.
+"""Fixed seeds and all that failed once break no law; one seed makes one trace; a few planted bugs must be found.
 
-`make soak WHAT=simulation ARGS="--seeds 5000"` runs more seeds. With `--checkpoints 1000000` it takes that many
-checkpoints, and with `--bugs` it looks for all planted bugs.
+With RAINBAND_LONG there are 200 seeds instead of 60. `make soak WHAT=simulation ARGS="--seeds 5000"` runs more. With
+`--checkpoints 1000000` it takes that many checkpoints, and with `--bugs` it looks for all planted bugs.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 import rainband.build
+from kit.placed import LONG
 from simulation.campaign import run_checked, run_known, run_seed
 from simulation.corpus import CORPUS, read_corpus
 from simulation.dense import run_dense, run_on_disk
@@ -24,7 +25,7 @@ from simulation.reports import report
 from simulation.shrink import ddmin
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-SEEDS = 200
+SEEDS = 200 if LONG else 60
 FAILED_DENSE = (142, 953, 1063)
 QUICK_BUGS = (
     "edge_ids_are_zero", "slots_are_given_twice", "timeouts_come_early", "writes_are_not_synced",
@@ -33,7 +34,7 @@ QUICK_BUGS = (
 
 
 @pytest.mark.parametrize("first", range(1, SEEDS + 1, SEEDS // 4))
-def test_two_hundred_seeds_break_no_law(first: int) -> None:
+def test_fixed_seeds_break_no_law(first: int) -> None:
     seeds = range(first, first + SEEDS // 4)
     with Pool(os.cpu_count()) as pool:
         bad = [outcome for outcome, _ in pool.imap_unordered(run_checked, seeds, 2) if outcome.violation]
