@@ -55,11 +55,11 @@ SCHEMA = schemathesis.openapi.from_dict(DOCUMENT, config=REQUESTS)
 @pytest.fixture(scope="module", params=["sales"])
 def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     with (
-        LocalCluster(processes=True, slots=2) as cluster,
+        LocalCluster(processes=True, supervisors=1, slots=4) as cluster,
         PageServer(cluster, Config({"ui.port": 0}), tmp_path_factory.mktemp("state")) as server,
     ):
         running = cluster.submit(sales.topology(workers=1, silent_s=0))
-        running.wait_until(lambda now: now.acked > 1000, timeout_s=60)
+        running.wait_until(lambda now: now.acked > 100, timeout_s=60)
         yield server.address
 
 

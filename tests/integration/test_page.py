@@ -110,7 +110,7 @@ def test_event_time_state_and_checkpoints_are_shown(address: str, browser: Brows
         browser.until_text(expected)
     browser.open(f"{address}#/topology/sales/revenue")
     browser.until_text("open windows")
-    running.deactivate()  # it would take a whole core from the tests that follow
+    running.deactivate()
 
 
 def test_the_lines_that_take_the_time_and_the_rows_that_take_longest_are_shown(address: str, browser: Browser) -> None:

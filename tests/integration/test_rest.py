@@ -30,16 +30,19 @@ from rainband.ui.server import PageServer
 
 MONITORING = Path(prometheus.__file__).with_name("monitoring")
 TOPOLOGY = """
-import logging
+import logging, time
 from rainband import Bolt, Spout, TopologyBuilder
 
 class Numbers(Spout):
     outputs = ("number",)
     def open(self, context):
-        self.last = 0
+        self.last = self.due = 0
         self.lag = context.gauge("lag")
         self.strange = context.gauge("strange")
     def next_tuple(self):
+        if self.last > 1000 and time.monotonic() < self.due:  # the rest only keeps the rates above zero
+            return
+        self.due = time.monotonic() + 0.02
         self.last += 1
         self.lag.set(7)
         self.strange.set(float("nan"))

@@ -21,7 +21,7 @@ def test_no_answer_is_wrong_or_missing_during_a_deploy_and_a_kill(capsys):
         def keep_asking():
             with Client(address) as client:
                 answers, reader = set(), client.topology("games").state_reader("scores", masked=True, timeout_s=120)
-                while not is_over.wait(0.01):
+                while not is_over.wait(0.05):
                     answers.add(
                         tuple(state.get("points") for state in reader.of_keys([[name] for name, _ in ROWS[:9]]))
                     )

@@ -10,6 +10,7 @@ from rainband import ReliableSpout, State, TopologyBuilder, TopologyContext, Tum
 from rainband.topology.graph import Topology
 
 SHOPS = ("berlin", "lisbon", "oslo")
+ROWS_PER_S = 100
 
 
 class Sales(ReliableSpout):
@@ -25,12 +26,16 @@ class Sales(ReliableSpout):
     def open(self, context: TopologyContext) -> None:
         self.dice = random.Random(context.task_id)
         self.number = 0
+        self.due = 0.0
 
     def unread(self) -> Collection[str]:
         return SHOPS
 
     def next_tuple(self) -> None:
         now = time.time()
+        if now < self.due:
+            return
+        self.due = now + 1 / ROWS_PER_S
         shop = self.dice.choice(SHOPS)
         if shop == "oslo" and self.number > 100 and now % 60 < self.silent_s:
             return

@@ -49,7 +49,7 @@ def topology(name: str = "shop", workers: int = 2) -> Topology:
     builder.set_bolt("parse", Step(), parallelism=2).shuffle_grouping("orders")
     builder.set_bolt("prices", Step(missing=13)).shuffle_grouping("parse")
     builder.set_bolt("sessions", Step(), parallelism=2).fields_grouping("parse", ["customer"])
-    fraud = builder.set_bolt("fraud-score", Step(call_s=0.002), parallelism=2, tasks=4)
+    fraud = builder.set_bolt("fraud-score", Step(call_s=0.005), parallelism=2, tasks=4)
     fraud.fields_grouping("prices", ["customer"]).fields_grouping("sessions", ["customer"])
     builder.set_bolt("alerts", Step()).shuffle_grouping("fraud-score")
     builder.set_bolt("report", Step()).global_grouping("sessions")
