@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from rainband import LocalCluster
+from rainband.cli.main import run
 
 JOB = """
 import os, signal
@@ -55,7 +56,8 @@ def topology(database: str, rows: int, signal: int = 0):
 
 
 class Project:
-    def __init__(self, folder):
+    def __init__(self, folder, capsys):
+        self.capsys = capsys
         self.folder, self.database, self.options = folder / "job", folder / "out.db", []
         self.folder.mkdir()
         self.query("CREATE TABLE totals (n INTEGER, total INTEGER)")
@@ -68,10 +70,17 @@ class Project:
             connection.close()
 
     def run(self, command, *words, code=0):
-        argv = [sys.executable, "-B", "-m", "rainband", command, *self.options, *map(str, words)]
-        done = subprocess.run(argv, cwd=self.folder, capture_output=True, text=True, check=False)
-        assert done.returncode == code, done.stdout + done.stderr
-        return done.stdout + done.stderr
+        argv = [command, *self.options, *map(str, words)]
+        if command == "local":  # which signals its own process
+            done = subprocess.run([sys.executable, "-B", "-m", "rainband", *argv], capture_output=True, text=True)
+            status, said = done.returncode, done.stdout + done.stderr
+        else:
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(sys, "path", list(sys.path))
+                status, said = run(argv), "".join(self.capsys.readouterr())
+            sys.modules.pop("job", None)  # the test reads state as a client that lacks the job's classes
+        assert status == code, said
+        return said
 
     def start(self, command, *arguments, source=JOB, code=0):
         (self.folder / "job.py").write_text(source)
@@ -79,8 +88,11 @@ class Project:
 
 
 @pytest.fixture
-def project(tmp_path):
-    return Project(tmp_path)
+def project(tmp_path, capsys, monkeypatch):
+    made = Project(tmp_path, capsys)
+    monkeypatch.chdir(made.folder)
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)  # versions of job.py may have the same size and time
+    return made
 
 
 def test_bad_deploys_are_refused_or_undone(project):

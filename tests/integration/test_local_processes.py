@@ -26,6 +26,12 @@ def forget_imports() -> Iterator[None]:
     sys.path[:] = path
 
 
+@pytest.fixture(scope="module")
+def shared() -> Iterator[LocalCluster]:
+    with LocalCluster(processes=True, supervisors=2, slots=3) as made:
+        yield made
+
+
 def alive(pid: int) -> bool:
     try:
         os.kill(pid, 0)
@@ -60,17 +66,17 @@ def test_a_topology_on_real_workers_survives_a_kill() -> None:
     assert not [pid for pid in pids if alive(pid)]
 
 
-def test_rows_instead_of_spouts_travel_too(tmp_path: Path) -> None:
+def test_rows_instead_of_spouts_travel_too(tmp_path: Path, shared: LocalCluster) -> None:
     code = (EXAMPLES / "join.py").read_text()
     assert "PATIENCE = 3" in code
     (tmp_path / "patient_join.py").write_text(code.replace("PATIENCE = 3", "PATIENCE = 1_000_000"))
     topology = load_topology(tmp_path / "patient_join.py")
-    with LocalCluster(processes=True, supervisors=1, slots=2) as cluster:
-        sources = {"orders": [[1, "tea"], [2, "jam"]], "payments": [[2, 9.5], [1, 4.0]]}
-        running = cluster.submit(topology, sources=sources, config={"topology.workers": 2})
-        statistics = running.wait_drained(timeout_s=60)
-        assert (statistics.acked, statistics.failed) == (4, 0)
-        assert statistics.components["show"].executed == 2
+    sources = {"orders": [[1, "tea"], [2, "jam"]], "payments": [[2, 9.5], [1, 4.0]]}
+    running = shared.submit(topology, sources=sources, config={"topology.workers": 2})
+    statistics = running.wait_drained(timeout_s=60)
+    assert (statistics.acked, statistics.failed) == (4, 0)
+    assert statistics.components["show"].executed == 2
+    running.kill(wait_s=0)
 
 
 KNOCKS = """
@@ -153,15 +159,14 @@ topology = builder.create_topology()
 """
 
 
-def test_ticks_that_emit_all_the_time_keep_nothing_from_being_drained(tmp_path: Path) -> None:
+def test_ticks_that_emit_all_the_time_keep_nothing_from_being_drained(tmp_path: Path, shared: LocalCluster) -> None:
     (tmp_path / "ticking_case.py").write_text(TICKING)
-    with LocalCluster(processes=True, supervisors=2, slots=2) as cluster:
-        running = cluster.submit(load_topology(tmp_path / "ticking_case.py"))
-        statistics = running.wait_drained(timeout_s=60)
-        assert statistics.components["ticks"].executed == 500
-        assert statistics.workers_running == 2
-        running.rebalance(workers=1, wait_s=600, timeout_s=60)
-        running.kill(wait_s=600, timeout_s=60)
+    running = shared.submit(load_topology(tmp_path / "ticking_case.py"))
+    statistics = running.wait_drained(timeout_s=60)
+    assert statistics.components["ticks"].executed == 500
+    assert statistics.workers_running == 2
+    running.rebalance(workers=1, wait_s=600, timeout_s=60)
+    running.kill(wait_s=600, timeout_s=60)
 
 
 THREADED = """
@@ -206,13 +211,13 @@ topology = builder.create_topology()
 """
 
 
-def test_an_emit_from_a_thread_of_user_code_is_refused_on_a_worker_too(tmp_path: Path) -> None:
+def test_an_emit_from_a_thread_of_user_code_is_refused_on_a_worker_too(tmp_path: Path, shared: LocalCluster) -> None:
     (tmp_path / "threaded_case.py").write_text(THREADED)
-    with LocalCluster(processes=True, supervisors=1, slots=1) as cluster:
-        topology = load_topology(tmp_path / "threaded_case.py")
-        running = cluster.submit(topology, sources={"some": [[str(tmp_path / "said")]]}, active=False)
-        running.wait_running(timeout_s=60)
-        running.activate()
-        statistics = running.wait_drained(timeout_s=60)
-        assert "not from your own threads" in (tmp_path / "said").read_text()
-        assert (statistics.components["sink"].executed, statistics.errors) == (1, 0)
+    topology = load_topology(tmp_path / "threaded_case.py")
+    running = shared.submit(topology, sources={"some": [[str(tmp_path / "said")]]}, active=False)
+    running.wait_running(timeout_s=60)
+    running.activate()
+    statistics = running.wait_drained(timeout_s=60)
+    assert "not from your own threads" in (tmp_path / "said").read_text()
+    assert (statistics.components["sink"].executed, statistics.errors) == (1, 0)
+    running.kill(wait_s=0)

@@ -14,44 +14,14 @@ from servers.minio import Minio
 
 from kit.chaos import wait
 from kit.needs import started
-from rainband import LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder, TopologyContext, Tuple
+from kit.placed import project_module
+from rainband import LocalCluster, TopologyBuilder
 from rainband.checkpoints.pieces import DamagedFile
 from rainband.checkpoints.storage import DELETED_TOGETHER, MissingFolder, RemoteStateFiles
 from rainband.sinks import FileSink, SqlSink
 
-ROWS, KEYS = 20_000, 10
-
-
-class Numbers(ReliableSpout):
-    outputs = ("key", "n")
-
-    def open(self, context: TopologyContext) -> None:
-        self.n = 0
-
-    def next_tuple(self) -> None:
-        if self.n == ROWS:
-            self.finish()
-            return
-        self.emit([f"k{self.n % KEYS}", self.n], message_id=self.n)
-        self.n += 1
-
-    def position(self) -> int:
-        return self.n
-
-    def seek(self, position: int) -> None:
-        self.n = position
-
-
-class Total(StatefulBolt):
-    outputs = ("key", "count", "total")
-    count = State(0)
-    total = State(0)
-
-    def execute(self, tup: Tuple) -> None:
-        self.count += 1
-        self.total += tup["n"]
-        if self.count == ROWS // KEYS:
-            self.emit([*self.key, self.count, self.total])
+totalled = project_module("totalled")
+Numbers, Total, ROWS, KEYS = totalled.Numbers, totalled.Total, totalled.ROWS, totalled.KEYS
 
 
 @pytest.fixture

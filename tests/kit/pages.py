@@ -118,7 +118,7 @@ class Reader:
         if command.startswith("rainband up"):
             self.terminals.enter_context(self.second_terminal(command))
             return
-        deadline = time.monotonic() + LIMIT_S
+        deadline, pause_s = time.monotonic() + LIMIT_S, 0.5
         while True:
             done = self.run(f"exec 2>&1; {command}")  # a reader sees warnings too
             shows_a_failure = "error: " in shown or command.startswith("rainband health")
@@ -126,7 +126,8 @@ class Reader:
                 return
             may_repeat = self.has_cluster and QUESTION.match(command) and time.monotonic() < deadline
             assert may_repeat, f"$ {command}\n{done.stdout}"
-            time.sleep(0.2)
+            time.sleep(pause_s)
+            pause_s = min(2 * pause_s, 4.0)  # each try starts an interpreter
 
     @contextlib.contextmanager
     def second_terminal(self, command):
