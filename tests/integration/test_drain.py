@@ -18,7 +18,7 @@ from rainband.packaging.bundle import load_topology
 from rainband.supervisor.embedded import EmbeddedCluster
 
 
-@pytest.mark.parametrize("budget_mb", [None, 1])
+@pytest.mark.parametrize("budget_mb", [None, 1] if os.environ.get("RAINBAND_LONG") else [1])
 def test_the_disk_of_a_drained_host_is_not_needed(tmp_path, capsys, budget_mb):
     secrets, state = mount(tmp_path / "secrets", {"end": b"no"}), tmp_path / "cluster"
     topology = load_topology(Path(until_told.__file__), "topology", [str(tmp_path)])

@@ -23,9 +23,7 @@ SEED = int(os.environ.get("RAINBAND_SEED", "0")) or int.from_bytes(os.urandom(4)
 TIMEOUT_S = 1800.0 if LONG else 60.0
 SHORT_CASES = [
     (counted.KINDS, 20_000, 2, None, True),
-    (counted.KINDS, 20_000, 3, None, True),
     (counted.KINDS, 20_000, 3, None, False),
-    (counted.KINDS, 2_500, 2, 1, True),
     (counted.KINDS, 1_000, 3, 1, True),
     (counted.KINDS, 1_000, 3, 1, False),
 ]

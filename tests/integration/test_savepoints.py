@@ -91,7 +91,7 @@ def check_counts(directory: Path) -> None:
         assert (count, total) == (ROWS // KEYS, sum(range(key, ROWS, KEYS)))
 
 
-@pytest.fixture(params=["sqlite", "zookeeper"])
+@pytest.fixture(params=["sqlite", "zookeeper"] if os.environ.get("RAINBAND_LONG") else ["sqlite"])
 def state(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """Where Nimbus keeps what it knows."""
     if request.param == "sqlite":

@@ -1,11 +1,13 @@
 """An exported word count gives the right counts."""
 
 import json
+import os
 import shutil
 import sys
 from pathlib import Path
 
 import pytest
+import yaml
 from servers import free_port
 
 from kit.storm import fetched
@@ -26,6 +28,15 @@ def counts(folder):
     return sorted(entry for file in folder.glob("*.json") for entry in json.loads(file.read_text()).items())
 
 
+def test_a_partial_key_grouping_becomes_storms_own_class(tmp_path):
+    flux = yaml.safe_load(export(tmp_path, "partial_key_grouping")[1].read_text())
+    (grouping,) = [stream["grouping"] for stream in flux["streams"] if stream["to"] == "split"]
+    (key,) = flux["components"]
+    assert (key["className"], key["constructorArgs"]) == ("org.apache.storm.tuple.Fields", [["line"]])
+    custom = {"className": "org.apache.storm.grouping.PartialKeyGrouping", "constructorArgs": [{"ref": key["id"]}]}
+    assert grouping == {"type": "CUSTOM", "streamId": "default", "customClass": custom}
+
+
 def test_here(tmp_path):
     jar, file = export(tmp_path, "fields_grouping")
     shutil.unpack_archive(jar, tmp_path, "zip")
@@ -34,7 +45,7 @@ def test_here(tmp_path):
         assert running.wait_until(lambda now: counts(tmp_path) == RIGHT and now.acked == 100, 60).failed == 1
 
 
-@pytest.mark.slow
+@pytest.mark.skipif(not os.environ.get("RAINBAND_LONG"), reason="test_here runs the export too; set RAINBAND_LONG=1")
 @pytest.mark.timeout(600)
 def test_on_storm(tmp_path, monkeypatch):
     flux = fetched()
