@@ -17,6 +17,12 @@ from typing import Any
 PATIENCE_S = 60.0
 KEYS = {"Enter": 13, "Escape": 27, "ArrowLeft": 37, "ArrowRight": 39, "ArrowDown": 40, "Delete": 46, "F2": 113}
 
+UNUSED_FEATURES = (
+    "WebUIOmniboxPopup", "WebUIOmniboxAimPopup", "InitialWebUI", "WebUIReloadButton", "PreloadTopChromeWebUI",
+    "SpareRendererForSitePerProcess", "Translate", "OptimizationHints", "MediaRouter",
+    "BackForwardCache", "ProactivelySwapBrowsingInstance", "RenderDocument",
+)  # fmt: skip
+
 
 def chromium() -> str:
     from kit import needs  # the benchmarks use this file without pytest
@@ -41,6 +47,9 @@ class Browser:
         self._in, theirs_out = os.pipe()
         options = f"--headless=new --no-sandbox --disable-gpu --disable-dev-shm-usage --user-data-dir={self._home.name}"
         options += " --disable-background-networking --disable-component-update"  # a test talks only to its own servers
+        # Otherwise it would load parts of its window that are never shown, and start a process for each page.
+        options += " --disable-extensions --no-first-run --disable-site-isolation-trials --process-per-site"
+        options += f" --disable-features={','.join(UNUSED_FEATURES)}"
         # Chromium speaks on the descriptors 3 and 4; only a shell can put ours there.
         command = f'exec "$0" {options} --remote-debugging-pipe about:blank 3<&{theirs_in} 4>&{theirs_out}'
         self._process = subprocess.Popen(
@@ -144,11 +153,12 @@ class Browser:
 
     def until_true(self, script: str) -> None:
         """Wait for it. Raises AssertionError with the page's text and its console when it does not come."""
-        end = time.monotonic() + PATIENCE_S
+        began = time.monotonic()
         while not self.run(script):
-            if time.monotonic() > end:
+            waited_s = time.monotonic() - began
+            if waited_s > PATIENCE_S:
                 raise AssertionError(f"never came: {script}\n{self.text()}\n{self.console}")
-            time.sleep(0.05)
+            time.sleep(min(0.5, 0.05 + waited_s / 5))
 
     def until_text(self, text: str) -> None:
         """Wait until it can be read on the page."""
