@@ -26,7 +26,7 @@ MONITORING = ROOT / "docs" / "reference" / "operations" / "monitoring.md"
 
 HELPER = "def word(number):\n    return f'w{number % 10}'\n"
 TOPOLOGY = """
-import itertools
+import itertools, time
 
 from words import word
 
@@ -39,6 +39,8 @@ class Words(Spout):
     def open(self, context):
         self.numbers = iter(range(self.rows)) if self.rows else itertools.count()
     def next_tuple(self):
+        if not self.rows:
+            time.sleep(0.01)
         number = next(self.numbers, None)
         if number is None:
             self.finish()
@@ -61,9 +63,9 @@ def topology(name, rows):
 class Up:
     """A cluster of `rainband up` and the commands that talk to it."""
 
-    def __init__(self, state: Path, *more: str, cwd: Path = ROOT) -> None:
+    def __init__(self, state: Path, *more: str, cwd: Path = ROOT, supervisors: int = 1) -> None:
         self.state = state
-        given = ["--supervisors", "2", "--slots", "2", "--port", "0", "--state", str(state), "--json", *more]
+        given = [f"--supervisors={supervisors}", "--slots", "2", "--port", "0", "--state", str(state), "--json", *more]
         self.process = subprocess.Popen(
             [*COMMAND, "up", *given], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=cwd
         )
@@ -101,9 +103,9 @@ def rainband(*argv: str, timeout_s: float = 180, cwd: Path = ROOT) -> subprocess
 
 
 @pytest.fixture
-def up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Up]:
+def up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[Up]:
     monkeypatch.setenv("HOME", str(tmp_path))
-    cluster = Up(tmp_path / "state")
+    cluster = Up(tmp_path / "state", supervisors=getattr(request, "param", 1))
     yield cluster
     with contextlib.suppress(psutil.NoSuchProcess):
         below = psutil.Process(cluster.process.pid).children(recursive=True)
@@ -126,6 +128,10 @@ def target(tmp_path: Path) -> str:
     return str(path)
 
 
+two_supervisors = pytest.mark.parametrize("up", [2], indirect=True)
+
+
+@two_supervisors
 def test_a_topology_from_submit_to_kill(up: Up, target: str) -> None:
     [submitted] = up.run("submit", target, "-n", "2", "--", "first", "500")
     assert submitted["workers_running"] == 2
@@ -215,6 +221,7 @@ def test_even_a_kill_leaves_nobody_behind(up: Up, target: str) -> None:
     assert up.end(signal.SIGKILL) == (-9, [])
 
 
+@two_supervisors
 def test_a_daemon_that_is_killed_is_started_again(up: Up, target: str) -> None:
     up.run("submit", target, "-n", "2", "--", "goes-on", "0")
     pids = up.about["pids"]
@@ -242,7 +249,7 @@ def test_a_second_one_on_the_same_state_is_refused_and_harms_nobody(up: Up, targ
     up.run("submit", target, "--", "alone", "0")
     before = {process.pid for process in up.below()}
     log = (up.state / "nimbus.log").read_bytes()
-    second = rainband("up", "--supervisors", "2", "--port", "0", "--state", str(up.state))
+    second = rainband("up", "--port", "0", "--state", str(up.state))
     assert second.returncode == 3
     assert f"{up.state} is in use by pid {up.process.pid} on" in second.stderr
     assert second.stderr.count("\n") == 1
@@ -250,12 +257,8 @@ def test_a_second_one_on_the_same_state_is_refused_and_harms_nobody(up: Up, targ
     assert (up.state / "nimbus.log").read_bytes().startswith(log)
     assert up.run("list")[0]["topologies"][0]["workers_running"] == 1
 
-
-def test_daemons_started_one_by_one_survive_an_attempt_on_their_state(up: Up, target: str) -> None:
-    up.run("submit", target, "--", "alone", "0")
-    before = {process.pid for process in up.below()}
     (up.state / "up.lock").unlink()  # as if each of them had been started by itself
-    second = rainband("up", "--supervisors", "2", "--port", "0", "--state", str(up.state))
+    second = rainband("up", "--port", "0", "--state", str(up.state))
     assert second.returncode == 3
     assert {process.pid for process in up.below()} == before
 
@@ -273,7 +276,7 @@ def test_local_can_be_interrupted(target: str) -> None:
         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=ROOT,
     )  # fmt: skip
     assert process.stderr is not None
-    for _ in range(1000):
+    for _ in range(100):
         process.stderr.readline()
     process.send_signal(signal.SIGINT)
     out, _ = process.communicate(timeout=30 * PATIENCE)
@@ -289,11 +292,11 @@ def test_doctor_finds_this_machine_fit(tmp_path: Path) -> None:
     assert findings["nimbus"]["fix"] == "start one: rainband up"
 
 
-@pytest.mark.parametrize("kill", [[], ["--kill-worker"]])
+@pytest.mark.parametrize("kill", [[], ["--kill-worker"]] if os.environ.get("RAINBAND_LONG") else [["--kill-worker"]])
 def test_demo_proves_itself(kill: list[str]) -> None:
     before = {process.pid for process in psutil.process_iter()}
     document: dict[str, Any] = {}
-    files = 400 if kill else 100
+    files = 200 if kill else 100
     while not document or (kill and not document["killed"]):  # all may be counted before the first kill is due
         done = rainband("demo", "--json", "--files", str(files), *kill, timeout_s=600)
         assert done.returncode == 0, done

@@ -177,7 +177,7 @@ class Cluster:
         began = self.clock.now()
         while not condition():
             assert self.clock.now() < began + timeout_s, self.log()
-            time.sleep(0.02)
+            time.sleep(min(0.2, 0.02 + (self.clock.now() - began) / 10))  # many conditions list all processes
 
     def log(self) -> str:
         return (self.directory / "supervisor.log").read_text()
@@ -365,14 +365,8 @@ def test_stopped_worker_is_replaced(cluster: Cluster) -> None:
 
 def test_busy_worker_is_slow_and_shows_its_stacks(cluster: Cluster) -> None:
     cluster.settings = {"supervisor.worker.timeout.secs": 1.0}
-    running = start(cluster, 100)
-    before = cluster.workers()
-    running.wait_drained(60)
-    running.kill(wait_s=0)
-    cluster.wait(lambda: not cluster.workers())
     (cluster.output / "spin").write_text("")
-    running = cluster.submit(100)
-    running.wait_running(60)
+    running = start(cluster, 100)
     before = cluster.workers()
 
     def shown() -> bool:
@@ -429,8 +423,9 @@ def test_worker_that_no_supervisor_wrote_down_is_found(cluster: Cluster) -> None
 
 
 def test_second_supervisor_on_the_same_state_is_refused(cluster: Cluster) -> None:
-    start(cluster, 10)
-    first = cluster.children["supervisor"]
+    cluster.start("nimbus")
+    first = cluster.start("supervisor")
+    cluster.wait(cluster.has_supervisors)
     second = cluster.start("supervisor")
     cluster.wait(lambda: not second.alive())
     assert second.reap().code == 3

@@ -377,9 +377,16 @@ def test_calls_end_in_time_however_long_zookeeper_is_away(tmp_path: Path) -> Non
         standing(store, lambda s: s.leads)
 
 
+@pytest.fixture(scope="module")
+def ensemble(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ensemble]:
+    """Three servers. A test leaves all of them serving."""
+    with zookeeper.ensemble(tmp_path_factory.mktemp("ensemble"), 3) as made:
+        yield made
+
+
 @pytest.mark.faults
-def test_an_ensemble_loses_its_leader_and_the_state_goes_on(tmp_path: Path) -> None:
-    with zookeeper.ensemble(tmp_path, 3) as ensemble, opened(ensemble.url()) as store:
+def test_an_ensemble_loses_its_leader_and_the_state_goes_on(ensemble: Ensemble) -> None:
+    with opened(ensemble.url()) as store:
         stand(store, "127.0.0.1:1")
         standing(store, lambda s: s.leads)
         epoch = store.lead()
@@ -396,21 +403,20 @@ def test_an_ensemble_loses_its_leader_and_the_state_goes_on(tmp_path: Path) -> N
 
 
 @pytest.mark.faults
-def test_a_frozen_server_is_left_and_the_session_goes_on(tmp_path: Path) -> None:
-    with zookeeper.ensemble(tmp_path, 3) as ensemble:
-        for role in "follower", "leader":
-            victim = next(server for server in ensemble.servers if server.mode() == role)
-            with contextlib.closing(ZooKeeperStore(f"zookeeper://{victim.address}/{role}", CREDENTIALS)) as store:
-                stand(store, "127.0.0.1:1")
-                standing(store, lambda s: s.leads)
-                epoch, client = store.lead(), store._connection._client
-                session = client.client_id
-                client.set_hosts(parse(ensemble.url()).servers)
-                victim.stop()
-                write_again(store, epoch, b"1")
-                assert (client.client_id, store.read_all().values) == (session, {"counter": b"1"})
-            victim.send(signal.SIGCONT)
-            victim.wait_serving()
+def test_a_frozen_server_is_left_and_the_session_goes_on(ensemble: Ensemble) -> None:
+    for role in "follower", "leader":
+        victim = next(server for server in ensemble.servers if server.mode() == role)
+        with contextlib.closing(ZooKeeperStore(f"zookeeper://{victim.address}/{role}", CREDENTIALS)) as store:
+            stand(store, "127.0.0.1:1")
+            standing(store, lambda s: s.leads)
+            epoch, client = store.lead(), store._connection._client
+            session = client.client_id
+            client.set_hosts(parse(ensemble.url()).servers)
+            victim.stop()
+            write_again(store, epoch, b"1")
+            assert (client.client_id, store.read_all().values) == (session, {"counter": b"1"})
+        victim.send(signal.SIGCONT)
+        victim.wait_serving()
 
 
 def test_a_standby_reads_the_plans_although_the_leader_never_pauses(server: Ensemble, monkeypatch) -> None:
